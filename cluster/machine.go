@@ -20,6 +20,7 @@ import (
 type machine struct {
 	mu      sync.RWMutex // guards replica: Apply and Restore write, readers read
 	replica *fsm.Replica
+	decoder fsm.Decoder // only Apply uses it
 
 	// committed is called after each entry, with its term and what it decided. mu is not held, and nobody has
 	// been told of the entry yet.
@@ -84,7 +85,7 @@ func (m *machine) Apply(l *raft.Log) any {
 }
 
 func (m *machine) apply(l *raft.Log) (applied, error) {
-	c, err := fsm.Decode(l.Data)
+	c, err := m.decoder.Decode(l.Data)
 	if err != nil {
 		return applied{}, err
 	}

@@ -103,7 +103,8 @@ type frameReader struct {
 	buf []byte
 	err error // of ReadByte
 
-	bytes int64 // read so far
+	bytes  int64       // read so far
+	schema schemaCache // of fsmpb.Record
 }
 
 func bad(format string, args ...any) error {
@@ -157,7 +158,7 @@ func (r *frameReader) record() (*fsmpb.Record, error) {
 	if err := proto.Unmarshal(r.buf, rec); err != nil {
 		return nil, bad("%v", err)
 	}
-	if name, ok := unknownIn(rec.ProtoReflect()); ok {
+	if name, ok := r.schema.unknownIn(rec.ProtoReflect().Descriptor(), r.buf); ok {
 		return nil, bad("a field or value of %s is %w", name, ErrUnknown)
 	}
 	return rec, nil
