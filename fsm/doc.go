@@ -52,7 +52,7 @@
 //
 // # Concurrency
 //
-// A State is not safe for concurrent use: Apply excludes everything else.
+// A State is not safe for concurrent use: Apply and Snapshot exclude everything else.
 // Readers may run beside each other. A Snapshot may be written while its State
 // goes on applying.
 package fsm

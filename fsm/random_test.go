@@ -22,6 +22,8 @@ func TestRandomAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, m, g := New(), model.New(), newGenerator()
 		w := newWatcher()
+		slots := pick(t, "cached records", 1, 3, cachedRecords) // with few, most records are read from their rows
+		s.leases.cache, s.keys.cache = s.leases.cache[:slots], s.keys.cache[:slots]
 		for range rapid.IntRange(1, 250).Draw(t, "entries") {
 			c := throughLog(t, g.next(t))
 			before := contents(s)

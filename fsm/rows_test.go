@@ -100,7 +100,7 @@ func TestTableOfAnOddLease(t *testing.T) {
 			want.Holders = append(want.Holders, &Holder{Grant: &Grant{Lease: "l", Token: uint64(i + 1)}})
 		}
 		leases.Set("l", want)
-		if got, _ := leases.Get("l"); got.digest() != want.digest() || len(got.Holders) != holders {
+		if got, _ := leases.Copy(new(leaseParts).read).Get("l"); got.digest() != want.digest() || len(got.Holders) != holders {
 			t.Errorf("got %d holders, want %d", len(got.Holders), holders)
 		}
 	}
@@ -113,7 +113,7 @@ func TestTableOfLargeRecords(t *testing.T) {
 	for _, size := range []int{0, 1, maxPackedValue, maxPackedValue + 1, 1 << 20, 3, 1 << 20} {
 		want := &Key{Key: "k", Present: true, Value: []byte(strings.Repeat("v", size)), Version: 7, Token: 6, Watermark: 8, Lease: "l", ContentType: "text/plain"}
 		keys.Set("k", want)
-		got, ok := keys.Get("k")
+		got, ok := keys.Copy(new(Key).read).Get("k")
 		if !ok || got.digest() != want.digest() || keys.Len() != 1 || keys.whole.Len() != map[bool]int{true: 1}[size > maxPackedValue] {
 			t.Errorf("%d bytes: got %v, want them; %d rows, %d whole", size, ok, keys.Len(), keys.whole.Len())
 		}
@@ -126,4 +126,53 @@ func TestTableOfLargeRecords(t *testing.T) {
 	if k, ok := copied.Get("k"); !ok || len(k.Value) != 1<<20 {
 		t.Error("the copy has lost it, too")
 	}
+}
+
+// The cache changes nothing that a reader can see: not in the table, and not in a copy.
+func TestTableWithASmallCache(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		keys, want := newKeys(), map[string]*Key{}
+		keys.cache = keys.cache[:3]
+		copied, wantCopied := keys.Copy(new(Key).read), maps.Clone(want)
+		for version := range uint64(100) {
+			name := fmt.Sprint(rapid.IntRange(0, 6).Draw(t, "name"))
+			switch rapid.IntRange(0, 9).Draw(t, "action") {
+			case 8:
+				copied, wantCopied = keys.Copy(new(Key).read), maps.Clone(want)
+			case 9:
+				keys.Set(name, nil)
+				delete(want, name)
+			default:
+				size := rapid.SampledFrom([]int{1, 100, maxPackedValue + 1}).Draw(t, "size")
+				want[name] = &Key{Key: name, Present: true, Version: version, Value: make([]byte, size)}
+				keys.Set(name, want[name])
+			}
+			if _, ok := keys.Get(name); ok != (want[name] != nil) {
+				t.Fatalf("%s exists: got %v, want %v", name, ok, !ok)
+			}
+			checkTable(t, keys, want)
+			checkTable(t, copied, wantCopied)
+		}
+	})
+}
+
+func checkTable(t *rapid.T, got *table[Key], want map[string]*Key) {
+	t.Helper()
+	var names []string
+	got.Scan(func(name string, listed *Key) bool {
+		names = append(names, name)
+		if k, _ := got.Get(name); want[name] == nil || k.digest() != want[name].digest() || listed.digest() != k.digest() {
+			t.Fatalf("%s: got %+v, listed %+v, want %+v", name, k, listed, want[name])
+		}
+		return true
+	})
+	if all := slices.Sorted(maps.Keys(want)); !slices.Equal(names, all) || got.Len() != len(all) {
+		t.Fatalf("got %d names, %v; want %v", got.Len(), names, all)
+	}
+	got.whole.Scan(func(name string, k *Key) bool {
+		if k != want[name] {
+			t.Fatalf("an old large value of %s is still in memory", name)
+		}
+		return true
+	})
 }

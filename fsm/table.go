@@ -3,35 +3,42 @@ package fsm
 import (
 	"encoding/binary"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/tidwall/btree"
 
 	"fencepost/fsm/fsmpb"
 )
 
-// recentRecords is how many records a table keeps ready, which were changed last. Two whose names lead to the same place
-// push each other out.
-const recentRecords = 4096
+// cachedRecords is how many changed records a table keeps unpacked.
+const cachedRecords = 4096
 
-// A table keeps leases or keys in name order, most of them as text, which is read when somebody
-// asks for them. Those that were changed last are probably asked for next, and need not be read.
+// A table keeps leases or keys in name order. Most are packed into rows, which take little memory.
+//
+// A record that has just changed will probably change again, so the table has a write-back cache.
+// Every record has a row, but the row of a cached record may be out of date. It is packed again when
+// the record leaves the cache, or the table is copied. Reads change nothing, so they can run concurrently.
 type table[T any] struct {
 	rows  rows
 	whole *btree.Map[string, *T] // the few that can't be packed, whose rows are empty
 	pack  func(*packed, *T)      // adds nothing if it can't
 	read  func(name, row string) *T
+	next  packed // a buffer: the next row is made in it
 
-	recent []recent[T] // each at the place that the hash of its name gives
-	next   packed      // a buffer: the next row is made in it
+	cache  []cached[T]    // a ring: a new record replaces the oldest
+	slots  map[string]int // where each name is in the cache
+	oldest int            // slot
 }
 
-type recent[T any] struct {
+type cached[T any] struct {
 	name   string
-	record *T // nil: none
+	record *T   // nil: the slot is free
+	dirty  bool // its row is out of date
 }
 
 func newTable[T any](pack func(*packed, *T), read func(name, row string) *T) *table[T] {
-	return &table[T]{rows: newRows(), whole: btree.NewMap[string, *T](0), pack: pack, read: read, recent: make([]recent[T], recentRecords)}
+	return &table[T]{
+		rows: newRows(), whole: btree.NewMap[string, *T](0), pack: pack, read: read,
+		cache: make([]cached[T], cachedRecords), slots: map[string]int{},
+	}
 }
 
 func newLeases() *table[Lease] {
@@ -50,14 +57,10 @@ func (t *table[T]) record(name, row string) *T {
 	return t.read(name, row)
 }
 
-func (t *table[T]) place(name string) *recent[T] {
-	return &t.recent[xxhash.Sum64String(name)%uint64(len(t.recent))]
-}
-
 // Get is the record of that name, which the caller must not change.
 func (t *table[T]) Get(name string) (*T, bool) {
-	if r := t.place(name); r.record != nil && r.name == name {
-		return r.record, true
+	if i, ok := t.slots[name]; ok {
+		return t.cache[i].record, true
 	}
 	row, ok := t.rows.Get(name)
 	if !ok {
@@ -68,15 +71,27 @@ func (t *table[T]) Get(name string) (*T, bool) {
 
 // Set puts a record, or removes it if that is nil.
 func (t *table[T]) Set(name string, v *T) {
-	if v == nil {
+	i, isCached := t.slots[name]
+	switch {
+	case v == nil:
 		t.rows.Delete(name)
 		t.whole.Delete(name)
-		if r := t.place(name); r.name == name {
-			*r = recent[T]{}
+		if isCached {
+			t.uncache(i)
 		}
-		return
+	case isCached:
+		t.cache[i].record, t.cache[i].dirty = v, true
+	case t.store(name, v):
+		t.writeBack(t.oldest)
+		t.uncache(t.oldest)
+		t.cache[t.oldest], t.slots[name] = cached[T]{name: name, record: v}, t.oldest
+		t.oldest = (t.oldest + 1) % len(t.cache)
 	}
-	*t.place(name) = recent[T]{name, v}
+}
+
+// store writes the row of a record. It returns false if the record can't be packed and is kept whole.
+// Such a record must not be cached: after its next change, both large versions would be in memory.
+func (t *table[T]) store(name string, v *T) (isPacked bool) {
 	t.next = t.next[:0]
 	t.pack(&t.next, v)
 	was, existed := t.rows.Set(name, string(t.next))
@@ -85,11 +100,34 @@ func (t *table[T]) Set(name string, v *T) {
 	} else if existed && was == "" {
 		t.whole.Delete(name)
 	}
+	return len(t.next) > 0
+}
+
+// writeBack brings the row of a cached record up to date.
+func (t *table[T]) writeBack(slot int) {
+	c := &t.cache[slot]
+	if c.dirty && !t.store(c.name, c.record) {
+		t.uncache(slot)
+	}
+	c.dirty = false
+}
+
+// uncache frees a slot without writing its record back.
+func (t *table[T]) uncache(slot int) {
+	if c := &t.cache[slot]; c.record != nil {
+		delete(t.slots, c.name)
+		*c = cached[T]{}
+	}
 }
 
 // Ascend walks the records from a name on until see returns false.
 func (t *table[T]) Ascend(from string, see func(string, *T) bool) {
-	t.rows.Ascend(from, func(name, row string) bool { return see(name, t.record(name, row)) })
+	t.rows.Ascend(from, func(name, row string) bool {
+		if i, ok := t.slots[name]; ok {
+			return see(name, t.cache[i].record)
+		}
+		return see(name, t.record(name, row))
+	})
 }
 
 func (t *table[T]) Scan(see func(string, *T) bool) { t.Ascend("", see) }
@@ -98,10 +136,14 @@ func (t *table[T]) Len() int { return t.rows.Len() }
 
 func (t *table[T]) Last() string { return t.rows.Last() }
 
-// Copy takes constant time: the trees are copied on write. A copy is walked from one end to the other, and needs nothing
-// ready. If read uses the same memory each time, a record of the copy is only valid until the next one is read.
+// Copy returns a read-only copy. It writes the cache back, and the trees are copied on write, so a large table
+// takes no longer than a small one. If read uses the same memory each time, a record of the copy is only
+// valid until the next one is read.
 func (t *table[T]) Copy(read func(name, row string) *T) *table[T] {
-	return &table[T]{rows: t.rows.Copy(), whole: t.whole.Copy(), pack: t.pack, read: read, recent: make([]recent[T], 1)}
+	for slot := range t.cache {
+		t.writeBack(slot)
+	}
+	return &table[T]{rows: t.rows.Copy(), whole: t.whole.Copy(), read: read}
 }
 
 // packed are the fields of a record, one behind the other. A table's rows are made of it.
