@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"strconv"
 	"strings"
 	"time"
 
@@ -42,7 +41,7 @@ func (c *Client) newKey(ctx context.Context, q *call) string {
 		return rand.Text()
 	}
 	until := clock.ms + uint64((time.Since(clock.at) + retried + keyUsable).Milliseconds())
-	return rand.Text() + wire.KeyUntilMark + strconv.FormatUint(until, 10)
+	return wire.NewExpiringKey(until)
 }
 
 func (c *Client) askClock(ctx context.Context) {

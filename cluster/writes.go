@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"slices"
+	"strconv"
 	"time"
 
 	"fencepost/fsm"
@@ -43,7 +44,7 @@ func keyOf(c *fsmpb.Writes, place int) string {
 // the index of the entry.
 func joinWrites(waiting []*proposal) (*fsmpb.Command, int) {
 	all := &fsmpb.Writes{}
-	keys, size := map[string]bool{}, int64(0)
+	keys, size := make(map[string]bool, min(len(waiting), maxSharedOps)), int64(0)
 	for i, p := range waiting {
 		w := p.command.GetWrite()
 		taken := func(op *fsmpb.WriteOp) bool { return keys[op.Key] }
@@ -59,7 +60,7 @@ func joinWrites(waiting []*proposal) (*fsmpb.Command, int) {
 		}
 	}
 	if all.UntilMs != 0 {
-		all.Key = rand.Text()
+		all.Key = strconv.FormatUint(all.UntilMs, 36) + rand.Text() // the time first, as in wire.NewExpiringKey
 	}
 	return &fsmpb.Command{Op: &fsmpb.Command_Writes{Writes: all}}, len(all.Writes)
 }

@@ -1,17 +1,16 @@
 package httpapi
 
 import (
-	"crypto/rand"
-	"strconv"
 	"strings"
 	"time"
 
 	"fencepost/fsm"
+	"fencepost/httpapi/wire"
 )
 
 // A request without an Idempotency-Key gets one from the node that takes it, and a 504
 // tells it, so that the client can repeat the request. Such a key says until when it can
-// be used, in milliseconds of the cluster clock: "K4FQ….fencepost-until-83400". Its record
+// be used, in milliseconds of the cluster clock: "1scoK4FQ….fencepost-until-83400". Its record
 // is kept for as long, and afterwards the key is refused: a repetition is never applied a second
 // time (P11).
 
@@ -22,7 +21,7 @@ const keyUsable = 30 * time.Second
 // taken long to arrive.
 func (x *exchange) makeKey() {
 	x.keyUntil = x.h.node.Status().ClockMS + milliseconds(x.patience+answerBound+keyUsable)
-	x.key = rand.Text() + fsm.ServerKeyMark + strconv.FormatUint(x.keyUntil, 10)
+	x.key = wire.NewExpiringKey(x.keyUntil)
 }
 
 // keyUntil is until when a key can be used; 0: the client chose it.

@@ -1,5 +1,10 @@
 package wire
 
+import (
+	"crypto/rand"
+	"strconv"
+)
+
 // Headers of requests.
 const (
 	HeaderIdempotencyKey = "Idempotency-Key" // 1 to MaxIdempotencyKey visible ASCII; also on a 504
@@ -17,6 +22,12 @@ const (
 // used, in milliseconds of the cluster clock. Nodes make such keys, and so do clients that know
 // the clock.
 const KeyUntilMark = ".fencepost-until-"
+
+// NewExpiringKey makes such a key. It also begins with the time, which nobody parses. Nodes keep
+// requests sorted by key, so new ones land next to each other, in memory that the processor has cached.
+func NewExpiringKey(untilMS uint64) string {
+	return strconv.FormatUint(untilMS, 36) + rand.Text() + KeyUntilMark + strconv.FormatUint(untilMS, 10)
+}
 
 // Headers of answers.
 const (
