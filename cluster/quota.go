@@ -101,10 +101,10 @@ func (q *requests) queueFull(s *fsm.State, a *fsmpb.Acquire, waiters int) error 
 func overfills(s *fsm.State, w *fsmpb.Write, have, limit uint64) bool {
 	var most uint64
 	for _, op := range w.Ops {
-		most += opBytes(s, w, op)
+		most += opBytes(op) + fsm.MaxNameBytes
 	}
 	if have+most <= limit {
-		return false // without a search for each key
+		return false // without looking up the name of each lease
 	}
 	more := grows(s, w)
 	return more > 0 && have+more > limit
@@ -114,13 +114,13 @@ func overfills(s *fsm.State, w *fsmpb.Write, have, limit uint64) bool {
 func grows(s *fsm.State, w *fsmpb.Write) (bytes uint64) {
 	for _, op := range w.Ops {
 		if op.Kind == fsmpb.WriteOp_KIND_PUT {
-			bytes += opBytes(s, w, op)
+			bytes += opBytes(op) + uint64(len(s.LeaseOf(fsm.TokenAt(w, op.By))))
 		}
 	}
 	return bytes
 }
 
-func opBytes(s *fsm.State, w *fsmpb.Write, op *fsmpb.WriteOp) uint64 {
-	lease := s.LeaseOf(fsm.TokenAt(w, op.By))
-	return uint64(len(op.Key) + len(op.Value) + len(op.ContentType) + len(lease))
+// opBytes is what a key takes beside the name of its lease.
+func opBytes(op *fsmpb.WriteOp) uint64 {
+	return uint64(len(op.Key) + len(op.Value) + len(op.ContentType))
 }

@@ -53,10 +53,10 @@ func withKeys(c *fsmpb.Writes) *fsmpb.Writes {
 func (s *State) rememberWrites(c *fsmpb.Writes, all *fsmpb.Outcome) {
 	r := &fsmpb.RequestRecord{Request: &fsmpb.Request{Key: c.Key, UntilMs: c.UntilMs}, Outcome: &fsmpb.Outcome{Index: s.index}}
 	r.GoneMs = s.keepServerMade(r.Request)
-	any := false
+	r.Asked, r.Outcome.Writes = make([]byte, len(c.Writes)*askedBytes), make([]*fsmpb.Outcome, 0, len(c.Writes))
+	any, none := false, &fsmpb.Outcome{}
 	for i, w := range c.Writes {
-		o := &fsmpb.Outcome{} // none
-		r.Asked = append(r.Asked, make([]byte, askedBytes)...)
+		o := none
 		if id := w.Request; id != nil && id.Key == "" && lasting(all.Writes[i]) {
 			o, any = all.Writes[i], true
 			o.Attempt = 1

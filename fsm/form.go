@@ -12,7 +12,7 @@ import (
 // Ceilings that hold whatever a node's flags allow: the core is safe by itself
 // (P15). The edge has lower limits and kinder words.
 const (
-	maxNameBytes = 1 << 16
+	MaxNameBytes = 1 << 16
 	maxTTLMS     = 1 << 40
 	maxGraceMS   = KeepEndedMS // no longer than the record of the name that has it
 	maxOps       = 1 << 16
@@ -57,17 +57,22 @@ func CheckName(name string, limit int) error {
 // HasControl says whether a text that people are shown has control characters, which
 // could move the cursor of their terminal.
 func HasControl(s string) bool {
-	return strings.ContainsFunc(s, func(r rune) bool { return r < 0x20 || r >= 0x7f && r <= 0x9f })
+	for _, r := range s { // strings.ContainsFunc would call a function for each
+		if r < 0x20 || r >= 0x7f && r <= 0x9f {
+			return true
+		}
+	}
+	return false
 }
 
-func nameOK(name string) bool { return CheckName(name, maxNameBytes) == nil }
+func nameOK(name string) bool { return CheckName(name, MaxNameBytes) == nil }
 
 // badAcquire names the field that is wrong; "" if none is.
 func badAcquire(c *fsmpb.Acquire) string {
 	switch {
 	case !nameOK(c.Name):
 		return "name"
-	case c.Holder == "" || len(c.Holder) > maxNameBytes || !utf8.ValidString(c.Holder) || HasControl(c.Holder):
+	case c.Holder == "" || len(c.Holder) > MaxNameBytes || !utf8.ValidString(c.Holder) || HasControl(c.Holder):
 		return "holder"
 	case c.TtlMs == 0 || c.TtlMs > maxTTLMS:
 		return "ttl_ms"

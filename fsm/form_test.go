@@ -30,7 +30,7 @@ func TestP15_CheckName(t *testing.T) {
 // refuses by itself; such an entry moves the index and the clock only.
 func TestP15_MalformedChangesNothing(t *testing.T) {
 	request := &fsmpb.Request{Key: "k", Path: "p"}
-	long := strings.Repeat("x", maxNameBytes+1)
+	long := strings.Repeat("x", MaxNameBytes+1)
 	acquire := func(change func(*fsmpb.Acquire)) *fsmpb.Command {
 		c := &fsmpb.Acquire{Name: "n", Holder: "h", TtlMs: 1, Request: request}
 		change(c)
@@ -109,8 +109,8 @@ func TestP15_MalformedChangesNothing(t *testing.T) {
 // TestP15_AtTheLimits: what is just within the ceilings is accepted.
 func TestP15_AtTheLimits(t *testing.T) {
 	s := New()
-	name := strings.Repeat("n", maxNameBytes)
-	token := mustApply(t, s, 0, acquireOf(name, strings.Repeat("h", maxNameBytes), maxTTLMS)).Token
+	name := strings.Repeat("n", MaxNameBytes)
+	token := mustApply(t, s, 0, acquireOf(name, strings.Repeat("h", MaxNameBytes), maxTTLMS)).Token
 	if o := mustApply(t, s, 0, writeOf(token, putOf(name, "v"))); o.Code != fsmpb.Code_CODE_OK {
 		t.Errorf("write to the longest key: %v", o.Code)
 	}

@@ -142,7 +142,7 @@ func TestP5_BackupWithNumbersAboveItsIndex(t *testing.T) {
 		"value":       {Key: "k", Value: []byte("v"), Watermark: 1},
 		"bad name":    {Key: "a//b", Watermark: 1},
 		"no name":     {Watermark: 1},
-		"long name":   {Key: strings.Repeat("k", maxNameBytes+1), Watermark: 1},
+		"long name":   {Key: strings.Repeat("k", MaxNameBytes+1), Watermark: 1},
 		"half a word": {Key: "\xff", Watermark: 1},
 	} {
 		s := New()

@@ -22,17 +22,16 @@ func (p *place) ServeHTTP(http.ResponseWriter, *http.Request) {}
 // newRouter registers every path. The router only finds a place: it takes the path as it came,
 // and neither cleans nor redirects.
 func newRouter(m *metrics) *mux.Router {
-	r, places := mux.NewRouter().UseEncodedPath().SkipClean(true), map[string]*place{}
+	r, places := mux.NewRouter(), map[string]*place{}
 	for _, o := range operations() {
 		path, rest, named := strings.Cut(o.path, "{")
 		field, verb, _ := strings.Cut(rest, "}")
 		if places[path] == nil {
 			places[path] = &place{prefix: path, field: field, routes: map[string]*route{}}
-			if named {
-				r.PathPrefix(path).Handler(places[path])
-			} else {
-				r.Path(path).Handler(places[path])
-			}
+			r.MatcherFunc(func(r *http.Request, _ *mux.RouteMatch) bool { // Path and PathPrefix would run a regular expression
+				asked, _ := rawTarget(r)
+				return asked == path || named && strings.HasPrefix(asked, path)
+			}).Handler(places[path])
 		}
 		places[path].routes[o.method+verb] = m.route(o.path, o.query, o.need, o.run)
 	}
@@ -62,10 +61,7 @@ func (h *Handler) find(x *exchange) bool {
 	if !h.router.Match(x.r, &match) {
 		return x.refuse(wire.CodeNotFound, "no such path")
 	}
-	p, _ := match.Handler.(*place)
-	if p == nil || !strings.HasPrefix(x.path, p.prefix) { // the router saw through an escape that is not ours to undo
-		return x.refuse(wire.CodeNotFound, "no such path")
-	}
+	p := match.Handler.(*place)
 	name := x.path[len(p.prefix):]
 	if p.prefix == terraformPath {
 		name = x.path[1:]
