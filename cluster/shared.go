@@ -16,9 +16,12 @@ import (
 // wanted the processor at once, Raft's heartbeats would wait behind them.
 const wokenAtOnce = 32
 
-// An entry waits for more requests to join it: at most twice as long as the last entry took, and at most
-// patienceLimit.
-const patienceLimit = 10 * time.Millisecond
+const (
+	// patienceLimit is the longest that an entry waits for more requests to join it.
+	patienceLimit = 10 * time.Millisecond
+	// minCrowd is so many requests that they are unlikely to arrive in time by chance.
+	minCrowd = 16
+)
 
 // shared collects commands of one kind while an entry of theirs is in flight, and puts them
 // into the next one together. An idle cluster commits a lone command at once.
@@ -32,13 +35,14 @@ type shared struct {
 	join func(waiting []*proposal) (*fsmpb.Command, int)
 	wake chan struct{} // buffer of one: it may be time for the next entry
 
-	mu       sync.Mutex  // guards what follows
-	waiting  []*proposal // by rank
-	inFlight int         // entries
-	more     bool        // the last entry had no room for all that waited, so the next one may begin at once
-	answered int         // proposals since nothing was in flight, less those that came since: their clients may come back
-	enough   int         // the next entry begins when so many wait,
-	patience *time.Timer // or when this timer fires
+	mu        sync.Mutex    // guards what follows
+	waiting   []*proposal   // by rank
+	inFlight  int           // entries
+	more      bool          // the last entry had no room for all that waited, so the next one may begin at once
+	answered  int           // proposals since nothing was in flight, less those that came since: their clients may come back
+	enough    int           // the next entry begins when so many wait,
+	patience  *time.Timer   // or when this timer fires
+	extension time.Duration // that timedOut may add to this wait
 }
 
 // A proposal is a command that can share its entry.
@@ -53,12 +57,7 @@ type proposal struct {
 
 func newShared(of class, join func([]*proposal) (*fsmpb.Command, int)) *shared {
 	s := &shared{class: of, join: join, wake: make(chan struct{}, 1)}
-	s.patience = time.AfterFunc(0, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.enough = 0
-		s.signal()
-	})
+	s.patience = time.AfterFunc(0, s.timedOut)
 	return s
 }
 
@@ -116,12 +115,32 @@ func (s *shared) ended(count int, took time.Duration) {
 	defer s.mu.Unlock()
 	s.answered += count
 	if s.inFlight--; s.inFlight == 0 {
+		wait := min(2*took, patienceLimit)
+		s.patience.Reset(wait)
+		s.extension = 0
+		if s.enough >= minCrowd { // they all came in time, or timedOut would have set it to 0
+			s.extension = min(wait, patienceLimit-wait)
+		}
 		s.enough, s.answered = min(len(s.waiting)+s.answered, maxSharedOps), 0
-		s.patience.Reset(min(2*took, patienceLimit))
 		if len(s.waiting) >= s.enough {
 			s.signal()
 		}
 	}
+}
+
+// timedOut ends the wait for more requests. But if a crowd came in time for the last entry and most of it is
+// missing now, the wait is extended once. Answering a crowd can take longer than a commit, and
+// the entry would begin just as the first requests arrive. A few stragglers get no extension.
+func (s *shared) timedOut() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.extension > 0 && len(s.waiting) < s.enough/2 {
+		s.patience.Reset(s.extension)
+		s.extension = 0
+		return
+	}
+	s.enough = 0
+	s.signal()
 }
 
 // due says whether it is time for the next entry.

@@ -165,6 +165,45 @@ func TestAnEntryWaitsForThoseWhoComeBack(t *testing.T) {
 	})
 }
 
+// Only a crowd that came back in time gets the long wait. Few clients, and clients that pause, must not pay for it.
+func TestHowLongAnEntryWaits(t *testing.T) {
+	const took = time.Millisecond
+	for name, tt := range map[string]struct {
+		entries []int         // how many requests come for each
+		want    time.Duration // how long the last one waits
+	}{
+		"a crowd came once":                  {[]int{minCrowd, 1}, 2 * took},
+		"a crowd came back, and is late now": {[]int{minCrowd, minCrowd, 1}, 4 * took},
+		"only a straggler is late":           {[]int{minCrowd, minCrowd, minCrowd - 1}, 2 * took},
+		"a few came back":                    {[]int{minCrowd - 1, minCrowd - 1, 1}, 2 * took},
+		"the last wait timed out":            {[]int{minCrowd + 1, minCrowd + 1, minCrowd, 1}, 2 * took},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newShared(classWrite, joinWrites)
+			<-s.wake
+			entry := func(requests int) (waited time.Duration) {
+				began := time.Now()
+				for range requests {
+					s.add(&proposal{command: &fsmpb.Command{Op: &fsmpb.Command_Write{Write: putOf(rand.Text(), 1)}}})
+				}
+				for !s.due() {
+					<-s.wake
+				}
+				taken, _, _ := s.take()
+				s.ended(len(taken), took)
+				return time.Since(began)
+			}
+			var got time.Duration
+			for _, requests := range tt.entries {
+				got = entry(requests)
+			}
+			if got != tt.want {
+				t.Errorf("%s: the last entry waited %s, want %s", name, got, tt.want)
+			}
+		})
+	}
+}
+
 // A key has one version for each write of it, so writes that name the same key have an entry each.
 // A version that is only checked counts as well.
 func TestWritesOfAKeyShareNoEntry(t *testing.T) {
