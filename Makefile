@@ -7,13 +7,13 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 TOOL_TESTS := ^Test(Terraform|P4_TerraformWhileLeadersAreKilled|WebPage.*|DebianPackage|ReleaseIsReproducible)$$
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 
-.PHONY: help build run cluster kill-leaders test race lint fuzz bench chaos generate module clean cuts sim planted databases deb release integrations
+.PHONY: help build run cluster kill-leaders test race lint fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/fencepost
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags=-s -o $(BIN) ./cmd/fencepost
+	CGO_ENABLED=0 $(GO) build -trimpath -pgo=cmd/fencepost/cpu.pgo -ldflags=-s -o $(BIN) ./cmd/fencepost
 
 run: build ## run a three-node cluster in one process, on 127.0.0.1:7001 to 7003
 	$(BIN) dev
@@ -53,6 +53,9 @@ bench: build ## speed, memory with 100,000 leases, and outage after kill -9: thr
 	scripts/bench.sh
 	scripts/bench.sh --hold 100000 --works acquire-release,write --clients 64
 	$(GO) run ./scripts/killleaders -for 20s
+
+pgo: build ## record a new CPU profile, by which the compiler optimizes 'make build' (two minutes)
+	scripts/pgo.sh
 
 chaos: build ## kill, stop, cut off and confuse three nodes under load, and check every answer (NEMESIS=N1,N6 HITS=20)
 	scripts/chaos.sh

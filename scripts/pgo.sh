@@ -1,0 +1,26 @@
+#!/usr/bin/env bash
+# Records cmd/fencepost/cpu.pgo, the CPU profile for Go's profile-guided optimization: three nodes
+# under "fencepost bench". Run it with "make pgo": that build keeps your paths out of the profile.
+#
+# Environment: BASE_PPROF (6061), the first of three free ports.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+work=$(mktemp -d)
+pids=()
+cluster() { FENCEPOST_DIR=$work/cluster FENCEPOST_BIN=$PWD/bin/fencepost scripts/cluster.sh "$@"; }
+trap 'kill "${pids[@]}" 2>/dev/null || true; cluster stop || true; rm -rf "$work"' EXIT
+
+endpoints=$(BASE_HTTP=auto cluster start 3)
+for i in 1 2 3; do
+  address=127.0.0.1:$((${BASE_PPROF:-6061} + i - 1))
+  FENCEPOST_PPROF_ADDR=$address cluster restart "n$i"
+  curl -fsS --max-time 120 -o "$work/n$i.pprof" "http://$address/debug/pprof/profile?seconds=100" &
+  pids+=($!)
+done
+bin/fencepost bench --endpoints "$endpoints" --works acquire-release,renew,write,read --clients 64,256 --duration 12s
+for pid in "${pids[@]}"; do wait "$pid"; done
+pids=()
+# Naming the program replaces its absolute path in the profile.
+go tool pprof -proto -symbolize=none bin/fencepost "$work"/n?.pprof >"$work/cpu.pgo"
+mv "$work/cpu.pgo" cmd/fencepost/cpu.pgo
