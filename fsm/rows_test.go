@@ -91,6 +91,13 @@ func TestRowsFillTheirBlocks(t *testing.T) {
 	}
 }
 
+// evictAll empties the cache, so that the next reads come from the rows.
+func (t *table[T]) evictAll() {
+	for slot := range t.cache {
+		t.evict(slot)
+	}
+}
+
 // A lease with two holders is kept whole, be it that it has only one slot: no entry makes one, but a snapshot could have it.
 func TestTableOfAnOddLease(t *testing.T) {
 	leases := newLeases()
@@ -100,6 +107,7 @@ func TestTableOfAnOddLease(t *testing.T) {
 			want.Holders = append(want.Holders, &Holder{Grant: &Grant{Lease: "l", Token: uint64(i + 1)}})
 		}
 		leases.Set("l", want)
+		leases.evictAll()
 		if got, _ := leases.Copy(new(leaseParts).read).Get("l"); got.digest() != want.digest() || len(got.Holders) != holders {
 			t.Errorf("got %d holders, want %d", len(got.Holders), holders)
 		}
@@ -113,6 +121,7 @@ func TestTableOfLargeRecords(t *testing.T) {
 	for _, size := range []int{0, 1, maxPackedValue, maxPackedValue + 1, 1 << 20, 3, 1 << 20} {
 		want := &Key{Key: "k", Present: true, Value: []byte(strings.Repeat("v", size)), Version: 7, Token: 6, Watermark: 8, Lease: "l", ContentType: "text/plain"}
 		keys.Set("k", want)
+		keys.evictAll()
 		got, ok := keys.Copy(new(Key).read).Get("k")
 		if !ok || got.digest() != want.digest() || keys.Len() != 1 || keys.whole.Len() != map[bool]int{true: 1}[size > maxPackedValue] {
 			t.Errorf("%d bytes: got %v, want them; %d rows, %d whole", size, ok, keys.Len(), keys.whole.Len())

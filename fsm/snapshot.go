@@ -31,7 +31,7 @@ var ErrBadSnapshot = errors.New("damaged or foreign snapshot")
 // it was taken from goes on applying.
 type Snapshot struct{ s *State }
 
-// Snapshot takes one in a time that doesn't grow with the state: the trees are copied on write.
+// Snapshot takes one in constant time: the trees are copied on write.
 // Like Apply, it must not run beside readers.
 func (s *State) Snapshot() *Snapshot {
 	c := *s

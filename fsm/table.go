@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/tidwall/btree"
 
@@ -15,7 +16,7 @@ const cachedRecords = 4096
 //
 // A record that has just changed will probably change again, so the table has a write-back cache.
 // Every record has a row, but the row of a cached record may be out of date. It is packed again when
-// the record leaves the cache, or the table is copied. Reads change nothing, so they can run concurrently.
+// the record leaves the cache. Reads change nothing, so they can run concurrently.
 type table[T any] struct {
 	rows  rows
 	whole *btree.Map[string, *T] // the few that can't be packed, whose rows are empty
@@ -82,15 +83,14 @@ func (t *table[T]) Set(name string, v *T) {
 	case isCached:
 		t.cache[i].record, t.cache[i].dirty = v, true
 	case t.store(name, v):
-		t.writeBack(t.oldest)
-		t.uncache(t.oldest)
+		t.evict(t.oldest)
 		t.cache[t.oldest], t.slots[name] = cached[T]{name: name, record: v}, t.oldest
 		t.oldest = (t.oldest + 1) % len(t.cache)
 	}
 }
 
 // store writes the row of a record. It returns false if the record can't be packed and is kept whole.
-// Such a record must not be cached: after its next change, both large versions would be in memory.
+// What is in whole is never cached too: after its next change, two large versions would be in memory.
 func (t *table[T]) store(name string, v *T) (isPacked bool) {
 	t.next = t.next[:0]
 	t.pack(&t.next, v)
@@ -103,13 +103,12 @@ func (t *table[T]) store(name string, v *T) (isPacked bool) {
 	return len(t.next) > 0
 }
 
-// writeBack brings the row of a cached record up to date.
-func (t *table[T]) writeBack(slot int) {
-	c := &t.cache[slot]
-	if c.dirty && !t.store(c.name, c.record) {
-		t.uncache(slot)
+// evict writes the record in a slot back, and frees the slot.
+func (t *table[T]) evict(slot int) {
+	if c := t.cache[slot]; c.dirty {
+		t.store(c.name, c.record)
 	}
-	c.dirty = false
+	t.uncache(slot)
 }
 
 // uncache frees a slot without writing its record back.
@@ -136,14 +135,17 @@ func (t *table[T]) Len() int { return t.rows.Len() }
 
 func (t *table[T]) Last() string { return t.rows.Last() }
 
-// Copy returns a read-only copy. It writes the cache back, and the trees are copied on write, so a large table
-// takes no longer than a small one. If read uses the same memory each time, a record of the copy is only
-// valid until the next one is read.
+// Copy returns a read-only copy. The trees are copied on write. Records whose rows are out of date come from
+// a clone of the cache: writing them back here would stop the node for milliseconds.
+// If read uses the same memory each time, a record of the copy is only valid until the next one is read.
 func (t *table[T]) Copy(read func(name, row string) *T) *table[T] {
-	for slot := range t.cache {
-		t.writeBack(slot)
+	slots := make(map[string]int, len(t.cache))
+	for i, c := range t.cache {
+		if c.dirty {
+			slots[c.name] = i
+		}
 	}
-	return &table[T]{rows: t.rows.Copy(), whole: t.whole.Copy(), read: read}
+	return &table[T]{rows: t.rows.Copy(), whole: t.whole.Copy(), read: read, cache: slices.Clone(t.cache), slots: slots}
 }
 
 // packed are the fields of a record, one behind the other. A table's rows are made of it.
