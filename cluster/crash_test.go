@@ -93,9 +93,14 @@ func TestP14_ACrashBetweenSnapshotAndLog(t *testing.T) {
 			}
 			victim := s.nodes[rnd.IntN(3)]
 			time.Sleep(time.Duration(rnd.IntN(40)) * time.Millisecond)
-			if round%2 == 0 {
+			switch round % 4 {
+			case 0, 2:
 				f := victim.member.Load().raft.Snapshot()
 				wg.Go(func() { _ = f.Error() }) // the crash may come first
+			case 3:
+				if err := victim.member.Load().raft.Snapshot().Error(); err != nil {
+					t.Logf("round %d has no snapshot: %v", round, err)
+				}
 			}
 			victim.crash()
 			time.Sleep(time.Duration(rnd.IntN(200)) * time.Millisecond)
