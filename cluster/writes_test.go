@@ -167,13 +167,13 @@ func TestAnEntryWaitsForThoseWhoComeBack(t *testing.T) {
 
 // Only a crowd that came back in time gets the long wait. Few clients, and clients that pause, must not pay for it.
 func TestHowLongAnEntryWaits(t *testing.T) {
-	const took = time.Millisecond
+	const took = 3 * time.Millisecond
 	for name, tt := range map[string]struct {
 		entries []int         // how many requests come for each
 		want    time.Duration // how long the last one waits
 	}{
 		"a crowd came once":                  {[]int{minCrowd, 1}, 2 * took},
-		"a crowd came back, and is late now": {[]int{minCrowd, minCrowd, 1}, 4 * took},
+		"a crowd came back, and is late now": {[]int{minCrowd, minCrowd, 1}, patienceLimit},
 		"only a straggler is late":           {[]int{minCrowd, minCrowd, minCrowd - 1}, 2 * took},
 		"a few came back":                    {[]int{minCrowd - 1, minCrowd - 1, 1}, 2 * took},
 		"the last wait timed out":            {[]int{minCrowd + 1, minCrowd + 1, minCrowd, 1}, 2 * took},

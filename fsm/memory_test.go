@@ -5,9 +5,11 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"runtime"
+	"strconv"
 	"testing"
 
 	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/wire"
 )
 
 // memoryPerPair is what the state needs for one lease with one key, and how much more it needs as
@@ -56,13 +58,13 @@ func fill(tb testing.TB, s *State, pairs int) {
 		name := fmt.Sprintf("job/%07d", i*7919%pairs) // in no order
 		acquire := acquireOf(name, "worker-1", 3_600_000)
 		id := request("POST /v1/leases/" + name + "/acquire")
-		id.Key = fmt.Sprint(rand.Text(), ServerKeyMark, until)
+		id.Key = wire.NewExpiringKey(until)
 		acquire.GetAcquire().Request = id
 		put := writeOf(apply(now, acquire).Token, putOf(name+"/state", "done")).GetWrite()
 		put.Request = request("PUT /v1/kv/" + name + "/state")
 		writes.Writes = append(writes.Writes, put)
 		if len(writes.Writes) == together {
-			writes.Key, writes.UntilMs = rand.Text(), until
+			writes.Key, writes.UntilMs = strconv.FormatUint(until, 36)+rand.Text(), until
 			apply(now, &fsmpb.Command{Op: &fsmpb.Command_Writes{Writes: writes}})
 			writes = &fsmpb.Writes{}
 		}

@@ -2,10 +2,10 @@ package fsm
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/wire"
 )
 
 // someLongKeys are in their order.
@@ -45,7 +45,7 @@ func TestP14_ShortKeys(t *testing.T) {
 			}
 		}
 	}
-	if short := shorten(strings.Repeat("A", 26) + ".fencepost-until-100000\x00POST /v1/leases/job/1/acquire\x00"); len(short) > 48 {
+	if short := shorten(wire.NewExpiringKey(100_000) + "\x00POST /v1/leases/job/1/acquire\x00"); len(short) > 48 {
 		t.Errorf("the key of an acquire takes %d bytes", len(short))
 	}
 }
