@@ -120,7 +120,7 @@ func grows(s *fsm.State, w *fsmpb.Write) (bytes uint64) {
 	return bytes
 }
 
-// opBytes is what a key takes beside the name of its lease.
+// opBytes is what a key takes, not counting the name of its lease.
 func opBytes(op *fsmpb.WriteOp) uint64 {
 	return uint64(len(op.Key) + len(op.Value) + len(op.ContentType))
 }

@@ -19,7 +19,7 @@ const wokenAtOnce = 32
 const (
 	// patienceLimit is the longest that an entry waits for more requests to join it.
 	patienceLimit = 10 * time.Millisecond
-	// minCrowd is so many requests that they are unlikely to arrive in time by chance.
+	// minCrowd is the least number of clients for which a wait is extended: see timedOut.
 	minCrowd = 16
 )
 
@@ -42,7 +42,7 @@ type shared struct {
 	answered  int           // proposals since nothing was in flight, less those that came since: their clients may come back
 	enough    int           // the next entry begins when so many wait,
 	patience  *time.Timer   // or when this timer fires
-	extension time.Duration // that timedOut may add to this wait
+	extension time.Duration // how much longer this wait may become when the timer fires; 0: no longer
 }
 
 // A proposal is a command that can share its entry.
@@ -118,7 +118,7 @@ func (s *shared) ended(count int, took time.Duration) {
 		wait := min(2*took, patienceLimit)
 		s.patience.Reset(wait)
 		s.extension = 0
-		if s.enough >= minCrowd { // they all came in time, or timedOut would have set it to 0
+		if s.enough >= minCrowd { // still the value of the last wait, or 0 if that timed out
 			s.extension = min(wait, patienceLimit-wait)
 		}
 		s.enough, s.answered = min(len(s.waiting)+s.answered, maxSharedOps), 0

@@ -12,7 +12,7 @@ import (
 // Ceilings that hold whatever a node's flags allow: the core is safe by itself
 // (P15). The edge has lower limits and kinder words.
 const (
-	MaxNameBytes = 1 << 16
+	MaxNameBytes = 1 << 16 // no name in a State is longer
 	maxTTLMS     = 1 << 40
 	maxGraceMS   = KeepEndedMS // no longer than the record of the name that has it
 	maxOps       = 1 << 16

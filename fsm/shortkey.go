@@ -8,9 +8,9 @@ import (
 
 // requestKey tells requests apart by their key, what they were sent to, and
 // whose they are. No part can contain the separator: principals and paths have
-// no control characters, keys are visible ASCII. The key comes first because two keys
-// differ in their first bytes, and those that we make begin with their time. The result
-// is kept for as long as a lease is held, and so it is shortened.
+// no control characters, keys are visible ASCII. The key comes first, so that requests
+// whose keys we made are sorted by time. The result is kept for as long as a lease is held,
+// and so it is shortened.
 func requestKey(principal string, r *fsmpb.Request) shortKey {
 	return shorten(r.Key + "\x00" + r.Path + "\x00" + principal)
 }

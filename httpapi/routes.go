@@ -19,8 +19,8 @@ type place struct {
 // ServeHTTP makes a place something that the router can find; it is not called.
 func (p *place) ServeHTTP(http.ResponseWriter, *http.Request) {}
 
-// newRouter registers every path. The router only finds a place: it takes the path as it came,
-// and neither cleans nor redirects.
+// newRouter registers every path. Only call Match on the router: its ServeHTTP would clean paths
+// and redirect, and names must stay as they came.
 func newRouter(m *metrics) *mux.Router {
 	r, places := mux.NewRouter(), map[string]*place{}
 	for _, o := range operations() {

@@ -17,4 +17,4 @@ grep -rlIF --exclude-dir=.git --exclude-dir=bin --exclude-dir=.cluster "$old" . 
   s{(require[ =])\Q$ENV{OLD}\E([@ ]v0)}{$1$ENV{NEW}$2}g;
   s{(replace[ =])\Q$ENV{OLD}\E( =>|=)}{$1$ENV{NEW}$2}g'
 gofmt -w $(grep -rl --include='*.go' "\"$new/" . | grep -v '\.pb\.go$')
-echo "The module is $new now. Look at 'git diff', and run 'make test'."
+echo "The module is $new now. Look at 'git diff', and run 'make pgo test'."

@@ -23,7 +23,8 @@ const (
 // the clock.
 const KeyUntilMark = ".fencepost-until-"
 
-// NewExpiringKey makes such a key. It also begins with the time, which nobody parses. Nodes keep
+// NewExpiringKey makes an Idempotency-Key that can be used until untilMS: see [KeyUntilMark].
+// The key also begins with that time, which nobody parses. Nodes keep
 // requests sorted by key, so new ones land next to each other, in memory that the processor has cached.
 func NewExpiringKey(untilMS uint64) string {
 	return strconv.FormatUint(untilMS, 36) + rand.Text() + KeyUntilMark + strconv.FormatUint(untilMS, 10)
