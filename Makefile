@@ -12,7 +12,7 @@ PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-# A profile named default.pgo would apply to every "go build", and the tests would compile all packages once more.
+# The profile is not named default.pgo: Go would then use it for tests too, and compile every package twice.
 build: ## build bin/fencepost
 	CGO_ENABLED=0 $(GO) build -trimpath -pgo=cmd/fencepost/cpu.pgo -ldflags=-s -o $(BIN) ./cmd/fencepost
 

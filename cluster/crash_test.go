@@ -97,7 +97,7 @@ func TestP14_ACrashBetweenSnapshotAndLog(t *testing.T) {
 			case 0, 2:
 				f := victim.member.Load().raft.Snapshot()
 				wg.Go(func() { _ = f.Error() }) // the crash may come first
-			case 3:
+			case 3: // let the snapshot finish, so that some nodes certainly restart from one
 				if err := victim.member.Load().raft.Snapshot().Error(); err != nil {
 					t.Logf("round %d has no snapshot: %v", round, err)
 				}

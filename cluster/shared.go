@@ -42,7 +42,7 @@ type shared struct {
 	answered  int           // proposals since nothing was in flight, less those that came since: their clients may come back
 	enough    int           // the next entry begins when so many wait,
 	patience  *time.Timer   // or when this timer fires
-	extension time.Duration // how much longer this wait may become when the timer fires; 0: no longer
+	extension time.Duration // extra time that this wait may get when the timer fires
 }
 
 // A proposal is a command that can share its entry.

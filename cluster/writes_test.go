@@ -167,16 +167,18 @@ func TestAnEntryWaitsForThoseWhoComeBack(t *testing.T) {
 
 // Only a crowd that came back in time gets the long wait. Few clients, and clients that pause, must not pay for it.
 func TestHowLongAnEntryWaits(t *testing.T) {
-	const took = 3 * time.Millisecond
+	const ms = time.Millisecond
 	for name, tt := range map[string]struct {
 		entries []int         // how many requests come for each
+		took    time.Duration // how long each takes to commit
 		want    time.Duration // how long the last one waits
 	}{
-		"a crowd came once":                  {[]int{minCrowd, 1}, 2 * took},
-		"a crowd came back, and is late now": {[]int{minCrowd, minCrowd, 1}, patienceLimit},
-		"only a straggler is late":           {[]int{minCrowd, minCrowd, minCrowd - 1}, 2 * took},
-		"a few came back":                    {[]int{minCrowd - 1, minCrowd - 1, 1}, 2 * took},
-		"the last wait timed out":            {[]int{minCrowd + 1, minCrowd + 1, minCrowd, 1}, 2 * took},
+		"a crowd came once":                  {[]int{minCrowd, 1}, ms, 2 * ms},
+		"a crowd came back, and is late now": {[]int{minCrowd, minCrowd, 1}, ms, 4 * ms},
+		"the long wait has a limit":          {[]int{minCrowd, minCrowd, 1}, 3 * ms, patienceLimit},
+		"only a straggler is late":           {[]int{minCrowd, minCrowd, minCrowd - 1}, ms, 2 * ms},
+		"a few came back":                    {[]int{minCrowd - 1, minCrowd - 1, 1}, ms, 2 * ms},
+		"the last wait timed out":            {[]int{minCrowd + 1, minCrowd + 1, minCrowd, 1}, ms, 2 * ms},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newShared(classWrite, joinWrites)
@@ -190,7 +192,7 @@ func TestHowLongAnEntryWaits(t *testing.T) {
 					<-s.wake
 				}
 				taken, _, _ := s.take()
-				s.ended(len(taken), took)
+				s.ended(len(taken), tt.took)
 				return time.Since(began)
 			}
 			var got time.Duration

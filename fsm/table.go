@@ -90,7 +90,7 @@ func (t *table[T]) Set(name string, v *T) {
 }
 
 // store writes the row of a record. It returns false if the record can't be packed and is kept whole.
-// What is in whole is never cached too: after its next change, two large versions would be in memory.
+// Set does not add such a record to the cache: after its next change, two large versions would be in memory.
 func (t *table[T]) store(name string, v *T) (isPacked bool) {
 	t.next = t.next[:0]
 	t.pack(&t.next, v)
