@@ -2,7 +2,7 @@
 # "fencepost": see prometheus.yaml.
 #
 # A runbook_url is a path in this repository. Put the address of your copy in front of it:
-#   sed -i 's|docs/operations.md|https://git.example.com/fencepost/blob/main/&|' alerts.yaml
+#   sed -i 's|docs/operations/|https://git.example.com/fencepost/blob/main/&|' alerts.yaml
 groups:
   - name: fencepost
     rules:
@@ -13,33 +13,33 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No node of {{ $labels.job }} knows a leader. Nothing can be acquired, renewed or written.
-          runbook_url: docs/operations.md#no-leader
+          runbook_url: docs/operations/runbook.md#no-leader
       - alert: FencepostQuorumAtRisk
         expr: max by (job) (fencepost_spare_voters) < 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: If one more node of {{ $labels.job }} fails, the cluster stops.
-          runbook_url: docs/operations.md#a-node-is-down
+          runbook_url: docs/operations/runbook.md#a-node-is-down
       - alert: FencepostCommitsSlow
         expr: histogram_quantile(0.99, sum by (job, le) (rate(fencepost_commit_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: One write in a hundred takes longer than {{ $value | humanizeDuration }}.
-          runbook_url: docs/operations.md#writes-are-slow-or-hang
+          runbook_url: docs/operations/runbook.md#writes-are-slow-or-hang
       - alert: FencepostDiskFull
         expr: fencepost_disk_full == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no room on its disk for the log."
-          runbook_url: docs/operations.md#the-disk-is-full
+          runbook_url: docs/operations/runbook.md#the-disk-is-full
       - alert: FencepostCertificateExpires
         expr: fencepost_certificate_expires_seconds < 86400
         labels: {severity: critical}
         annotations:
           summary: The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
-          runbook_url: docs/operations.md#expired-certificates
+          runbook_url: docs/operations/tls.md#expired-certificates
 
       # These can wait until the morning.
       - alert: FencepostNodeDown
@@ -48,13 +48,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Prometheus can't reach {{ $labels.instance }}.
-          runbook_url: docs/operations.md#a-node-is-down
+          runbook_url: docs/operations/runbook.md#a-node-is-down
       - alert: FencepostLeaderChanges
         expr: max by (job) (increase(fencepost_leader_changes_total[30m])) > 6
         labels: {severity: warning}
         annotations:
           summary: The leader has changed {{ $value | humanize }} times in half an hour.
-          runbook_url: docs/operations.md#the-leader-keeps-changing
+          runbook_url: docs/operations/runbook.md#the-leader-keeps-changing
       - alert: FencepostDiskFillingUp
         # What a node may still need: one more snapshot, and three times as much log.
         expr: fencepost_disk_free_bytes < 4 * fencepost_data_bytes + 1e9
@@ -62,33 +62,33 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has only {{ $value | humanize1024 }}B of disk space left."
-          runbook_url: docs/operations.md#the-disk-is-full
+          runbook_url: docs/operations/runbook.md#the-disk-is-full
       - alert: FencepostSnapshotsFail
         expr: increase(fencepost_snapshots_failed_total[30m]) > 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} can't take snapshots, so its log grows."
-          runbook_url: docs/operations.md#the-disk-is-full
+          runbook_url: docs/operations/runbook.md#the-disk-is-full
       - alert: FencepostCertificateExpires
         expr: fencepost_certificate_expires_seconds < 7 * 86400
         labels: {severity: warning}
         annotations:
           summary: The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
-          runbook_url: docs/operations.md#expired-certificates
+          runbook_url: docs/operations/tls.md#expired-certificates
       - alert: FencepostQueueStuck
         # Standbys wait for ever, and that is normal. So this looks for queues that have become longer for good.
         expr: max by (job) (min_over_time(fencepost_waiters[1h])) > max by (job) (max_over_time(fencepost_waiters[1h] offset 2h))
         labels: {severity: warning}
         annotations:
           summary: For an hour, more requests have waited for leases than before.
-          runbook_url: docs/operations.md#a-lease-is-never-released
+          runbook_url: docs/operations/runbook.md#a-lease-is-never-released
       - alert: FencepostNearlyFull
         expr: max by (job, limit) (fencepost_limit_used_ratio) > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of --{{ $labels.limit }} is used. At 100 %, requests are refused."
-          runbook_url: docs/operations.md#clients-are-refused
+          runbook_url: docs/operations/runbook.md#clients-are-refused
       - alert: FencepostRequestsRefused
         expr: |
           sum by (job) (rate(fencepost_http_request_seconds_count{route=~"/v1/.*", code=~"401|403|429|503"}[5m]))
@@ -97,7 +97,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests are refused."
-          runbook_url: docs/operations.md#clients-are-refused
+          runbook_url: docs/operations/runbook.md#clients-are-refused
       - alert: FencepostLateWrites
         # All nodes have the same number, but one that has just started may be behind.
         expr: |
@@ -106,4 +106,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} writes with an outdated token were refused in 15 minutes."
-          runbook_url: docs/operations.md#late-writes-are-refused
+          runbook_url: docs/operations/runbook.md#late-writes-are-refused

@@ -6,8 +6,8 @@ server:
   peers: [http://10.0.0.1:7001, http://10.0.0.2:7001, http://10.0.0.3:7001]
   expect: 3
   log-json: true
-  auth-file: /etc/fencepost/auth.yaml # who may use the cluster: docs/security.md
-# TLS (docs/operations.md, "TLS and certificates"); --peers are https then:
+  auth-file: /etc/fencepost/auth.yaml # who may use the cluster: docs/operations/security.md
+# TLS (docs/operations/tls.md); --peers are https then:
 #  tls-client-ca: /etc/fencepost/api-ca.crt
 #  raft-tls-cert: /etc/fencepost/raft-n1.crt
 #  raft-tls-key: /etc/fencepost/raft-n1.key

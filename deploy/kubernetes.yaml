@@ -6,7 +6,7 @@
 #   kubectl apply -f deploy/kubernetes.yaml
 #
 # For five nodes, change replicas, --peers and --expect before the first start.
-# Programs in the same namespace reach it at http://fencepost:7001. Traffic is not encrypted: see docs/operations.md.
+# Programs in the same namespace reach it at http://fencepost:7001. Traffic is not encrypted: see docs/operations/tls.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -27,7 +27,7 @@ var (
 // promises.md has a section for each promise, and the code, tests and planted bugs that
 // a section names exist.
 func TestPromisesNameWhatExists(t *testing.T) {
-	page := read(t, "promises.md")
+	page := read(t, "reference/promises.md")
 	starts := promise.FindAllStringSubmatchIndex(page, -1)
 	if len(starts) != promises {
 		t.Fatalf("%d promises have a section, want %d", len(starts), promises)
@@ -78,7 +78,7 @@ var (
 // Each link of the documentation to one of our files leads to a file, and to a heading in it.
 func TestLinksLeadSomewhere(t *testing.T) {
 	var pages []string
-	for _, pattern := range []string{"*.md", "recipes/*.md", "../*.md"} {
+	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md", "../*.md"} {
 		found, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

@@ -74,7 +74,7 @@ func fill(tb testing.TB, s *State, pairs int) {
 	}
 }
 
-// TestMemoryOfALease: operators plan with the figures in docs/performance.md. So few leases take more, because many
+// TestMemoryOfALease: operators plan with the figures in docs/operations/performance.md. So few leases take more, because many
 // of them are in the cache.
 func TestMemoryOfALease(t *testing.T) {
 	if pair, requests := memoryPerPair(t, 10_000); pair > 450 || requests > 350 {

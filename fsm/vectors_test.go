@@ -97,7 +97,7 @@ func vectorDirs(t *testing.T) (dirs []string) {
 	}
 	found, err := filepath.Glob(formatDir + "/[0-9]*")
 	if err != nil || len(found) != len(dirs) {
-		t.Fatalf("%s has the vectors of %d versions, and this program understands %d: see docs/architecture.md, \"Upgrades\"", formatDir, len(found), Understands)
+		t.Fatalf("%s has the vectors of %d versions, and this program understands %d: see docs/internals/log-format.md", formatDir, len(found), Understands)
 	}
 	return dirs
 }

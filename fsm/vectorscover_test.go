@@ -58,7 +58,7 @@ func TestP14_VectorsHaveTheWholeSchema(t *testing.T) {
 		case never && ok:
 			t.Errorf("%s is in the vectors, and is said to be never in them", name)
 		case !never && !ok:
-			t.Errorf("%s is in no vector: add it to %s, and see docs/architecture.md, \"Upgrades\"", name, filepath.Join(formatDir, "story.txt"))
+			t.Errorf("%s is in no vector: add it to %s, and see docs/internals/log-format.md", name, filepath.Join(formatDir, "story.txt"))
 		case ok && since(name) != uint32(version):
 			t.Errorf("%s came with version %d, and the table says %d", name, version, since(name))
 		}

@@ -10,7 +10,7 @@ import (
 
 // Understands is the newest command version that this code can apply. Members
 // announce it (fsmpb.Node), and a leader proposes nothing that one of them would
-// have to stop at. How a version is added: docs/architecture.md, "Upgrades".
+// have to stop at. How a version is added: docs/internals/log-format.md.
 const Understands = 1
 
 // ErrUnknown is in the chain of every error about an entry or a snapshot that

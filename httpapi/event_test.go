@@ -16,7 +16,7 @@ func TestP13_EveryKindOfEventIsKnown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	docs, err := os.ReadFile("../docs/architecture.md")
+	docs, err := os.ReadFile("../docs/internals/architecture.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func TestP13_EveryKindOfEventIsKnown(t *testing.T) {
 		}
 		explained[c.value] = c.comment != ""
 		if row := "| `" + c.value + "` | " + c.comment + " |\n"; !strings.Contains(string(docs), row) {
-			t.Errorf("the table of events in docs/architecture.md lacks this row:\n%s", row)
+			t.Errorf("the table of events in docs/internals/architecture.md lacks this row:\n%s", row)
 		}
 	}
 	kinds := regexp.MustCompile(`(?m)^\s+Event\w+\s+EventKind = "(\w+)"`).FindAllSubmatch(source, -1)

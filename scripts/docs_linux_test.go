@@ -51,10 +51,10 @@ func TestDocumentedCommands(t *testing.T) {
 		ran++
 		t.Run(link[1], func(t *testing.T) {
 			prepare := startCluster
-			if page == "docs/databases.md" {
+			if page == "docs/guide/databases.md" {
 				prepare += startPostgres(t)
 			}
-			if page == "docs/terraform.md" {
+			if page == "docs/guide/terraform.md" {
 				prepare += copyTerraform(t)
 			}
 			runPage(t, dir, page, prepare)
@@ -68,7 +68,7 @@ func TestDocumentedCommands(t *testing.T) {
 // The container of the Kubernetes recipe makes its report, does nothing while another pod has the
 // lease, and makes one again after that.
 func TestKubernetesRecipe(t *testing.T) {
-	page, err := os.ReadFile("../docs/recipes/kubernetes.md")
+	page, err := os.ReadFile("../docs/guide/recipes/kubernetes.md")
 	if err != nil {
 		t.Fatal(err)
 	}

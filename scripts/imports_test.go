@@ -57,7 +57,7 @@ func TestImportsPointOneWay(t *testing.T) {
 		}
 		from := layerOf(strings.TrimPrefix(filepath.ToSlash(file), "../"))
 		if from == "" {
-			t.Errorf("%s is in no layer: add its directory to layers, and to docs/architecture.md", file)
+			t.Errorf("%s is in no layer: add its directory to layers, and to docs/internals/architecture.md", file)
 			return nil
 		}
 		checked[from] = true

@@ -36,7 +36,7 @@ func TestModuleIsRenamedEverywhere(t *testing.T) {
 	}
 	// The example on the page about Go, which still needs the replace until there is a release.
 	script := filepath.Join(t.TempDir(), "example")
-	page, err := os.ReadFile(filepath.Join(dir, "docs/go.md"))
+	page, err := os.ReadFile(filepath.Join(dir, "docs/guide/go.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

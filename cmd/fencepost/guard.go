@@ -35,7 +35,7 @@ fails if a newer token was used before:
 
 For MariaDB it is CALL fencepost_guard(...), for SQLite INSERT INTO fencepost_guard
 VALUES (...). With --protect, the table can't be changed without that call. The rules are
-in docs/databases.md.`,
+in docs/guide/databases.md.`,
 		Args: arguments(0),
 		RunE: func(*cobra.Command, []string) error {
 			if dialect == "" {

@@ -24,7 +24,7 @@ func TestMonitoredMetricsExist(t *testing.T) {
 	for _, m := range regexp.MustCompile(`(?m)^(?:# TYPE )?(\w+)`).FindAllStringSubmatch(scrape, -1) {
 		found[m[1]] = true
 	}
-	for _, path := range []string{"../../deploy/alerts.yaml", "../../deploy/grafana.json", "../../docs/operations.md"} {
+	for _, path := range []string{"../../deploy/alerts.yaml", "../../deploy/grafana.json", "../../docs/operations/runbook.md"} {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)

@@ -31,7 +31,7 @@ This is the last resort: writes that this node does not have are lost. Before yo
   2. Choose the one with the newest log ('fencepost debug log' shows the last entry).
   3. Copy its data directory.
 
-docs/operations.md has every step. Afterwards:
+docs/operations/recovery.md has every step. Afterwards:
 
   - All keys of that node are there.
   - All leases are over. Each name stays blocked until its last holder's time is up.

@@ -66,12 +66,12 @@ func (c *processes) asWritten(line string) (output string) {
 }
 
 // The cluster goes on past the survivor, a resource outside remembers the greatest
-// token, and the other two are lost. Recovered as docs/operations.md says, line by
+// token, and the other two are lost. Recovered as docs/operations/recovery.md says, line by
 // line: all new tokens are above all old ones, those that the survivor never saw
 // too; old holders and old tokens are refused on every key; a former member that is not
 // wiped gets in nowhere; wiped ones join, and any two of the three serve.
 func TestP1_P5_RecoverFromASurvivorThatLagged(t *testing.T) {
-	lines := consoleLines(t, "../../docs/operations.md", "Recovery from one survivor")
+	lines := consoleLines(t, "../../docs/operations/recovery.md", "Steps")
 	c := startProcesses(t, 3)
 	lagged := c.nodes[2]
 	eventually(t, "the survivor knows all members", func() bool {
@@ -102,7 +102,7 @@ func TestP1_P5_RecoverFromASurvivorThatLagged(t *testing.T) {
 				return output
 			}
 		}
-		t.Fatalf("docs/operations.md has no more %q", last)
+		t.Fatalf("docs/operations/recovery.md has no more %q", last)
 		return ""
 	}
 	said := until("fencepost recover --data-dir /var/lib/fencepost")

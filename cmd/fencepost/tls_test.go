@@ -19,13 +19,13 @@ import (
 	"fencepost/scripts/testtools"
 )
 
-// documentedCertificates runs the lines of docs/operations.md that make certificates,
+// documentedCertificates runs the lines of docs/operations/tls.md that make certificates,
 // for nodes on loopback.
 func documentedCertificates(t *testing.T, dir string) {
 	t.Helper()
 	testtools.Need(t, "openssl")
 	var script []string
-	for _, line := range consoleLines(t, "../../docs/operations.md", "TLS and certificates") {
+	for _, line := range consoleLines(t, "../../docs/operations/tls.md", "Create certificates") {
 		script = append(script, strings.TrimPrefix(line, "ca$ "))
 	}
 	text := regexp.MustCompile(`10\.0\.0\.\d`).ReplaceAllString(strings.Join(script, "\n"), "127.0.0.1")
@@ -40,7 +40,7 @@ func documentedCertificates(t *testing.T, dir string) {
 // same lines, and puts each in its place.
 func replaceCertificates(t *testing.T, dir string) {
 	t.Helper()
-	lines := consoleLines(t, "../../docs/operations.md", "TLS and certificates")
+	lines := consoleLines(t, "../../docs/operations/tls.md", "Create certificates")
 	next := t.TempDir()
 	script := []string{"cp '" + dir + "'/*-ca.* ."}
 	for _, line := range lines {

@@ -19,7 +19,7 @@ type fault struct {
 // judged.
 const restores = "N20 a backup is restored"
 
-// faults are all that a world may meet. The numbers are those of docs/evidence.md.
+// faults are all that a world may meet. The numbers are those of docs/internals/evidence.md.
 var faults = []fault{
 	{"N1 leader crashes", 10, crashLeader},
 	{"N2 a node crashes", 3, crashAny},
