@@ -2,8 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,6 +9,7 @@ import (
 	"fencepost/cluster/datadir"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
+	"fencepost/scripts/testtools"
 )
 
 // realCluster runs three nodes in this process on real disks and loopback
@@ -58,20 +57,10 @@ func realCluster(t testing.TB) *Node {
 	return nil
 }
 
-// freeAddrs finds ports below those that the kernel gives to outgoing
-// connections: one of these could take the port of a node that is down.
 func freeAddrs(t testing.TB, count int) (addrs []string) {
 	t.Helper()
-	for tries := 0; len(addrs) < count; tries++ {
-		if tries > 1000 {
-			t.Fatal("no free ports")
-		}
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", 10_000+rand.IntN(20_000)))
-		if err != nil {
-			continue
-		}
-		defer l.Close() // all are held until all are known
-		addrs = append(addrs, l.Addr().String())
+	for _, port := range testtools.Ports(t, count) {
+		addrs = append(addrs, fmt.Sprint("127.0.0.1:", port))
 	}
 	return addrs
 }

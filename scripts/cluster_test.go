@@ -13,7 +13,11 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testtools"
 )
+
+func TestMain(m *testing.M) { testtools.Main(m) }
 
 // A cluster is not started on ports of which one is taken, also if whoever has it answers
 // like a node. The error names the port.
@@ -102,10 +106,7 @@ func TestClusterNoticesThatAnotherNodeAnswers(t *testing.T) {
 // Started again, a cluster gets back the nodes that are down. The others go on.
 func TestClusterStartsWhatIsDown(t *testing.T) {
 	dir := t.TempDir()
-	bin := filepath.Join(dir, "fencepost")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", bin, "../cmd/fencepost").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	bin := testtools.Program(t)
 	run := func(args ...string) string {
 		t.Helper()
 		cmd := exec.Command("./cluster.sh", args...)

@@ -5,32 +5,18 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testtools"
 )
 
 // devPort is a port for the first node of 'fencepost dev', whose others are free, too.
 func devPort(t *testing.T) int {
 	t.Helper()
-	for range 100 {
-		port, free := freePorts(t, 1)[0], true
-		for i := range 3 {
-			for _, p := range []int{port + i, port + devRaftPort + i} {
-				l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", p))
-				if free = free && err == nil; err == nil {
-					l.Close()
-				}
-			}
-		}
-		if free {
-			return port
-		}
-	}
-	t.Fatal("no free ports")
-	return 0
+	return testtools.BasePort(t, 0, 1, 2, devRaftPort, devRaftPort+1, devRaftPort+2)
 }
 
 // Nodes that start or stop together can't always reach each other, which is no news to who runs them.

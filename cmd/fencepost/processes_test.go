@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -17,17 +15,15 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testtools"
 )
 
-// build makes the program for one test; the build cache makes all but the first
-// a matter of linking.
+func TestMain(m *testing.M) { testtools.Main(m) }
+
 func build(t *testing.T) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "fencepost")
-	if out, err := exec.Command("go", "build", "-o", path, ".").CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
-	return path
+	return testtools.Program(t)
 }
 
 // processes is a cluster of real server processes on loopback.
@@ -105,23 +101,9 @@ func startProcessesOn(t *testing.T, count int, conf *tls.Config, flags func(*pro
 	return c
 }
 
-// freePorts finds ports below those that the kernel gives to outgoing
-// connections: one of these could take the port of a node that is down.
-func freePorts(t *testing.T, count int) (ports []int) {
+func freePorts(t *testing.T, count int) []int {
 	t.Helper()
-	for tries := 0; len(ports) < count; tries++ {
-		if tries > 1000 {
-			t.Fatal("no free ports")
-		}
-		port := 10_000 + rand.IntN(20_000)
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		if err != nil {
-			continue
-		}
-		defer l.Close() // all are held until all are known
-		ports = append(ports, port)
-	}
-	return ports
+	return testtools.Ports(t, count)
 }
 
 func (c *processes) start(n *process) {

@@ -1,19 +1,18 @@
 package main
 
 import (
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testtools"
 )
+
+func TestMain(m *testing.M) { testtools.Main(m) }
 
 // Each kill has a line with both leaders, the outage, and what became of leases and stale writes.
 func TestP4_P7_KillLeaders(t *testing.T) {
-	bin := filepath.Join(t.TempDir(), "fencepost")
-	if out, err := exec.Command("go", "build", "-o", bin, "fencepost/cmd/fencepost").CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
+	bin := testtools.Program(t)
 	t.Setenv("FENCEPOST_BIN", bin)
 	var out strings.Builder
 	if err := run(t.Context(), &out, "../cluster.sh", 0); err != nil {

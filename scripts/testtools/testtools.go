@@ -1,4 +1,5 @@
-// Package testtools is for tests that need programs which a developer's machine may not have.
+// Package testtools is for tests that run other processes. It builds fencepost, reserves ports,
+// and finds programs that a developer's machine may not have.
 package testtools
 
 import (

@@ -1,0 +1,87 @@
+package testtools
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"testing"
+)
+
+// program is a package variable because TestMain has no other way to pass it to tests.
+var program func() (string, error)
+
+// Main is the TestMain of a package whose tests call Program. It fails the run
+// if the race detector reported a race in any process that the tests started.
+func Main(m *testing.M) {
+	if err := runTests(m); err != nil {
+		fmt.Fprintln(os.Stderr, "FAIL:", err)
+		os.Exit(1)
+	}
+}
+
+func runTests(m interface{ Run() int }) error {
+	dir, err := os.MkdirTemp("", "fencepost-test")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	program = sync.OnceValues(func() (string, error) { return build(dir) })
+	// Reports go to files: a server that is killed has no exit code, and nobody may read its log.
+	reports := filepath.Join(dir, "race")
+	if err := os.Setenv("GORACE", fmt.Sprintf("%s atexit_sleep_ms=0 log_path=%q", os.Getenv("GORACE"), reports)); err != nil {
+		return err
+	}
+	m.Run() // the testing package exits with its result
+	files, err := filepath.Glob(reports + ".*")
+	if err != nil || len(files) == 0 {
+		return err
+	}
+	report, err := os.ReadFile(files[0])
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("data races in %d of the processes that the tests started; the first:\n%s", len(files), report)
+}
+
+// Race reports whether this test binary was built with the race detector.
+func Race() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
+func build(dir string) (string, error) {
+	path := filepath.Join(dir, "fencepost")
+	// Leaving out DWARF halves the time to link. Stack traces don't need it.
+	cmd := exec.Command("go", "build", fmt.Sprint("-race=", Race()), "-ldflags=-w", "-o", path, "fencepost/cmd/fencepost")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("building fencepost: %w\n%s", err, out)
+	}
+	return path, nil
+}
+
+// Program returns the path of the fencepost binary. It is built once for all tests of a package,
+// with the race detector if they have it. Each call returns a new hard link, so a test
+// can recognize its own processes by their path.
+func Program(t testing.TB) string {
+	t.Helper()
+	if program == nil {
+		t.Fatal("this package needs: func TestMain(m *testing.M) { testtools.Main(m) }")
+	}
+	built, err := program()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, err := os.MkdirTemp(filepath.Dir(built), "bin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(dir, "fencepost")
+	if err := os.Link(built, path); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
