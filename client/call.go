@@ -223,8 +223,8 @@ func (c *Client) try(ctx context.Context, limit time.Duration, n *endpoint, q *c
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	sent = c.foreign
-	// The transport may send a request anew by itself, if its connection turns out
-	// to be broken and it carries a key.
+	// Go's transport resends a request that has an Idempotency-Key when a reused connection
+	// breaks. "Not applied" then covers only the last copy, so count the connections (P10).
 	connections := 0
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { sent = true; connections++ }}
 	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(bounded, trace), q.method, n.base+q.path, bytes.NewReader(body))

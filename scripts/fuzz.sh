@@ -1,9 +1,7 @@
 #!/usr/bin/env bash
-# Feeds random bytes to everything that reads what strangers send, one fuzz target after the other.
+# Fuzzes the parsers of untrusted input, one target after the other.
 #
 #   scripts/fuzz.sh [TIME]     for each target (60s); 5000x is so many inputs
-#
-# Environment: LEDGER, a file to add a line to for each target.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 time=${1:-60s}
@@ -14,7 +12,4 @@ grep -rE '^func Fuzz' --include='*_test.go' . | sed -E 's|(.*)/[^/]*:func (Fuzz[
   go test -run '^$' -fuzz "^$target\$" -fuzztime "$time" "$package" </dev/null | tee "$out"
   inputs=$(sed -nE 's/.*execs: ([0-9]+) .*/\1/p' "$out" | tail -1)
   [[ ${inputs:-0} -gt 0 ]] || { echo "fuzz.sh: $target has tried nothing" >&2; exit 1; }
-  if [[ -n ${LEDGER:-} ]]; then
-    echo "| $(date -u +%F) | $(git rev-parse --short HEAD) | $target (\`${package#./}\`) | $time | $inputs |" >>"$LEDGER"
-  fi
 done

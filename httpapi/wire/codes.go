@@ -5,42 +5,43 @@ import "net/http"
 // Code is the contract of a problem: what programs branch on.
 type Code string
 
+// The comment behind each code is its entry in the API reference.
 const (
-	CodeInvalidRequest  Code = "invalid_request"
-	CodeUnauthenticated Code = "unauthenticated"
-	CodeForbidden       Code = "forbidden"
-	CodeNotFound        Code = "not_found"
-	CodeMethod          Code = "method_not_allowed"
-	CodeLeaseHeld       Code = "lease_held"
-	CodeLeaseLost       Code = "lease_lost"
-	CodeCancelled       Code = "cancelled"
-	CodeSlotsDiffer     Code = "slots_differ"
-	CodeQueueFull       Code = "queue_full"
-	CodeNameInUse       Code = "name_in_use"      // a healthy member has the joining node's name
-	CodeOtherCluster    Code = "other_cluster"    // a backup, unless it is forced
-	CodeUnproven        Code = "unproven_address" // a member does not answer at the addresses that it is to have
-	CodeRemoved         Code = "removed"          // the node that asks was a member, and is none any more
-	CodeWrongCluster    Code = "wrong_cluster"
-	CodeLosesQuorum     Code = "would_lose_quorum"
-	CodeNotEligible     Code = "not_eligible" // it cannot lead now
-	CodeStaleToken      Code = "stale_token"
-	CodeWrongLease      Code = "wrong_lease" // the key, or the token, belongs to another lease
-	CodeVersionMismatch Code = "version_mismatch"
-	CodeTooLarge        Code = "too_large"
-	CodeTokenNotIssued  Code = "token_not_issued"
-	CodeKeyReused       Code = "key_reused"
-	CodeKeyExpired      Code = "key_expired" // whether it was applied cannot be told any more
-	CodeTokenRequired   Code = "token_required"
-	CodeQuotaReached    Code = "quota_reached"
-	CodeTooManyRequests Code = "too_many_requests"
-	CodeCompacted       Code = "compacted" // events that were asked for are not kept any more
-	CodeInternal        Code = "internal"
-	CodeNoLeader        Code = "no_leader"
-	CodeShuttingDown    Code = "shutting_down"
-	CodeOverloaded      Code = "overloaded"
-	CodeNotReady        Code = "not_ready" // of /readyz; of the rest: a member runs a version that is too old for it
-	CodeNotLive         Code = "not_live"  // of /livez only
-	CodeOutcomeUnknown  Code = "outcome_unknown"
+	CodeInvalidRequest  Code = "invalid_request"    // a field, header or parameter is wrong; `field` names it
+	CodeUnauthenticated Code = "unauthenticated"    // the bearer token or client certificate is missing or unknown
+	CodeForbidden       Code = "forbidden"          // the caller lacks the permission, or the fencing token is another principal's
+	CodeNotFound        Code = "not_found"          // no such lease, key, member or path
+	CodeMethod          Code = "method_not_allowed" // the path does not have this method; see the `Allow` header
+	CodeLeaseHeld       Code = "lease_held"         // somebody else holds the lease, or it is in its grace period; wait with `wait_ms`
+	CodeLeaseLost       Code = "lease_lost"         // the token no longer holds the lease, and `reason` says why; stop working
+	CodeCancelled       Code = "cancelled"          // the acquire was cancelled; acquire again with a new Idempotency-Key
+	CodeSlotsDiffer     Code = "slots_differ"       // the lease is held with another number of slots
+	CodeQueueFull       Code = "queue_full"         // too many are waiting (`--max-queue`, `--max-waiters`); retry later
+	CodeNameInUse       Code = "name_in_use"        // a healthy member has the joining node's name or Raft address
+	CodeOtherCluster    Code = "other_cluster"      // the backup is another cluster's; restore it with `force`
+	CodeUnproven        Code = "unproven_address"   // the member does not answer at its new addresses
+	CodeRemoved         Code = "removed"            // the node was removed; it can join again with an empty data directory
+	CodeWrongCluster    Code = "wrong_cluster"      // the joining node's data belongs to another cluster
+	CodeLosesQuorum     Code = "would_lose_quorum"  // without this member, the healthy voters would be no majority
+	CodeNotEligible     Code = "not_eligible"       // the node cannot lead now; choose a healthy voter
+	CodeStaleToken      Code = "stale_token"        // the token can no longer write, and `reason` says why; acquire again, and read before you write
+	CodeWrongLease      Code = "wrong_lease"        // the key or the token belongs to another lease, named in `lease`
+	CodeVersionMismatch Code = "version_mismatch"   // the key is not at the expected version; read it again
+	CodeTooLarge        Code = "too_large"          // the body or a value exceeds `limit_bytes`
+	CodeTokenNotIssued  Code = "token_not_issued"   // the cluster never issued this token
+	CodeKeyReused       Code = "key_reused"         // a different request has used this Idempotency-Key; use a new one
+	CodeKeyExpired      Code = "key_expired"        // the Idempotency-Key that a node or client generated has expired; this attempt changed nothing, but an earlier one may have, so read before you retry with a new key
+	CodeTokenRequired   Code = "token_required"     // the write has no fencing token
+	CodeQuotaReached    Code = "quota_reached"      // the cluster is at the limit that `detail` names
+	CodeTooManyRequests Code = "too_many_requests"  // this client sends or keeps open too much (`--max-client-rate`, `--max-client-open`)
+	CodeCompacted       Code = "compacted"          // the events are no longer kept; list again, or watch from `oldest`
+	CodeInternal        Code = "internal"           // an unexpected failure, with details in the server log; the outcome is unknown
+	CodeNoLeader        Code = "no_leader"          // no leader can be reached; retry, at any node
+	CodeShuttingDown    Code = "shutting_down"      // the node is stopping; retry at another
+	CodeOverloaded      Code = "overloaded"         // the node has too much to do; retry after `Retry-After`
+	CodeNotReady        Code = "not_ready"          // from /readyz: the node cannot serve now; otherwise: a member must be upgraded first
+	CodeNotLive         Code = "not_live"           // from /livez only: restart the process
+	CodeOutcomeUnknown  Code = "outcome_unknown"    // the change may have been applied; retry with the same Idempotency-Key
 )
 
 // Reasons why a token was refused, or why a waiter left the queue.
