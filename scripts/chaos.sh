@@ -1,15 +1,18 @@
 #!/usr/bin/env bash
-# Three nodes, a load, and faults of all kinds; every answer is checked. The last
+# Three or five nodes, a load, and faults of all kinds; every answer is checked. It ends
+# with a table of the outage that each fault caused. The last
 # line is "N passed, N failed"; exit 1 if any failed, 2 if it could not be carried
 # through. What it does, and how to add a fault: scripts/chaos/doc.go.
 #
 #   scripts/chaos.sh                                  every nemesis, about a quarter of an hour
+#   NODES=5 scripts/chaos.sh                          the same with five nodes; both may run at once
 #   NEMESIS=N1,N6 HITS=100 SEED=42 scripts/chaos.sh   these
 #   KILLS=20 scripts/chaos.sh                         as NEMESIS=N1 HITS=20
 #   scripts/chaos.sh -list                            the table of nemeses
 #
-# Environment: NEMESIS, HITS, SEED, KILLS, MAX_OUTAGE (2s, of N1), LEDGER (a file that
-# gets a line for each run), RELEASE=1 (the volumes of a release), KEEP=1 (keep the
+# Environment: NODES (3 or 5), NEMESIS, HITS, SEED, KILLS, MAX_OUTAGE (2s, of N1),
+# MAX_STALL (4s: how long a connected, healthy majority may go without a commit),
+# RELEASE=1 (the volumes of a release), KEEP=1 (keep the
 # logs of passing runs, too), FENCEPOST_BIN (bin/fencepost, built if missing). Needs
 # root, iproute2 and nftables for all but the faults that drop no packets, and strace,
 # e2fsprogs and util-linux for those of disks; as root it installs what is missing where
@@ -33,7 +36,9 @@ need() { # command, package
   command -v "$1" >/dev/null || fail "$1 is missing: install $2"
 }
 
-arguments=()
+nodes=${NODES:-3}
+[[ $nodes == [35] ]] || fail "NODES must be 3 or 5, not '$nodes'"
+arguments=(-nodes "$nodes")
 if [[ -n ${KILLS:-} ]]; then
   [[ $KILLS =~ ^[1-9][0-9]*$ ]] || fail "KILLS must be a number, not '$KILLS'"
   NEMESIS=${NEMESIS:-N1} HITS=${HITS:-$KILLS}
@@ -42,7 +47,7 @@ fi
 [[ -z ${HITS:-} ]] || arguments+=(-hits "$HITS")
 [[ -z ${SEED:-} ]] || arguments+=(-seed "$SEED")
 [[ -z ${MAX_OUTAGE:-} ]] || arguments+=(-max-outage "$MAX_OUTAGE")
-[[ -z ${LEDGER:-} ]] || arguments+=(-ledger "$LEDGER")
+[[ -z ${MAX_STALL:-} ]] || arguments+=(-max-stall "$MAX_STALL")
 [[ ${RELEASE:-} != 1 ]] || arguments+=(-release)
 [[ ${KEEP:-} != 1 ]] || arguments+=(-keep)
 
@@ -55,8 +60,8 @@ if ((EUID == 0)); then
 fi
 [[ -x $bin ]] || (cd "$root" && go build -o "$bin" ./cmd/fencepost) || fail "building $bin failed"
 mkdir -p "$root/bin"
-(cd "$root" && go build -o bin/chaos ./scripts/chaos) || fail "building the load failed"
-commit=$(git -C "$root" describe --always --dirty 2>/dev/null || echo unknown)
+tool=$root/bin/chaos-$nodes # a run of the other size may be building its own
+(cd "$root" && go build -o "$tool" ./scripts/chaos) || fail "building the load failed"
 # The nodes read FENCEPOST_<FLAG> themselves; this one is none of theirs.
 unset FENCEPOST_BIN
-exec "$root/bin/chaos" -bin "$bin" -commit "$commit" "${arguments[@]}" "$@"
+exec "$tool" -bin "$bin" "${arguments[@]}" "$@"

@@ -51,7 +51,7 @@ func acceptance(args []string) (code int, err error) {
 			fmt.Println("logs:", s.work)
 		}
 	}()
-	c, err := newCluster(s.bin, s.work, false, nil)
+	c, err := newCluster(s.bin, s.work, 3, false, nil)
 	if err != nil {
 		return 2, err
 	}

@@ -43,7 +43,7 @@ func (c *cluster) handOver(ctx context.Context, l leadership) (leadership, error
 // votersBound is for a new member to get what it lacks, and be promoted.
 const votersBound = 45 * time.Second
 
-// voters waits until the leader counts all nodes as voters.
+// voters waits until the leader counts all nodes as healthy voters.
 func (c *cluster) voters(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, votersBound)
 	defer cancel()
@@ -52,17 +52,17 @@ func (c *cluster) voters(ctx context.Context) error {
 			count := 0
 			if s := status(ctx, l.node); s != nil {
 				for _, n := range s.Nodes {
-					if n.Role == wire.RoleVoter {
+					if n.Role == wire.RoleVoter && n.Healthy {
 						count++
 					}
 				}
 			}
-			if count == nodeCount {
+			if count == len(c.nodes) {
 				return nil
 			}
 		}
 		if sleep(ctx, 100*time.Millisecond) != nil {
-			return fmt.Errorf("the nodes were not all voters within %s", votersBound)
+			return fmt.Errorf("the nodes were not all healthy voters within %s", votersBound)
 		}
 	}
 }

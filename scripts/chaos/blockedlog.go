@@ -68,7 +68,7 @@ func (a *blockedLog) prepare(_ context.Context, c *cluster) (undo func() error, 
 }
 
 func (a *blockedLog) land(ctx context.Context, c *cluster) (*landing, error) {
-	l, err := c.claimLeader(ctx)
+	l, err := c.leader(ctx, 0) // not claimed: a node whose log is blocked counts as healthy
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,6 @@ func (a *blockedLog) land(ctx context.Context, c *cluster) (*landing, error) {
 	at := c.recorder.Now()
 	if err := p.block(ctx); err != nil {
 		p.unblock()
-		l.node.release()
 		return nil, err
 	}
 	// What is no member is logged by all versions; that this one is stuck then is
@@ -98,7 +97,6 @@ func (a *blockedLog) land(ctx context.Context, c *cluster) (*landing, error) {
 	return &landing{
 		at: at, what: what, hold: blockedGrace + between(a.r, 2*time.Second, 4*time.Second),
 		heal: func(ctx context.Context) (string, error) {
-			defer l.node.release()
 			a.times = append(a.times, blocked{what, full + int64(blockedGrace), c.recorder.Now()})
 			evidence := fmt.Sprintf("%d bytes in its pipe", p.waiting())
 			ready, _, errReady := ask(ctx, l.node.url()+"/readyz")

@@ -10,8 +10,10 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"fencepost/httpapi/wire"
@@ -19,7 +21,6 @@ import (
 )
 
 const (
-	nodeCount   = 3
 	httpPort    = 7001
 	raftPort    = 7101
 	askBound    = 1500 * time.Millisecond // longer than a node asks others for its answer
@@ -30,7 +31,7 @@ const (
 	keptBytes   = 1 << 40
 )
 
-// A cluster is three server processes with their clients' ways to them.
+// A cluster is three or five server processes with their clients' ways to them.
 type cluster struct {
 	bin      string
 	dir      string // all that the run leaves behind
@@ -38,6 +39,10 @@ type cluster struct {
 	recorder *check.Recorder // its clock is everybody's
 	proxies  []*replyProxy   // one before each node, or none
 	wall     *firewall       // nil: we are in no namespace of our own
+	faults   *timeline
+	liveness *liveness // nil until the load runs
+
+	firstRestore atomic.Int64 // when a restore was first asked for; 0: never
 
 	mu    sync.Mutex // guards ended
 	ended []string   // processes that ended and were not meant to
@@ -45,11 +50,12 @@ type cluster struct {
 
 // newCluster lays out a cluster in dir; nothing is started. Outside a namespace the
 // nodes take free ports.
-func newCluster(bin, dir string, inside bool, wall *firewall) (*cluster, error) {
+func newCluster(bin, dir string, size int, inside bool, wall *firewall) (*cluster, error) {
 	c := &cluster{bin: bin, dir: dir, recorder: check.NewRecorder(), wall: wall}
+	c.faults = &timeline{now: c.recorder.Now}
 	var peers []string
-	for i := range nodeCount {
-		n := &node{name: fmt.Sprintf("n%d", i+1), addr: nodeAddr(i), exits: c.note}
+	for i := range size {
+		n := &node{name: fmt.Sprintf("n%d", i+1), addr: nodeAddr(i), exits: c.note, faults: c.faults}
 		n.dir, n.log = filepath.Join(dir, n.name), filepath.Join(dir, n.name+".log")
 		ports := []int{httpPort, raftPort}
 		if inside {
@@ -65,9 +71,10 @@ func newCluster(bin, dir string, inside bool, wall *firewall) (*cluster, error) 
 		peers = append(peers, n.url())
 		c.nodes = append(c.nodes, n)
 	}
+	c.faults.nodes = c.nodes
 	for _, n := range c.nodes {
 		n.args = []string{
-			"--peers", strings.Join(peers, ","), "--expect", fmt.Sprint(nodeCount),
+			"--peers", strings.Join(peers, ","), "--expect", fmt.Sprint(size),
 			"--snapshot-entries", fmt.Sprint(keptEntries), "--snapshot-bytes", fmt.Sprint(keptBytes), "--trailing-entries", fmt.Sprint(keptEntries),
 		}
 	}
@@ -118,11 +125,14 @@ func (c *cluster) whole(ctx context.Context) error {
 }
 
 // stop ends all nodes, at once so that the last are not left without a quorum.
-func (c *cluster) stop() error {
-	errs := make([]error, len(c.nodes))
+func (c *cluster) stop() error { return each(c.nodes, (*node).stop) }
+
+// each does something to all the nodes at once.
+func each(nodes []*node, do func(*node) error) error {
+	errs := make([]error, len(nodes))
 	var wg sync.WaitGroup
-	for i, n := range c.nodes {
-		wg.Go(func() { errs[i] = n.stop() })
+	for i, n := range nodes {
+		wg.Go(func() { errs[i] = do(n) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
@@ -162,9 +172,15 @@ func (c *cluster) leader(ctx context.Context, above uint64) (leadership, error) 
 	ctx, cancel := context.WithTimeout(ctx, leaderBound)
 	defer cancel()
 	for {
+		told := make([]*wire.Cluster, len(c.nodes))
+		var wg sync.WaitGroup
+		for i, n := range c.nodes {
+			wg.Go(func() { told[i] = status(ctx, n) })
+		}
+		wg.Wait()
 		var best leadership
-		for _, n := range c.nodes {
-			if s := status(ctx, n); s != nil && s.Leader == n.name && s.Term > max(above, best.term) {
+		for i, n := range c.nodes {
+			if s := told[i]; s != nil && s.Leader == n.name && s.Term > max(above, best.term) {
 				best = leadership{n, s.Term}
 			}
 		}
@@ -217,14 +233,23 @@ func (c *cluster) claimLeader(ctx context.Context) (leadership, error) {
 	return l, err
 }
 
-// others are the nodes but one.
-func (c *cluster) others(than *node) (list []*node) {
+// others are the nodes but these.
+func (c *cluster) others(than ...*node) (list []*node) {
 	for _, n := range c.nodes {
-		if n != than {
+		if !slices.Contains(than, n) {
 			list = append(list, n)
 		}
 	}
 	return list
+}
+
+// names lists nodes for the report.
+func names(nodes []*node) string {
+	var all []string
+	for _, n := range nodes {
+		all = append(all, n.name)
+	}
+	return strings.Join(all, " ")
 }
 
 // status is what a node tells of the cluster, nil if nothing.

@@ -1,14 +1,16 @@
-// Command chaos runs three fencepost processes and a load, does them harm, heals
+// Command chaos runs three or five fencepost processes and a load, does them harm, heals
 // it, and judges every answer that was given. scripts/chaos.sh and `make chaos`
 // build and start it.
 //
 //	chaos                             every nemesis, at its volume for a short run
 //	chaos -nemesis N1,N6 -hits 100    these
-//	chaos -release -ledger FILE       the volumes of a release, and a line for each
+//	chaos -nodes 5                    with five nodes, and the faults that need five
+//	chaos -release                    the volumes of a release
 //	chaos -list                       the table
 //	chaos overload                    holders under floods of requests (scripts/overload.sh)
 //
-// It prints a line for each check, and at the end "N passed, N failed". Exit status:
+// It prints a line for each check, then a table of the outage that each fault caused,
+// and at the end "N passed, N failed". Exit status:
 // 0, 1 if a check failed, 2 if it could not be carried through. History, logs and
 // what the judges show are kept of failing runs. It is a program of its own, so
 // that what is shipped carries no test code, and it reaches the nodes as users do.
@@ -16,8 +18,8 @@
 // # Where it happens
 //
 // Started by root it starts itself again in a network namespace of its own, and only
-// there are packets ever dropped. The nodes are 127.0.0.11 to 13 and run under users
-// 60011 to 60013: the kernel chooses by the user where a packet comes from, so that
+// there are packets ever dropped. The nodes are 127.0.0.11 to 15 and run under users
+// 60011 to 60015: the kernel chooses by the user where a packet comes from, so that
 // nftables can tell the nodes apart in both directions. Others begin on ports that
 // are free, with the nemeses that drop nothing.
 //
@@ -52,8 +54,17 @@
 // The load (load.go, worker.go, watcher.go) is eight workers through the client
 // package, on twenty names, with TTLs of one to three seconds, now and then under two
 // leases at once (package scopeload); two that write all
-// the time with little patience, to measure outages; one that goes on writing with
-// old tokens; and four watchers. All is recorded by scripts/check.
+// the time with little patience, to measure outages, and one with much; one that goes on writing with
+// old tokens; and one watcher more than there are nodes. All is recorded by scripts/check.
+//
+// # A healthy majority commits
+//
+// Under every nemesis, a majority of healthy nodes that all reach each other must commit
+// within -max-stall, even while the fault lasts (liveness.go). The timeline (timeline.go) knows
+// when there is one: a claimed node is not healthy, and a cut, lossy or slow link does not
+// connect. The time counts anew when another fault begins. Before a fault is healed, it is held
+// until a new write commits or the bound has passed. So a greater bound does not blind the
+// check, and does not make a passing run longer.
 //
 // # A new nemesis
 //
@@ -97,6 +108,8 @@
 //	disk.go       a file system for each node; tracer.go: strace; archive.go: who compacts
 //	flood.go      N26; acceptance.go: the same floods for longer
 //	starve.go     N22; blockedlog.go: N23; everything.go: N25
+//	twodown.go    N27; splits.go: N28, N29; operators.go, commands.go: N30
+//	liveness.go   a healthy majority commits; timeline.go: when there is one
 //	load.go       who loads; worker.go: with what; watcher.go: who watches
 //	judge.go      asks the judges of scripts/check; outages.go: times without service
 //	report.go     what is printed and kept

@@ -30,7 +30,7 @@ type everything struct {
 // own, those that take a node away for too long, and the one that cannot be undone
 // while others take nodes away.
 func excluded(n *nemesis) bool {
-	return slices.Contains([]string{"N4", "N5", "N8S", "N11", "N12", "N13", "N14", "N15", "N16", "N18", "N19", "N21", "N23", "N26"}, n.id)
+	return slices.Contains([]string{"N4", "N5", "N8S", "N11", "N12", "N13", "N14", "N15", "N16", "N18", "N19", "N21", "N23", "N26", "N30"}, n.id)
 }
 
 func newEverything(r *rand.Rand, all []*nemesis) *everything {
@@ -66,7 +66,7 @@ func (e *everything) land(ctx context.Context, c *cluster) (*landing, error) {
 		wg.Go(func() {
 			for ctx.Err() == nil && time.Now().Before(end) {
 				k := r.IntN(len(e.kinds))
-				if e.kinds[k].namespace && c.wall == nil {
+				if e.kinds[k].namespace && c.wall == nil || !e.kinds[k].fits(len(c.nodes)) {
 					continue
 				}
 				h, err := strike(ctx, c, e.kinds[k], e.attacks[i][k])

@@ -21,20 +21,32 @@ type firewall struct {
 // A link is one direction: packets from one node to another.
 type link struct{ from, to *node }
 
-// A cut is some links that drop packets of Raft.
+// A cut is some links that drop packets.
 type cut struct {
 	table string
 	links []link
 }
 
-// cut drops so many percent of the packets of Raft on the links; 100 is all. The
-// API's port stays open, for clients and for nodes.
-func (f *firewall) cut(ctx context.Context, percent int, links ...link) (*cut, error) {
+// A drop says which packets a cut loses. Clients always reach every node.
+type drop struct {
+	percent  int  // 100 is all
+	allPorts bool // false: only Raft's, and the nodes still reach each other's API
+}
+
+func (d drop) ports() string {
+	if d.allPorts {
+		return "all ports"
+	}
+	return "the Raft port"
+}
+
+// cut drops packets on the links.
+func (f *firewall) cut(ctx context.Context, how drop, links ...link) (*cut, error) {
 	f.mu.Lock()
 	f.last++
 	c := &cut{fmt.Sprintf("chaos%d", f.last), links}
 	f.mu.Unlock()
-	if out, err := nft(ctx, c.rules(percent)); err != nil {
+	if out, err := nft(ctx, c.rules(how)); err != nil {
 		return nil, fmt.Errorf("nft: %w: %s", err, out)
 	}
 	return c, nil
@@ -42,14 +54,18 @@ func (f *firewall) cut(ctx context.Context, percent int, links ...link) (*cut, e
 
 // rules is the table in nft's language. A connection of Raft has the port on the
 // side that listens; packets of both kinds of connections go over a link.
-func (c *cut) rules(percent int) string {
+func (c *cut) rules(how drop) string {
 	var counters, rules strings.Builder
 	for i, l := range c.links {
 		fmt.Fprintf(&counters, "  counter c%d { }\n", i)
+		ports := raftPorts(l)
+		if how.allPorts {
+			ports = "1-65535"
+		}
 		for _, side := range []string{"sport", "dport"} {
-			fmt.Fprintf(&rules, "    ip saddr %s ip daddr %s tcp %s { %s } ", l.from.addr, l.to.addr, side, raftPorts(l))
-			if percent < 100 {
-				fmt.Fprintf(&rules, "numgen random mod 100 < %d ", percent)
+			fmt.Fprintf(&rules, "    ip saddr %s ip daddr %s tcp %s { %s } ", l.from.addr, l.to.addr, side, ports)
+			if how.percent < 100 {
+				fmt.Fprintf(&rules, "numgen random mod 100 < %d ", how.percent)
 			}
 			fmt.Fprintf(&rules, "counter name c%d drop\n", i)
 		}
@@ -114,6 +130,27 @@ func nft(ctx context.Context, script string) (string, error) {
 func both(a *node, others ...*node) (links []link) {
 	for _, b := range others {
 		links = append(links, link{a, b}, link{b, a})
+	}
+	return links
+}
+
+// oneWay are the links from each node of one group to each of another.
+func oneWay(from, to []*node) (links []link) {
+	for _, a := range from {
+		for _, b := range to {
+			links = append(links, link{a, b})
+		}
+	}
+	return links
+}
+
+// apart are the links between two groups, in both directions.
+func apart(a, b []*node) []link { return append(oneWay(a, b), oneWay(b, a)...) }
+
+// mesh are all links between the nodes.
+func mesh(nodes []*node) (links []link) {
+	for i, n := range nodes {
+		links = append(links, both(n, nodes[i+1:]...)...)
 	}
 	return links
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,9 +19,9 @@ import (
 	"fencepost/scripts/check"
 )
 
-// fullDisk is N14: the disk of one node is full, mostly the leader's, or in every
-// third hit of two, and large values fill what log there is room for.
-// One that is full must not keep the others from serving, two may; who serves nothing
+// fullDisk is N14: the disks of a minority are full, mostly with the leader's, or in every
+// third hit those of a majority, and large values fill what log there is room for.
+// A minority must not keep the others from serving; who serves nothing
 // says so. With room again, all of them go on, and nothing half-written is left.
 type fullDisk struct {
 	r     *rand.Rand
@@ -35,7 +36,7 @@ type fullDisk struct {
 // time to take over.
 type fullTime struct {
 	what     string
-	one      bool
+	minority bool
 	from, to int64
 }
 
@@ -87,13 +88,7 @@ func (a *fullDisk) land(ctx context.Context, c *cluster) (*landing, error) {
 			return nil, err
 		}
 	}
-	victims := []*node{pick(a.r, a.small)}
-	switch {
-	case a.n%3 == 1:
-		victims = a.small
-	case l.node != c.nodes[0]:
-		victims = []*node{l.node}
-	}
+	victims := a.victims(c, l.node)
 	what := "the disk is full of"
 	for i, n := range victims {
 		if !n.claim() {
@@ -121,7 +116,7 @@ func (a *fullDisk) land(ctx context.Context, c *cluster) (*landing, error) {
 		releaseAll(victims)
 		return nil, err
 	}
-	t := fullTime{what: what, one: len(victims) == 1, from: c.recorder.Now() + int64(fullGrace)}
+	t := fullTime{what: what, minority: len(victims) < quorum(len(c.nodes)), from: c.recorder.Now() + int64(fullGrace)}
 	return &landing{at: at, what: what, hold: fullGrace + fullFor, heal: func(ctx context.Context) (string, error) {
 		defer releaseAll(victims)
 		t.to = c.recorder.Now()
@@ -145,6 +140,18 @@ func (a *fullDisk) land(ctx context.Context, c *cluster) (*landing, error) {
 		}
 		return fmt.Sprintf("a write to the log failed on each; %d of %d ended themselves", ended, len(victims)), nil
 	}}, nil
+}
+
+// victims are the nodes of the next hit, with the leader if its disk is a small one.
+func (a *fullDisk) victims(c *cluster, leader *node) []*node {
+	order := shuffled(a.r, a.small)
+	if i := slices.Index(order, leader); i > 0 {
+		order[0], order[i] = order[i], order[0]
+	}
+	if a.n%3 == 1 {
+		return order[:quorum(len(c.nodes))]
+	}
+	return order[:len(c.nodes)/2]
 }
 
 // fill leaves no room on a node's disk.
@@ -269,9 +276,9 @@ func (a *fullDisk) tidy(ctx context.Context, n *node) {
 }
 
 func (a *fullDisk) verdicts(e *evidence) []*check.Verdict {
-	serving := &check.Verdict{Name: "service goes on while one disk is full"}
-	honest := &check.Verdict{Name: "what is not served for want of room is told so"}
-	ones, refused := 0, 0
+	serving := &check.Verdict{Name: "service goes on while the disks of a minority are full"}
+	hminoritiest := &check.Verdict{Name: "what is not served for want of room is told so"}
+	minorities, refused := 0, 0
 	for _, t := range a.times {
 		acked := 0
 		for _, x := range e.history.Exchanges {
@@ -284,19 +291,19 @@ func (a *fullDisk) verdicts(e *evidence) []*check.Verdict {
 			case x.Status >= 500:
 				refused++
 				if x.Status != http.StatusServiceUnavailable && x.Status != http.StatusGatewayTimeout {
-					honest.Find("%s: exchange %d was answered %d: %.100s", t.what, x.ID, x.Status, x.Answer)
+					hminoritiest.Find("%s: exchange %d was answered %d: %.100s", t.what, x.ID, x.Status, x.Answer)
 				}
 			}
 		}
-		if t.one {
-			ones++
+		if t.minority {
+			minorities++
 			if acked == 0 {
 				serving.Find("%s: in %s after the first %s nothing was acknowledged", t.what, time.Duration(t.to-t.from).Round(time.Millisecond), fullGrace)
 			}
 		}
 	}
-	serving.Note = fmt.Sprintf("%d times", ones)
-	honest.Note = fmt.Sprintf("%d answers", refused)
-	tidy := &check.Verdict{Name: "with room again there are new snapshots, and no half ones", Findings: a.wrong, Note: fmt.Sprintf("%d times", len(a.times))}
-	return []*check.Verdict{serving, honest, tidy}
+	serving.Note = fmt.Sprintf("%d times", minorities)
+	hminoritiest.Note = fmt.Sprintf("%d answers", refused)
+	tidy := &check.Verdict{Name: "with room again there are new snapshots, and no half minorities", Findings: a.wrong, Note: fmt.Sprintf("%d times", len(a.times))}
+	return []*check.Verdict{serving, hminoritiest, tidy}
 }

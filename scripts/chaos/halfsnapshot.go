@@ -26,6 +26,7 @@ type halfSnapshot struct {
 	r          *rand.Rand
 	written    int
 	compacting []*node // those that send snapshots
+	claimed    []*node // the follower, and the leader from its kill on
 }
 
 const (
@@ -101,27 +102,23 @@ func (a *halfSnapshot) land(ctx context.Context, c *cluster) (*landing, error) {
 		if leader == follower {
 			follower = a.compacting[1]
 		}
-		both := []*node{leader, follower}
-		if !leader.claim() {
-			return nil, errBusy
-		}
 		if !follower.claim() {
-			leader.release()
 			return nil, errBusy
 		}
+		a.claimed = []*node{follower}
 		got, err := a.stage(ctx, c, leader, follower)
 		if err == nil {
 			return &landing{
 				at: at, what: fmt.Sprintf("%s is killed when %s has %d bytes of its snapshot", leader.name, follower.name, got),
 				hold: between(a.r, 0, 3*time.Second),
 				heal: func(ctx context.Context) (string, error) {
-					defer releaseAll(both)
+					defer releaseAll(a.claimed)
 					return "it did not get the whole", errors.Join(leader.restart(ctx), follower.restart(ctx), noHalf(ctx, follower))
 				},
 			}, nil
 		}
 		again := errors.Join(leader.restart(ctx), follower.restart(ctx))
-		releaseAll(both)
+		releaseAll(a.claimed)
 		if again != nil || !errors.Is(err, errBusy) {
 			return nil, errors.Join(err, again)
 		}
@@ -161,6 +158,10 @@ func (a *halfSnapshot) stage(ctx context.Context, c *cluster, leader, follower *
 	if strings.Contains(saidSince(follower, said), "starting snapshot up to") {
 		return 0, errBusy // it is its own
 	}
+	if !leader.claim() {
+		return 0, errBusy
+	}
+	a.claimed = append(a.claimed, leader)
 	err = errors.Join(follower.signal(syscall.SIGSTOP), leader.kill())
 	if info, errGone := os.Stat(filepath.Join(half, "state.bin")); errGone == nil {
 		got = info.Size()

@@ -47,7 +47,7 @@ func (a *hungDisk) land(ctx context.Context, c *cluster) (*landing, error) {
 	}
 	what := fmt.Sprintf("the disk of %s hangs, which led in term %d", l.node.name, l.term)
 	extra := between(a.r, time.Second, 4*time.Second)
-	return &landing{at: at, what: what, heal: func(ctx context.Context) (evidence string, err error) {
+	return &landing{at: at, what: what, hold: time.Second, heal: func(ctx context.Context) (evidence string, err error) {
 		defer l.node.release()
 		a.hangs.watch(ctx, c, l, l.node, began)
 		evidence = "its process had gone before the thaw"

@@ -27,6 +27,9 @@ type evidence struct {
 	kept    int      // leases that workers had the client renew
 	lost    []string // those that were lost
 	dir     string   // for what a judge has to show
+
+	loaded       span  // from the first acknowledgement to the end of the load
+	firstRestore int64 // see cluster
 }
 
 // judge asks all judges.
@@ -35,17 +38,17 @@ func judge(e *evidence, bound time.Duration) []*check.Verdict {
 		landed(e.hits),
 		served(e.history, e.hits, bound),
 		{Name: "service came back after each fault", Findings: e.healing, Note: fmt.Sprintf("%d times", len(e.hits))},
-		{Name: "no node ended by itself", Findings: e.ended, Note: fmt.Sprintf("%d nodes", nodeCount)},
+		{Name: "no node ended by itself", Findings: e.ended, Note: fmt.Sprintf("%d nodes", len(e.entries))},
 	}
 	return append(all, log(e)...)
 }
 
-// log asks the judges of package check. The log that they get is the longest, up to
-// where two nodes have it: what only one has may never have been committed.
-func log(e *evidence) []*check.Verdict {
+// committed is the longest log, up to where a majority has it: the rest may never have been
+// committed.
+func committed(logs map[string][]check.Entry) []check.Entry {
 	var longest []check.Entry
 	var ends []uint64
-	for _, entries := range e.entries {
+	for _, entries := range logs {
 		if len(entries) > len(longest) {
 			longest = entries
 		}
@@ -54,11 +57,38 @@ func log(e *evidence) []*check.Verdict {
 		}
 	}
 	slices.Sort(ends)
-	if len(ends) > 1 {
-		committed := ends[len(ends)-2]
-		longest = slices.DeleteFunc(slices.Clone(longest), func(e check.Entry) bool { return e.Index > committed })
+	if len(ends) < quorum(len(logs)) {
+		return nil
 	}
-	all := append(replay.Judge(e.history, longest), replay.Agreement(e.entries), linear.Judge(e.history, e.dir))
+	last := ends[len(ends)-quorum(len(logs))]
+	return slices.DeleteFunc(slices.Clone(longest), func(e check.Entry) bool { return e.Index > last })
+}
+
+// until are the exchanges as they stood at an instant: later answers have not come yet.
+func until(h *check.History, at int64) *check.History {
+	before := new(check.History)
+	for _, x := range h.Exchanges {
+		if x.Start >= at {
+			continue
+		}
+		if x.End >= at {
+			open := *x
+			open.End, open.Status, open.Index, open.Node, open.Told, open.Answer = 0, 0, 0, "", nil, nil
+			x = &open
+		}
+		before.Exchanges = append(before.Exchanges, x)
+	}
+	return before
+}
+
+// log asks the judges of package check. Package linear knows no restores, so it gets the
+// history before the first one.
+func log(e *evidence) []*check.Verdict {
+	unrestored := e.history
+	if e.firstRestore != 0 {
+		unrestored = until(e.history, e.firstRestore)
+	}
+	all := append(replay.Judge(e.history, committed(e.entries)), replay.Agreement(e.entries), linear.Judge(unrestored, e.dir))
 	for _, v := range all {
 		if v.Name != replay.Surplus { // all may have been taken
 			v.DemandEvidence()

@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	workers  = 8
-	watchers = 4
-	probers  = 2
+	workers = 8
+	probers = 2
 
 	minTTL       = time.Second
 	maxTTL       = 3 * time.Second
@@ -25,6 +24,9 @@ const (
 	attemptBound = 500 * time.Millisecond
 	probeEvery   = 25 * time.Millisecond
 	pauseMax     = 60 * time.Millisecond // between rounds of a worker: the machine is the servers', too
+
+	patientAttempt = 3 * time.Second
+	patientEvery   = 100 * time.Millisecond
 
 	readBackBound = time.Minute
 	repeatSample  = 100 // requests that are sent once more at the end
@@ -94,10 +96,10 @@ func (t *noting) CloseIdleConnections() {
 
 // newClient is a client whose exchanges are recorded, and that begins at the i-th
 // node.
-func (l *load) newClient(name string, i int) (*client.Client, http.RoundTripper, error) {
+func (l *load) newClient(name string, i int, attempt time.Duration) (*client.Client, http.RoundTripper, error) {
 	t := &http.Transport{MaxIdleConnsPerHost: 16, DisableCompression: true}
 	rt := l.acked.through(l.rec.Transport(name, t))
-	c, err := client.New(l.c.endpoints(i), client.WithAttemptTimeout(attemptBound), client.WithTransport(rt))
+	c, err := client.New(l.c.endpoints(i), client.WithAttemptTimeout(attempt), client.WithTransport(rt))
 	return c, rt, err
 }
 
@@ -107,8 +109,8 @@ func startLoad(c *cluster, seed uint64) (*load, error) {
 	var ctx, sight context.Context
 	ctx, l.end = context.WithCancel(context.Background())
 	sight, l.blind = context.WithCancel(context.Background())
-	begin := func(i int, name string, loop func(*worker, context.Context)) error {
-		cl, rt, err := l.newClient(name, i)
+	begin := func(i int, name string, attempt time.Duration, loop func(*worker, context.Context)) error {
+		cl, rt, err := l.newClient(name, i, attempt)
 		if err != nil {
 			return err
 		}
@@ -120,19 +122,22 @@ func startLoad(c *cluster, seed uint64) (*load, error) {
 		return nil
 	}
 	for i := range workers {
-		if err := begin(i, fmt.Sprintf("w%d", i), (*worker).work); err != nil {
+		if err := begin(i, fmt.Sprintf("w%d", i), attemptBound, (*worker).work); err != nil {
 			return nil, err
 		}
 	}
 	for i := range probers {
-		if err := begin(workers+i, fmt.Sprintf("probe%d", i), (*worker).probe); err != nil {
+		if err := begin(workers+i, fmt.Sprintf("probe%d", i), attemptBound, (*worker).probe); err != nil {
 			return nil, err
 		}
 	}
-	if err := begin(workers+probers, "stale", (*worker).goOnStale); err != nil {
+	if err := begin(workers+probers, "stale", attemptBound, (*worker).goOnStale); err != nil {
 		return nil, err
 	}
-	for i := range watchers {
+	if err := begin(workers+probers+1, "patient", patientAttempt, (*worker).probePatiently); err != nil {
+		return nil, err
+	}
+	for i := range len(c.nodes) + 1 {
 		l.seen.Go(func() { c.watch(sight, fmt.Sprintf("watcher%d", i), i) })
 	}
 	return l, nil
@@ -157,7 +162,7 @@ func (l *load) stop() error {
 		l.blind()
 		l.seen.Wait()
 	}()
-	cl, rt, err := l.newClient(finalClient, 0)
+	cl, rt, err := l.newClient(finalClient, 0, attemptBound)
 	if err != nil {
 		return err
 	}

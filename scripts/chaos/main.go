@@ -21,12 +21,15 @@ type settings struct {
 	work      string // what runs leave behind
 	seed      uint64
 	maxOutage time.Duration
-	ledger    string
-	commit    string
+	maxStall  time.Duration
+	nodes     int
 	keep      bool
 	inside    bool      // in a namespace of our own
 	wall      *firewall // nil outside one
 }
+
+// longestMaxStall limits how long a fault is held for a stalled cluster.
+const longestMaxStall = time.Minute
 
 func main() {
 	var code int
@@ -61,14 +64,17 @@ func chaos(args []string, outside string) (code int, err error) {
 	release := f.Bool("release", false, "volumes of a release, not of a short run")
 	f.Uint64Var(&s.seed, "seed", 0, "of all that is random here; 0: a new one")
 	f.DurationVar(&s.maxOutage, "max-outage", 2*time.Second, "longest time without service after a kill of the leader (N1)")
-	f.StringVar(&s.ledger, "ledger", "", "file that a line is appended to for each nemesis")
-	f.StringVar(&s.commit, "commit", "unknown", "of the program under test, for the ledger")
+	f.DurationVar(&s.maxStall, "max-stall", 4*time.Second, "longest time without a commit while a connected, healthy majority exists")
+	f.IntVar(&s.nodes, "nodes", 3, "size of the cluster: 3 or 5")
 	f.BoolVar(&s.keep, "keep", false, "keep what passing runs leave behind, too")
 	list := f.Bool("list", false, "print the table of nemeses")
 	if err := f.Parse(args); err != nil {
 		return 2, err
 	}
-	plan, err := chosen(table(), *ids)
+	if s.maxStall <= 0 || s.maxStall > longestMaxStall {
+		return 2, fmt.Errorf("MAX_STALL (-max-stall) must be above 0 and at most %s, not %s", longestMaxStall, s.maxStall)
+	}
+	plan, err := chosen(table(), *ids, s.nodes)
 	if err != nil {
 		return 2, err
 	}
@@ -94,7 +100,7 @@ func chaos(args []string, outside string) (code int, err error) {
 // inNamespace prepares our own network.
 func (s *settings) inNamespace(ctx context.Context, outside string) error {
 	os.Unsetenv(insideVariable)
-	if err := enter(ctx, outside); err != nil {
+	if err := enter(ctx, outside, s.nodes); err != nil {
 		return err
 	}
 	s.inside = true
@@ -110,8 +116,10 @@ func (s *settings) carryOut(ctx context.Context, plan []*nemesis, hits int, rele
 	if err := s.workDir(); err != nil {
 		return 2, err
 	}
-	fmt.Printf("seed %d\n", s.seed)
-	passed, failed, ran := 0, 0, 0
+	fmt.Printf("seed %d, %d nodes\n", s.seed, s.nodes)
+	var results []*result
+	var broken []error // of runs that could not be carried through
+	passed, failed := 0, 0
 	for _, n := range plan {
 		if n.namespace && s.wall == nil {
 			s.say("%s needs root: left out", n.id)
@@ -124,20 +132,28 @@ func (s *settings) carryOut(ctx context.Context, plan []*nemesis, hits int, rele
 		if hits > 0 {
 			left = hits
 		}
-		for number := 1; left > 0; number++ {
+		for number := 1; left > 0 && ctx.Err() == nil; number++ {
 			now := min(left, n.batch)
 			left -= now
-			p, f, err := s.one(ctx, n, number, now)
+			name := fmt.Sprintf("%s-%d", n.id, number)
+			s.say("%s: %s", n.id, n.what)
+			r, err := s.run(ctx, n, number, now)
 			if err != nil {
-				fmt.Printf("%d passed, %d failed, and %s could not be carried through: see %s\n", passed, failed, n.id, s.work)
-				return 2, fmt.Errorf("%s: %w", n.id, err)
+				fmt.Printf("FAIL %s could not be carried through: %v\n", name, err)
+				failed, broken = failed+1, append(broken, fmt.Errorf("%s: %w", name, err))
+				break
 			}
-			passed, failed, ran = passed+p, failed+f, ran+1
+			p, f := r.print(name)
+			passed, failed, results = passed+p, failed+f, append(results, r)
+			if f == 0 && !s.keep {
+				broken = append(broken, os.RemoveAll(filepath.Join(s.work, name)))
+			}
 		}
 	}
-	if ran == 0 {
+	if passed+failed == 0 {
 		return 2, errors.New("nothing was run")
 	}
+	printOutages(os.Stdout, s.nodes, plan, results)
 	if failed > 0 {
 		fmt.Printf("history and logs of what failed: %s\n", s.work)
 		code = 1
@@ -145,20 +161,7 @@ func (s *settings) carryOut(ctx context.Context, plan []*nemesis, hits int, rele
 		err = os.RemoveAll(s.work)
 	}
 	fmt.Printf("%d passed, %d failed\n", passed, failed)
-	return code, err
-}
-
-func (s *settings) one(ctx context.Context, n *nemesis, number, hits int) (passed, failed int, err error) {
-	s.say("%s: %s", n.id, n.what)
-	r, err := s.run(ctx, n, number, hits)
-	if err != nil {
-		return 0, 0, err
-	}
-	passed, failed = r.print(fmt.Sprintf("%s-%d", n.id, number))
-	if failed == 0 && !s.keep {
-		err = os.RemoveAll(filepath.Join(s.work, fmt.Sprintf("%s-%d", n.id, number)))
-	}
-	return passed, failed, errors.Join(err, s.enter(r))
+	return code, errors.Join(append(broken, err, ctx.Err())...)
 }
 
 // workDir makes the directory of all runs, with a copy of the program that every

@@ -69,7 +69,7 @@ func reexec() (code int, err error) {
 
 // enter prepares the namespace that we were started in: loopback up, and an
 // address for each node's user. It refuses to touch any other namespace.
-func enter(ctx context.Context, outside string) error {
+func enter(ctx context.Context, outside string, nodes int) error {
 	here, err := namespaceName()
 	if err != nil {
 		return err
@@ -88,7 +88,7 @@ func enter(ctx context.Context, outside string) error {
 		"rule add pref 100 lookup local",
 		"rule del pref 0",
 	}
-	for i := range nodeCount {
+	for i := range nodes {
 		commands = append(commands,
 			fmt.Sprintf("rule add pref %d uidrange %d-%[2]d lookup %[1]d", 11+i, nodeUser(i)),
 			fmt.Sprintf("route add local 127.0.0.0/8 dev lo src %s table %d", nodeAddr(i), 11+i))

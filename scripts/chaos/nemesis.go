@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"fencepost/scripts/check"
@@ -29,6 +30,11 @@ type nemesis struct {
 	namespace bool
 	// proxied: clients reach the nodes through a replyProxy each.
 	proxied bool
+	// five: it needs five nodes.
+	five bool
+	// detection is how long the nodes are configured to take to notice this fault, beyond a
+	// default election. It is added to the bound of the liveness check.
+	detection time.Duration
 	// make gives the attack on one cluster. r is that attack's own.
 	make func(r *rand.Rand) attack
 }
@@ -58,7 +64,7 @@ type witness interface {
 type landing struct {
 	at   int64         // on the recorder's clock: just before it began
 	what string        // for the report: "kill n2, which led in term 4"
-	hold time.Duration // how long it stays
+	hold time.Duration // how long it stays at least: see liveness.outlast
 	// heal ends the fault and says what shows that it was there. It is called
 	// exactly once, whatever happens, with a context that ends after healBound, and
 	// leaves every node running. errMissed: nothing shows it, so the run has failed.
@@ -90,6 +96,13 @@ func between(r *rand.Rand, a, b time.Duration) time.Duration {
 
 // pick is a random element.
 func pick[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
+
+// shuffled is a copy in random order.
+func shuffled[T any](r *rand.Rand, of []T) []T {
+	of = slices.Clone(of)
+	r.Shuffle(len(of), func(i, j int) { of[i], of[j] = of[j], of[i] })
+	return of
+}
 
 // sleep waits, or returns the error of the context that ended first.
 func sleep(ctx context.Context, d time.Duration) error {

@@ -37,6 +37,8 @@ type node struct {
 	claimed sync.Mutex           // by whoever attacks it
 	life    atomic.Pointer[life] // the newest; nil: never started
 	exits   func(n *node, how string)
+	faults  *timeline
+	healthy func() // ends the impairment of the present claim
 }
 
 // life is a process from its start to its end.
@@ -48,10 +50,20 @@ type life struct {
 
 func (n *node) url() string { return "http://" + n.http }
 
-// claim takes the node for an attack; false: another has it.
-func (n *node) claim() bool { return n.claimed.TryLock() }
+// claim takes the node for an attack; false: another has it. Until it is released, the node
+// is no part of a healthy majority.
+func (n *node) claim() bool {
+	if !n.claimed.TryLock() {
+		return false
+	}
+	n.healthy = n.faults.impairNodes(n)
+	return true
+}
 
-func (n *node) release() { n.claimed.Unlock() }
+func (n *node) release() {
+	n.healthy()
+	n.claimed.Unlock()
+}
 
 // start starts the process and does not wait for it.
 func (n *node) start() error { return n.begin(false) }

@@ -32,13 +32,7 @@ func outages(h *check.History, hits []hit) (all []time.Duration) {
 // its beginning to the first that was acknowledged after it had been healed. A
 // leader that is cut off may serve for its lease, and only then is service gone.
 func gaps(h *check.History, hits []hit) (all []time.Duration) {
-	var ends []int64
-	for _, x := range h.Exchanges {
-		if x.Method != http.MethodGet && x.Status == http.StatusOK {
-			ends = append(ends, x.End)
-		}
-	}
-	slices.Sort(ends)
+	ends := commits(h)
 	for _, one := range hits {
 		last, longest := one.At, int64(0)
 		for i, _ := slices.BinarySearch(ends, one.At); i < len(ends); i++ {

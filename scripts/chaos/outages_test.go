@@ -14,7 +14,7 @@ import (
 const ms = int64(time.Millisecond)
 
 func put(start, end int64, status int) *check.Exchange {
-	return &check.Exchange{Method: "PUT", Path: "/v1/kv/a/k", Key: "r", Start: start * ms, End: end * ms, Status: status}
+	return &check.Exchange{Method: "PUT", Path: "/v1/kv/a/k", Key: "r", Start: start * ms, End: end * ms, Status: status, Index: uint64(end)}
 }
 
 // What had been sent before the fault says nothing of service after it, nor do
@@ -157,7 +157,7 @@ func TestFirewallRulesAndCounts(t *testing.T) {
   }
 }
 `
-	if got := c.rules(20); got != want {
+	if got := c.rules(drop{percent: 20}); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	listed := "table inet chaos1 {\n\tcounter c0 {\n\t\tpackets 7 bytes 420\n\t}\n\tcounter c12 {\n\t\tpackets 0 bytes 0\n\t}\n\tchain in {\n\t}\n}\n"
@@ -168,14 +168,14 @@ func TestFirewallRulesAndCounts(t *testing.T) {
 
 func TestChosen(t *testing.T) {
 	all := table()
-	if got, err := chosen(all, ""); err != nil || len(got) != len(all) {
+	if got, err := chosen(all, "", 5); err != nil || len(got) != len(all) {
 		t.Errorf("all: got %d, %v", len(got), err)
 	}
-	got, err := chosen(all, "n6, N1")
+	got, err := chosen(all, "n6, N1", 3)
 	if err != nil || len(got) != 2 || got[0].id != "N6" || got[1].id != "N1" {
 		t.Errorf("two: got %v, %v", got, err)
 	}
-	if _, err := chosen(all, "N1,N99"); err == nil {
+	if _, err := chosen(all, "N1,N99", 3); err == nil {
 		t.Error("N99 was found")
 	}
 }
@@ -197,15 +197,27 @@ func TestTableIsWhole(t *testing.T) {
 	}
 }
 
-func TestLedgerLine(t *testing.T) {
-	s := &settings{seed: 7, commit: "abc"}
-	r := &result{nemesis: &nemesis{id: "N1"}, hits: make([]hit, 2), operations: 9, outages: []time.Duration{3 * time.Millisecond, 5 * time.Millisecond}}
-	if got, want := s.ledgerLine(time.Unix(0, 0), r), "1970-01-01T00:00:00Z\tabc\tN1\t7\t2\t9\tpass\t5\t5\t5\t0\t0\t0\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+func TestFaultsOfFiveNodesNeedFive(t *testing.T) {
+	if got, err := chosen(table(), "", 3); err != nil || len(got) != len(table())-3 {
+		t.Errorf("got %d nemeses, %v; want all but N27 to N29", len(got), err)
 	}
-	r.verdicts = []*check.Verdict{{Findings: []string{"x"}}}
-	if got := s.ledgerLine(time.Unix(0, 0), r); got != "1970-01-01T00:00:00Z\tabc\tN1\t7\t2\t9\tFAIL\t5\t5\t5\t0\t0\t0\n" {
-		t.Errorf("got %q", got)
+	if _, err := chosen(table(), "N1,N28", 3); err == nil || !strings.Contains(err.Error(), "NODES=5") {
+		t.Errorf("N28 with three nodes: got %v", err)
+	}
+	if _, err := chosen(table(), "", 4); err == nil {
+		t.Error("four nodes were accepted")
+	}
+}
+
+func TestTheOutageTableJoinsTheRunsOfANemesis(t *testing.T) {
+	n := &nemesis{id: "N12", what: "a disk hangs"}
+	var out strings.Builder
+	printOutages(&out, 5, []*nemesis{{id: "N1"}, n}, []*result{
+		{nemesis: n, gaps: []time.Duration{7 * time.Second}, stall: 6 * time.Second},
+		{nemesis: n, gaps: []time.Duration{time.Second, 5 * time.Second}, stall: time.Second},
+	})
+	if want := "---: |\n| N12 | a disk hangs | 3 | 5.00 s | 7.00 s | 6.00 s |\n\n"; !strings.HasSuffix(out.String(), want) {
+		t.Errorf("got %q, want it to end with %q", out.String(), want)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -36,13 +37,19 @@ func (a *isolateLeader) land(ctx context.Context, c *cluster) (*landing, error) 
 		return nil, err
 	}
 	hold := between(a.r, time.Second, 5*time.Second)
-	land, err := cutLinks(ctx, c, 100, hold, both(l.node, c.others(l.node)...)...)
+	land, err := cutLinks(ctx, c, drop{percent: 100}, hold, both(l.node, c.others(l.node)...)...)
 	if err != nil {
 		return nil, err
 	}
-	cutAt := c.recorder.Now()
 	land.what = fmt.Sprintf("cut off %s, which led in term %d, for %s", l.node.name, l.term, hold.Round(time.Millisecond))
-	heal := land.heal
+	a.expectSuccessor(c, l, land)
+	return land, nil
+}
+
+// expectSuccessor is for a cut that has just left the leader without a majority: another
+// node must take over, and verdicts looks at what the old one answered.
+func (a *isolateLeader) expectSuccessor(c *cluster, l leadership, land *landing) {
+	cutAt, heal := c.recorder.Now(), land.heal
 	land.heal = func(ctx context.Context) (string, error) {
 		next := c.successor(ctx, l.term)
 		a.mu.Lock()
@@ -55,7 +62,6 @@ func (a *isolateLeader) land(ctx context.Context, c *cluster) (*landing, error) 
 		led, err := c.succeeded(ctx, l, next)
 		return evidence + "; " + led, err
 	}
-	return land, nil
 }
 
 // verdicts: a leader that is cut off must not say yes to anything.
@@ -88,22 +94,16 @@ func (a *oddCuts) land(ctx context.Context, c *cluster) (*landing, error) {
 	if err != nil {
 		return nil, err
 	}
-	others := c.others(l.node)
-	one, two := others[0], others[1]
-	if a.r.IntN(2) == 0 {
-		one, two = two, one
-	}
-	kinds := []struct {
-		what  string
-		links []link
-	}{
-		{"the leader is not heard", []link{{l.node, one}, {l.node, two}}},
-		{"the leader hears nobody", []link{{one, l.node}, {two, l.node}}},
+	leader, others := []*node{l.node}, shuffled(a.r, c.others(l.node))
+	one, left, right := others[0], others[:len(others)/2], others[len(others)/2:]
+	kinds := []shape{
+		{"the leader is not heard", oneWay(leader, others)},
+		{"the leader hears nobody", oneWay(others, leader)},
 		{"one follower does not hear the leader", []link{{l.node, one}}},
 		{"one follower is not heard by the leader", []link{{one, l.node}}},
-		{"the leader and one follower do not reach each other, the other reaches both", both(l.node, one)},
+		{"the leader and one follower do not reach each other, the rest reach both", both(l.node, one)},
 		// Followers that do not reach each other are no fault: they do not speak.
-		{"a ring: no two nodes reach each other in both directions", []link{{l.node, one}, {one, two}, {two, l.node}}},
+		{"a ring: no majority reaches each other in both directions", slices.Concat(oneWay(leader, left), oneWay(left, right), oneWay(right, leader))},
 	}
 	if a.n == 0 {
 		a.n = a.r.IntN(len(kinds))
@@ -111,7 +111,7 @@ func (a *oddCuts) land(ctx context.Context, c *cluster) (*landing, error) {
 	k := kinds[a.n%len(kinds)]
 	a.n++
 	hold := between(a.r, time.Second, 4*time.Second)
-	land, err := cutLinks(ctx, c, 100, hold, k.links...)
+	land, err := cutLinks(ctx, c, drop{percent: 100}, hold, k.links...)
 	if err == nil {
 		land.what = fmt.Sprintf("%s (%s, which led in term %d), for %s", k.what, l.node.name, l.term, hold.Round(time.Millisecond))
 	}
@@ -124,21 +124,24 @@ type lossyLinks struct{ r *rand.Rand }
 func (a *lossyLinks) land(ctx context.Context, c *cluster) (*landing, error) {
 	percent := 10 + a.r.IntN(21)
 	hold := between(a.r, 4*time.Second, 8*time.Second)
-	links := append(both(c.nodes[0], c.nodes[1:]...), both(c.nodes[1], c.nodes[2])...)
-	land, err := cutLinks(ctx, c, percent, hold, links...)
+	land, err := cutLinks(ctx, c, drop{percent: percent}, hold, mesh(c.nodes)...)
 	if err == nil {
 		land.what = fmt.Sprintf("every link loses %d %% for %s", percent, hold.Round(time.Millisecond))
 	}
 	return land, err
 }
 
-func cutLinks(ctx context.Context, c *cluster, percent int, hold time.Duration, links ...link) (*landing, error) {
-	at := c.recorder.Now()
-	cut, err := c.wall.cut(ctx, percent, links...)
+func cutLinks(ctx context.Context, c *cluster, how drop, hold time.Duration, links ...link) (*landing, error) {
+	at, mended := c.recorder.Now(), c.faults.impairLinks(links...)
+	cut, err := c.wall.cut(ctx, how, links...)
 	if err != nil {
+		mended()
 		return nil, err
 	}
-	return &landing{at: at, hold: hold, heal: cut.heal}, nil
+	return &landing{at: at, hold: hold, heal: func(ctx context.Context) (string, error) {
+		defer mended()
+		return cut.heal(ctx)
+	}}, nil
 }
 
 // isStale says whether a read was asked for as one that may be.

@@ -187,7 +187,7 @@ func (p *replyProxy) relay(w http.ResponseWriter, q *http.Request, body []byte) 
 // Bounds of an order: how long until a request meets it, and how long what is sent
 // late may take.
 const (
-	metBound  = 10 * time.Second
+	metBound  = 500 * time.Millisecond
 	lateBound = 10 * time.Second
 )
 

@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -40,7 +42,7 @@ func (r *result) print(name string) (passed, failed int) {
 		}
 		fmt.Printf("%s %s %s: %s\n", word, name, v.Name, text(v))
 	}
-	fmt.Printf("     %s %d hits, %d operations, %d changes acknowledged; first service after a hit: %s; longest gap: %s\n", name, len(r.hits), r.operations, r.acked, spreadOf(r.outages), spreadOf(r.gaps))
+	fmt.Printf("     %s %d hits, %d operations, %d changes acknowledged; outage: %s\n", name, len(r.hits), r.operations, r.acked, spreadOf(r.gaps))
 	return passed, failed
 }
 
@@ -70,36 +72,25 @@ func (r *run) write() error {
 	return errors.Join(err, w.Flush(), f.Close())
 }
 
-// ledgerLine is date, commit, nemesis, seed, hits, operations, verdict, and the
-// outages and gaps of a run, separated by tabs.
-func (s *settings) ledgerLine(now time.Time, r *result) string {
-	verdict := "pass"
-	if r.failed() {
-		verdict = "FAIL"
+// printOutages writes a Markdown table with a row for each nemesis that has results.
+func printOutages(w io.Writer, nodes int, plan []*nemesis, results []*result) {
+	fmt.Fprintf(w, "\nOutages with %d nodes. The outage of a hit is its longest time without an acknowledged write.\n\n", nodes)
+	fmt.Fprintln(w, "| id | fault | hits | median | longest | longest with a healthy majority |")
+	fmt.Fprintln(w, "| --- | --- | ---: | ---: | ---: | ---: |")
+	for _, n := range plan {
+		var all []time.Duration
+		var stall time.Duration
+		for _, r := range results {
+			if r.nemesis == n {
+				all, stall = append(all, r.gaps...), max(stall, r.stall)
+			}
+		}
+		if len(all) == 0 {
+			continue
+		}
+		slices.Sort(all)
+		s := spreadOf(all)
+		fmt.Fprintf(w, "| %s | %s | %d | %.2f s | %.2f s | %.2f s |\n", n.id, n.what, len(all), s.median.Seconds(), s.max.Seconds(), stall.Seconds())
 	}
-	o, g := spreadOf(r.outages), spreadOf(r.gaps)
-	return strings.Join([]string{
-		now.UTC().Format(time.RFC3339), s.commit, r.nemesis.id, fmt.Sprint(s.seed), fmt.Sprint(len(r.hits)), fmt.Sprint(r.operations), verdict,
-		fmt.Sprintf("%d\t%d\t%d", o.median.Milliseconds(), o.p99.Milliseconds(), o.max.Milliseconds()),
-		fmt.Sprintf("%d\t%d\t%d", g.median.Milliseconds(), g.p99.Milliseconds(), g.max.Milliseconds()),
-	}, "\t") + "\n"
-}
-
-const ledgerHead = "date\tcommit\tnemesis\tseed\thits\toperations\tverdict\tmedian_ms\tp99_ms\tmax_ms\tgap_median_ms\tgap_p99_ms\tgap_max_ms\n"
-
-// enter appends to the ledger, if there is one.
-func (s *settings) enter(r *result) error {
-	if s.ledger == "" {
-		return nil
-	}
-	f, err := os.OpenFile(s.ledger, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return fmt.Errorf("ledger: %w", err)
-	}
-	line := s.ledgerLine(time.Now(), r)
-	if i, err := f.Stat(); err == nil && i.Size() == 0 {
-		line = ledgerHead + line
-	}
-	_, err = f.WriteString(line)
-	return errors.Join(err, f.Close())
+	fmt.Fprintln(w)
 }

@@ -21,7 +21,7 @@ const (
 	// afterwards is how long the load goes on when all is healed: so that leases have
 	// expired and been superseded, also where the faults left no time for it.
 	afterwards = 6 * time.Second
-	busyBound  = 20 * time.Second // for an attack to find something to attack
+	busyBound  = time.Minute // for an attack to find something to attack
 	dumpBound  = 2 * time.Minute
 )
 
@@ -37,13 +37,9 @@ type result struct {
 	hits       []hit
 	operations int // exchanges
 	acked      int64
-	outages    []time.Duration
 	gaps       []time.Duration
+	stall      time.Duration // the longest while a healthy majority existed
 	verdicts   []*check.Verdict
-}
-
-func (r *result) failed() bool {
-	return slices.ContainsFunc(r.verdicts, func(v *check.Verdict) bool { return len(v.Findings) > 0 })
 }
 
 // A run is one cluster under one nemesis.
@@ -71,7 +67,7 @@ func (s *settings) run(ctx context.Context, n *nemesis, number, hits int) (res *
 	if err := os.Chmod(r.dir, 0o711); err != nil {
 		return nil, err
 	}
-	if r.c, err = newCluster(s.bin, r.dir, s.inside, s.wall); err != nil {
+	if r.c, err = newCluster(s.bin, r.dir, s.nodes, s.inside, s.wall); err != nil {
 		return nil, err
 	}
 	r.attack = n.make(rand.New(rand.NewPCG(r.r.Uint64(), r.r.Uint64())))
@@ -102,6 +98,7 @@ func (r *run) live(ctx context.Context, hits int) (*result, error) {
 	if r.load, err = startLoad(r.c, r.r.Uint64()); err != nil {
 		return nil, err
 	}
+	r.c.liveness = &liveness{r.c.faults, r.load.acked, r.maxStall + r.n.detection}
 	history, err := r.underLoad(ctx, hits)
 	if err != nil {
 		r.load.abandon()
@@ -127,12 +124,14 @@ func (r *run) underLoad(ctx context.Context, hits int) (h *check.History, err er
 	bounded, cancel := context.WithTimeout(ctx, warmUpBound)
 	err = r.load.progress(bounded, 0)
 	cancel()
+	r.e.loaded.from = r.c.recorder.Now()
 	if err == nil {
 		err = r.hits(ctx, hits)
 	}
 	if err == nil {
 		err = sleep(ctx, afterwards)
 	}
+	r.e.loaded.to = r.c.recorder.Now()
 	var own *check.History
 	if f, ok := r.attack.(finisher); ok {
 		var errFinish error
@@ -210,15 +209,22 @@ func (r *run) hit(ctx context.Context) (h hit, parts []hit, err error) {
 	}
 }
 
-// settled waits until all nodes are ready, and something that began after the heal
-// was acknowledged.
+// settled waits until all nodes are ready and in touch with the leader,
+// and something that began after the heal was acknowledged.
 func (r *run) settled(ctx context.Context, h hit) error {
 	bounded, cancel := context.WithTimeout(ctx, progressBound)
 	defer cancel()
 	if err := r.load.progress(bounded, h.Healed); err != nil {
 		return err
 	}
-	return r.c.whole(ctx)
+	if err := r.c.whole(ctx); err != nil {
+		return err
+	}
+	if err := r.c.voters(ctx); err != nil {
+		return err
+	}
+	r.c.faults.recovered()
+	return nil
 }
 
 // strike lands one fault, keeps it for its time and heals it.
@@ -237,6 +243,9 @@ func strikeAll(ctx context.Context, c *cluster, n *nemesis, a attack) (h hit, pa
 	}
 	h = hit{Nemesis: n.id, What: l.what, At: l.at}
 	interrupted := sleep(ctx, l.hold)
+	if brief := l.hold > 0 && l.hold < briefFault; !brief && c.liveness != nil && c.liveness.outlast(ctx) {
+		h.What += " (held longer: nothing committed)"
+	}
 	healing, cancel := context.WithTimeout(context.WithoutCancel(ctx), healBound)
 	defer cancel()
 	h.Evidence, err = l.heal(healing)
@@ -245,7 +254,7 @@ func strikeAll(ctx context.Context, c *cluster, n *nemesis, a attack) (h hit, pa
 		h.Missed, err = err.Error(), nil
 	}
 	if err != nil {
-		return h, nil, fmt.Errorf("heal %s: %w", l.what, err)
+		return h, nil, fmt.Errorf("heal %s: %w", h.What, err)
 	}
 	return h, l.parts, interrupted
 }
@@ -255,18 +264,19 @@ func (r *run) judged(h *check.History) (*result, error) {
 	r.c.mu.Lock()
 	r.e.ended = r.c.ended
 	r.c.mu.Unlock()
-	r.e.history, r.e.dir = h, r.dir
+	r.e.history, r.e.dir, r.e.firstRestore = h, r.dir, r.c.firstRestore.Load()
 	r.e.calls, r.e.failed = int(r.load.calls.Load()), r.load.failed
 	r.e.kept, r.e.lost = int(r.load.kept.Load()), r.load.lost
 	if err := r.write(); err != nil {
 		return nil, err
 	}
-	res := &result{nemesis: r.n, hits: r.e.hits, operations: len(h.Exchanges), acked: r.load.acked.count.Load(), outages: outages(h, r.e.hits), gaps: gaps(h, r.e.hits)}
+	res := &result{nemesis: r.n, hits: r.e.hits, operations: len(h.Exchanges), acked: r.load.acked.count.Load(), gaps: gaps(h, r.e.hits)}
 	bound := time.Duration(0)
 	if r.n.id == "N1" {
 		bound = r.maxOutage
 	}
-	res.verdicts = judge(&r.e, bound)
+	live, stall := r.c.liveness.judge(h, r.e.hits, r.e.loaded)
+	res.verdicts, res.stall = append(judge(&r.e, bound), live), stall
 	if w, ok := r.attack.(witness); ok {
 		res.verdicts = append(res.verdicts, w.verdicts(&r.e)...)
 	}

@@ -11,6 +11,8 @@ import (
 )
 
 const (
+	// diskBound is the default of --disk-bound.
+	diskBound = 5 * time.Second
 	// watchdogBound is when a node ends itself at the latest whose write hangs: its
 	// --disk-bound of 5 s and the looks at it, and as much again for a machine that
 	// has other things to do.
@@ -52,7 +54,7 @@ func (a *slowDisk) land(ctx context.Context, c *cluster) (*landing, error) {
 		return nil, errBusy
 	}
 	if hang {
-		delay, hold = between(a.r, 10*time.Second, 30*time.Second), 0
+		delay, hold = between(a.r, 10*time.Second, 30*time.Second), time.Second
 		victim.mayEnd()
 	}
 	at, began := c.recorder.Now(), time.Now()

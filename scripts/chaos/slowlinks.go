@@ -45,13 +45,14 @@ func (a *slowLinks) land(_ context.Context, c *cluster) (*landing, error) {
 	late := between(a.r, 20*time.Millisecond, 400*time.Millisecond)
 	hold := between(a.r, 4*time.Second, 8*time.Second)
 	at := c.recorder.Now()
-	before := a.delayed()
+	before, mended := a.delayed(), c.faults.impairLinks(mesh(c.nodes)...)
 	for _, r := range a.relays {
 		r.delay.Store(int64(late))
 	}
 	return &landing{
 		at: at, what: fmt.Sprintf("what nodes say is %s to %s late, for %s", late.Round(time.Millisecond), (2 * late).Round(time.Millisecond), hold.Round(time.Millisecond)), hold: hold,
 		heal: func(context.Context) (string, error) {
+			defer mended()
 			for _, r := range a.relays {
 				r.delay.Store(0)
 			}

@@ -259,7 +259,7 @@ func (w *worker) read(ctx context.Context) {
 		if w.r.IntN(2) == 0 {
 			path = "/v1/leases/" + name
 		}
-		w.get(bounded, w.load.c.endpoints(w.r.IntN(nodeCount))[0]+path+"?"+staleQuery)
+		w.get(bounded, w.load.c.endpoints(w.r.IntN(len(w.load.c.nodes)))[0]+path+"?"+staleQuery)
 	}
 }
 
@@ -282,9 +282,15 @@ func (w *worker) get(ctx context.Context, url string) {
 // probe writes with short patience, so that the end of an outage is met by a call
 // that began shortly before. Its leases are no part of what is measured: they end,
 // and nobody supersedes them.
-func (w *worker) probe(ctx context.Context) {
-	for token := uint64(0); ctx.Err() == nil; sleep(ctx, probeEvery) {
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeBound)
+func (w *worker) probe(ctx context.Context) { w.writeEvery(ctx, probeEvery, probeBound) }
+
+// probePatiently waits longer for an answer than all others, and so tells a slow cluster from
+// one that commits nothing.
+func (w *worker) probePatiently(ctx context.Context) { w.writeEvery(ctx, patientEvery, callBound) }
+
+func (w *worker) writeEvery(ctx context.Context, pause, timeout time.Duration) {
+	for token := uint64(0); ctx.Err() == nil; sleep(ctx, pause) {
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 		var err error
 		if token == 0 {
 			var g *client.Grant
