@@ -58,8 +58,8 @@ bench: build ## speed, memory with 100,000 leases, and outage after kill -9: thr
 pgo: build ## record a new CPU profile, by which the compiler optimizes 'make build' (two minutes)
 	scripts/pgo.sh
 
-chaos: build ## kill, stop, cut off and confuse three nodes under load, and check every answer (NEMESIS=N1,N6 HITS=20)
-	scripts/chaos.sh
+chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (NODES=5 NEMESIS=N1,N6 HITS=20)
+	NODES=$(NODES) scripts/chaos.sh
 
 sim: ## simulated failovers with all checks (FAILOVERS=2000; a few minutes)
 	scripts/sim.sh
