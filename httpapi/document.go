@@ -47,11 +47,8 @@ func decode(document []byte, into any, opts ...json.Options) *invalidField {
 // too large does not take up many times its size.
 func boundArrays(l *Limits, low lowTurn) json.Options {
 	return json.WithUnmarshalers(json.JoinUnmarshalers(
-		atMost("ops", l.TxnOps, func(int, *wire.TxnOp) {}),
-		atMost("leases", l.BatchRenewals, func(i int, r *wire.Renewal) {
-			low.item(i)
-			r.TTLMS = asBefore
-		}),
+		atMost("ops", l.TxnOps, func(int, *txnOp) {}),
+		atMost("leases", l.BatchRenewals, func(i int, _ *renewal) { low.item(i) }),
 	))
 }
 

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"errors"
-	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -162,13 +161,15 @@ func (x *exchange) cancel() {
 	if !x.readUnusedKey() || !x.readJSON() {
 		return
 	}
-	var q wire.CancelRequest
+	var q cancelRequest
 	if len(x.body) > 0 && !x.valid(decode(x.body, &q)) {
 		return
 	}
 	switch {
-	case q.Ticket != 0:
-		x.cancelTicket(q.Ticket)
+	case q.Ticket != nil:
+		if x.valid(within("ticket", *q.Ticket, 1, wire.MaxNumber)) {
+			x.cancelTicket(*q.Ticket)
+		}
 		return
 	case x.key == "":
 		x.invalid(wire.HeaderIdempotencyKey, "is required: that of the acquire to cancel; or give the ticket of a waiter")
@@ -227,15 +228,15 @@ func (x *exchange) renew() {
 	if !x.readUnusedKey() || !x.readJSON() {
 		return
 	}
-	q := wire.RenewRequest{TTLMS: asBefore}
+	var q renewRequest
 	e := decode(x.body, &q)
 	if e == nil {
-		e = x.h.limits.checkRenewal(q.Token, &q.TTLMS)
+		e = x.h.limits.checkRenewal(q.Token, q.TTLMS)
 	}
 	if !x.valid(e) {
 		return
 	}
-	r := &fsmpb.Renewal{Name: x.name, Token: q.Token, TtlMs: q.TTLMS}
+	r := &fsmpb.Renewal{Name: x.name, Token: q.Token, TtlMs: orZero(q.TTLMS)}
 	outcomes, ok := x.proposeRenewals([]*fsmpb.Renewal{r})
 	if !ok {
 		return
@@ -304,7 +305,7 @@ func (x *exchange) renewMany() {
 }
 
 func (h *Handler) decodeRenewals(body []byte) ([]*fsmpb.Renewal, *invalidField) {
-	var q wire.RenewManyRequest
+	var q renewManyRequest
 	l, e := &h.limits, decode(body, &q, h.arrays)
 	if e == nil && len(q.Leases) == 0 {
 		e = &invalidField{"leases", "must have 1 to " + strconv.Itoa(l.BatchRenewals) + " elements"}
@@ -312,23 +313,12 @@ func (h *Handler) decodeRenewals(body []byte) ([]*fsmpb.Renewal, *invalidField) 
 	all, rs := make([]fsmpb.Renewal, len(q.Leases)), make([]*fsmpb.Renewal, len(q.Leases))
 	for i, r := range q.Leases {
 		if e == nil {
-			e = cmp.Or(l.checkName("name", r.Name), l.checkRenewal(r.Token, &r.TTLMS)).of("leases", i)
+			e = cmp.Or(l.checkName("name", r.Name), l.checkRenewal(r.Token, r.TTLMS)).of("leases", i)
 		}
 		rs[i] = &all[i]
-		rs[i].Name, rs[i].Token, rs[i].TtlMs = r.Name, r.Token, r.TTLMS
+		rs[i].Name, rs[i].Token, rs[i].TtlMs = r.Name, r.Token, orZero(r.TTLMS)
 	}
 	return rs, e
-}
-
-// asBefore is the TTL of a renewal that names none. (One that names 0 is a mistake.)
-const asBefore = math.MaxUint64
-
-func (l *Limits) checkRenewal(token uint64, ttlMS *uint64) *invalidField {
-	if *ttlMS == asBefore {
-		*ttlMS = 0
-		return checkToken("token", token)
-	}
-	return cmp.Or(checkToken("token", token), within("ttl_ms", *ttlMS, l.MinTTLMS, l.MaxTTLMS))
 }
 
 // release answers POST /v1/leases/{name}/release.

@@ -54,16 +54,3 @@ func (l *Limits) checkName(field, name string) *invalidField {
 	}
 	return nil
 }
-
-// notNamed stands for a name that a document leaves out, and is none itself. An empty name is
-// a mistake.
-const notNamed = "/"
-
-// checkOptionalName is checkName for a field that was notNamed before the document was decoded.
-func (l *Limits) checkOptionalName(field string, name *string) *invalidField {
-	if *name == notNamed {
-		*name = ""
-		return nil
-	}
-	return l.checkName(field, *name)
-}

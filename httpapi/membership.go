@@ -59,16 +59,16 @@ func (x *exchange) transfer() {
 	if !x.readUnusedKey() || !x.readJSON() {
 		return
 	}
-	q := wire.TransferRequest{To: notNamed}
+	var q transferRequest
 	if len(x.body) > 0 && !x.valid(decode(x.body, &q)) {
 		return
 	}
-	if !x.valid(x.h.limits.checkOptionalName("to", &q.To)) || x.elsewhere(true) {
+	if !x.valid(x.h.limits.checkOptionalName("to", q.To)) || x.elsewhere(true) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(x.r.Context(), membersBound)
 	defer cancel()
-	leader, err := x.h.node.Transfer(ctx, q.To)
+	leader, err := x.h.node.Transfer(ctx, orZero(q.To))
 	if err != nil {
 		x.failed(err, true)
 		return

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -76,7 +75,7 @@ func actionOf(op *fsmpb.WriteOp) access.Action {
 // decodeTxn reads the body of a transaction. It has no tokens if none was given;
 // large names a value above the limit.
 func (h *Handler) decodeTxn(body []byte) (c *fsmpb.Write, large string, e *invalidField) {
-	q := wire.TxnRequest{Token: noToken, Lease: notNamed, Guard: wire.GuardLatest}
+	q := txnRequest{TxnRequest: wire.TxnRequest{Guard: wire.GuardLatest}}
 	var bounds []json.Options
 	if len(body) > smallBytes { // a small one has no room for more operations than fit into memory
 		bounds = append(bounds, h.arrays)
@@ -113,16 +112,16 @@ func (h *Handler) decodeTxn(body []byte) (c *fsmpb.Write, large string, e *inval
 }
 
 // tokensOf are the tokens of a transaction, in the order of their leases.
-func (l *Limits) tokensOf(q *wire.TxnRequest) ([]*fsmpb.LeaseToken, *invalidField) {
-	one := q.Token != noToken
+func (l *Limits) tokensOf(q *txnRequest) ([]*fsmpb.LeaseToken, *invalidField) {
+	one := q.Token != nil
 	switch {
 	case len(q.Tokens) > l.TxnOps:
 		return nil, &invalidField{"tokens", "must not have more than " + strconv.Itoa(l.TxnOps) + " elements"}
-	case len(q.Tokens) > 0 && (one || q.Lease != notNamed):
+	case q.Tokens != nil && (one || q.Lease != nil):
 		return nil, &invalidField{"tokens", "takes the place of token and lease"}
 	case one:
-		e := cmp.Or(checkToken("token", q.Token), l.checkOptionalName("lease", &q.Lease))
-		return []*fsmpb.LeaseToken{{Token: q.Token, Lease: q.Lease}}, e
+		e := cmp.Or(checkToken("token", *q.Token), l.checkOptionalName("lease", q.Lease))
+		return []*fsmpb.LeaseToken{{Token: *q.Token, Lease: orZero(q.Lease)}}, e
 	}
 	var tokens []*fsmpb.LeaseToken
 	for _, lease := range slices.Sorted(maps.Keys(q.Tokens)) {
@@ -134,20 +133,17 @@ func (l *Limits) tokensOf(q *wire.TxnRequest) ([]*fsmpb.LeaseToken, *invalidFiel
 	return tokens, nil
 }
 
-// noToken stands for a token that a document leaves out.
-const noToken = math.MaxUint64
-
 // writeOp is the log's form of an operation, which names leases by their place in tokens. several
 // says that the request has tokens in place of one token.
-func (l *Limits) writeOp(q *wire.TxnOp, tokens []*fsmpb.LeaseToken, several bool) (*fsmpb.WriteOp, *invalidField) {
+func (l *Limits) writeOp(q *txnOp, tokens []*fsmpb.LeaseToken, several bool) (*fsmpb.WriteOp, *invalidField) {
 	kind := fsmpb.WriteOp_Kind(fsmpb.WriteOp_Kind_value["KIND_"+strings.ToUpper(q.Op)])
 	put, check, move := kind == fsmpb.WriteOp_KIND_PUT, kind == fsmpb.WriteOp_KIND_CHECK, kind == fsmpb.WriteOp_KIND_MOVE
 	op := &fsmpb.WriteOp{Kind: kind, Key: q.Key, ContentType: q.ContentType, IfVersion: q.IfVersion, Open: q.Open, Force: q.Force}
 	if e := l.checkName("key", q.Key); e != nil {
 		return op, e
 	}
-	place := func(lease string) int {
-		return slices.IndexFunc(tokens, func(t *fsmpb.LeaseToken) bool { return several && t.Lease == lease })
+	place := func(lease *string) int {
+		return slices.IndexFunc(tokens, func(t *fsmpb.LeaseToken) bool { return several && lease != nil && t.Lease == *lease })
 	}
 	by, to := place(q.Lease), place(q.To)
 	valueOK := true
@@ -168,24 +164,24 @@ func (l *Limits) writeOp(q *wire.TxnOp, tokens []*fsmpb.LeaseToken, several bool
 		{"if_version", check && q.IfVersion == nil, "is required of a check"},
 		{"if_version", q.IfVersion != nil && *q.IfVersion > wire.MaxNumber, "must be below 2^53"},
 		{"open", q.Open && !put && !move, "belongs to a put or a move"},
-		{"to", q.To != "" && !move, "belongs to a move only"},
-		{"to", move && q.Open == (q.To != ""), "or open is required of a move, and not both"},
-		{"to", q.To != "" && to < 0, "must be a lease of tokens"},
+		{"to", q.To != nil && !move, "belongs to a move only"},
+		{"to", move && q.Open == (q.To != nil), "or open is required of a move, and not both"},
+		{"to", q.To != nil && to < 0, "must be a lease of tokens"},
 		{"force", q.Force && !move, "belongs to a move only"},
-		{"lease", q.Lease != "" && by < 0, "must be a lease of tokens"},
-		{"lease", q.Lease == "" && several && !check && !(q.Force && q.To != ""), "is required with tokens: it says whose token acts here"},
+		{"lease", q.Lease != nil && by < 0, "must be a lease of tokens"},
+		{"lease", q.Lease == nil && several && !check && !(q.Force && q.To != nil), "is required with tokens: it says whose token acts here"},
 	} {
 		if rule.broken {
 			return op, &invalidField{rule.field, rule.detail}
 		}
 	}
-	if to >= 0 && q.To != "" {
+	if to >= 0 && q.To != nil {
 		op.To = new(uint32(to))
 	}
 	switch {
-	case q.Lease != "":
+	case q.Lease != nil:
 		op.By = uint32(by)
-	case q.Force && q.To != "":
+	case q.Force && q.To != nil:
 		op.By = uint32(to)
 	}
 	return op, nil

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -24,7 +25,9 @@ with SIGTERM hands over by itself.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			to := ""
 			if len(args) == 1 {
-				to = args[0]
+				if to = args[0]; to == "" {
+					return usageError(errors.New("NAME is empty: name a member, or leave it out"))
+				}
 			}
 			c, ctx, done, err := env.connect(cmd.Context())
 			if err != nil {

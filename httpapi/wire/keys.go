@@ -81,11 +81,11 @@ type TxnOp struct {
 	// The key must have this version; 0: no value. check needs it.
 	IfVersion *uint64 `json:"if_version,omitzero"`
 	// With tokens: the lease whose token acts here. Required of all but a check and a forced move.
-	Lease string `json:"lease,omitzero" jsonschema:"maxLength=512"`
+	Lease string `json:"lease,omitzero" jsonschema:"minLength=1,maxLength=512"`
 	// put: if this creates the key, it belongs to no lease. move: it belongs to none from now on.
 	Open bool `json:"open,omitzero"`
 	// move: the lease that gets the key. Its token must be in tokens, and not below the key's watermark.
-	To string `json:"to,omitzero" jsonschema:"maxLength=512"`
+	To string `json:"to,omitzero" jsonschema:"minLength=1,maxLength=512"`
 	// move: without a token of the lease that has the key. For operators.
 	Force bool `json:"force,omitzero"`
 }
