@@ -49,8 +49,15 @@ func resolved(path string) (string, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return real, err
 	}
-	dir, err := filepath.EvalSymlinks(filepath.Dir(path))
-	return filepath.Join(dir, filepath.Base(path)), err
+	dir, name := filepath.Split(path)
+	dir, err = filepath.EvalSymlinks(dir + ".")
+	if target, notLink := os.Readlink(path); err == nil && notLink == nil { // to a file that does not exist yet
+		if !filepath.IsAbs(target) {
+			target = dir + "/" + target
+		}
+		return resolved(target) // EvalSymlinks has refused cycles
+	}
+	return filepath.Join(dir, name), err
 }
 
 // Hold is for changes of any other kind to what path names: a directory, a device. Until

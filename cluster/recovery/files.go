@@ -58,38 +58,13 @@ func (r *Recovery) Commit() error {
 		{"write the new log", func() error { return storage.CreateLog(filepath.Join(draft, "raft.db"), r.id.ID, r.term) }},
 		{"write the report", func() error { return r.writeReport(filepath.Join(draft, reportFile)) }},
 		{"write the new identity", func() error { return (&datadir.Dir{Path: draft}).Save(r.id) }}, // and syncs the directory
-		{"give it to the directory's owner", func() error { return giveToOwner(r.dir.Path, draft) }},
+		{"give it to the directory's owner", func() error { return keepAccess(r.dir.Path, draft) }},
 		{"decide", func() error { return errors.Join(os.Rename(draft, done), datadir.SyncPath(r.dir.Path)) }},
 	}
 	if err := runSteps(steps, r.after); err != nil {
 		return err
 	}
 	return finish(r.dir.Path, r.after)
-}
-
-// giveToOwner lets whoever owns the directory, which is who the node runs as, use
-// what root has made there.
-func giveToOwner(dir string, made ...string) error {
-	info, err := os.Stat(dir)
-	if err != nil {
-		return err
-	}
-	owner, ok := info.Sys().(*syscall.Stat_t)
-	if !ok || os.Geteuid() != 0 {
-		return nil
-	}
-	for _, path := range made {
-		err := filepath.WalkDir(path, func(path string, _ fs.DirEntry, err error) error {
-			if err != nil {
-				return err
-			}
-			return os.Lchown(path, int(owner.Uid), int(owner.Gid))
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // writeSnapshot writes the state as a snapshot whose only member is the new node.

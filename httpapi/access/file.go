@@ -8,14 +8,11 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"go.yaml.in/yaml/v3"
-
-	"fencepost/cluster/datadir"
 )
 
 // reloadEvery is how often a changed file is looked for.
@@ -49,32 +46,6 @@ func Load(path string) (*Policy, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return p, nil
-}
-
-// Save replaces a policy file whole, readable for its owner alone.
-func Save(path string, p *Policy) error {
-	if err := p.validate(); err != nil {
-		return err
-	}
-	text := bytes.NewBufferString("# Who may use this cluster. Every node needs this file. 'fencepost auth --help' explains it.\n")
-	e := yaml.NewEncoder(text)
-	e.SetIndent(2)
-	if err := errors.Join(e.Encode(p), e.Close()); err != nil {
-		return err
-	}
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // mode 0600
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name()) // fails after the rename
-	_, err = f.Write(text.Bytes())
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	return datadir.SyncPath(filepath.Dir(path))
 }
 
 // New is a policy without principals, for a new cluster.

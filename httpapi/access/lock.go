@@ -6,21 +6,21 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"fencepost/cluster/datadir"
 )
 
-// Edit changes a policy file, or makes a new one. Others that edit it wait.
+// Edit changes a policy file as Save does, or makes a new one. Others that edit it wait.
 func Edit(path string, change func(*Policy) error) error {
-	if real, err := filepath.EvalSymlinks(path); err == nil {
-		path = real // the file behind a link is changed, and not the link
+	path, err := datadir.RegularFile(path)
+	if err != nil {
+		return err
 	}
-	lock, err := os.OpenFile(path+".lock", os.O_CREATE|os.O_RDWR, 0o600)
+	lock, err := lockPolicy(path)
 	if err != nil {
 		return fmt.Errorf("lock the permissions: %w", err)
 	}
 	defer lock.Close()
-	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
-		return fmt.Errorf("lock the permissions: %w", err)
-	}
 	p, err := Load(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -34,4 +34,31 @@ func Edit(path string, change func(*Policy) error) error {
 		return err
 	}
 	return Save(path, p)
+}
+
+// lockPolicy locks the file itself, or its directory while there is no file. A separate
+// lock file made by root would shut out the owner of the policy.
+func lockPolicy(path string) (*os.File, error) {
+	for { // each further round means that another editor has finished
+		f, err := os.OpenFile(path, os.O_RDWR, 0) // NFS locks need write access
+		if errors.Is(err, os.ErrPermission) {
+			f, err = os.Open(path)
+		}
+		missing := errors.Is(err, os.ErrNotExist)
+		if missing {
+			f, err = os.Open(filepath.Dir(path))
+		}
+		if err != nil {
+			return nil, err
+		}
+		locked, err := f.Stat()
+		if err = errors.Join(err, syscall.Flock(int(f.Fd()), syscall.LOCK_EX)); err != nil {
+			f.Close()
+			return nil, err
+		}
+		if now, err := os.Stat(path); missing && err != nil || err == nil && os.SameFile(locked, now) {
+			return f, nil
+		}
+		f.Close()
+	}
 }
