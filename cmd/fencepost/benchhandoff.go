@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ func (c *benchClient) handOff() error {
 	for queued := false; !queued; {
 		select {
 		case a := <-next:
-			return errors.Join(errors.New("the partner did not wait"), a.err)
+			return cmp.Or(a.err, errors.New("no hand-off to measure: the lease was free already"))
 		default:
 		}
 		if err := c.send(c.again); err != nil {

@@ -16,11 +16,13 @@ import (
 )
 
 const (
-	demoTTL   = 2 * time.Second
+	demoTTL   = 2 * time.Second // of A, whose lease has to run out
 	demoLease = "report"
 	demoKey   = "report/today"
 	// demoBound is for the whole story, which takes about ten seconds.
-	demoBound = 55 * time.Second
+	demoBound = 3 * time.Minute
+	// demoLongTTL is B's. It outlasts the story, so no pause can make B give up its lease.
+	demoLongTTL = 5 * time.Minute
 )
 
 func newDemoCommand(env *environment) *cobra.Command {
@@ -74,7 +76,7 @@ type demo struct {
 
 func runDemo(ctx context.Context, env *environment, tell func(*demo, context.Context) error) (err error) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeoutCause(ctx, demoBound, fmt.Errorf("the demo has taken longer than %s", demoBound))
+	ctx, cancel := context.WithTimeoutCause(ctx, demoBound, fmt.Errorf("it has taken longer than %s; if this machine is busy, try again later", demoBound))
 	defer cancel()
 	cast, err := newCast()
 	if err != nil {

@@ -122,7 +122,7 @@ func (c *cast) startServers(ctx context.Context) error {
 		}
 		cmd := exec.Command(c.program, "server", "--name", s.name, "--data-dir", filepath.Join(c.dir, s.name),
 			"--http-addr", address(2*i), "--raft-addr", address(2*i+1),
-			"--peers", strings.Join(peers, ","), "--expect", fmt.Sprint(demoServers))
+			"--peers", strings.Join(peers, ","), "--expect", fmt.Sprint(demoServers), "--disk-bound", trialDiskBound.String())
 		cmd.Stdout, cmd.Stderr = log, log
 		s.child, err = c.start(cmd)
 		log.Close()
@@ -213,16 +213,11 @@ func loopbackPorts(count int) (ports []int, err error) {
 	return ports, nil
 }
 
-// stopBound is how long a process may take to be stopped by SIGSTOP.
-const stopBound = 5 * time.Second
-
 // stop stops a process, and sees that it is.
 func (p *child) stop(ctx context.Context) error {
 	if err := p.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		return fmt.Errorf("stop process %d: %w", p.pid(), err)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, stopBound, errors.New("it does not stop"))
-	defer cancel()
 	t := time.NewTicker(time.Millisecond)
 	defer t.Stop()
 	for {

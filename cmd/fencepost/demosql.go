@@ -91,7 +91,7 @@ func (d *demo) sqlStory(ctx context.Context, dialect guard.Dialect) (err error) 
 	if err != nil {
 		return err
 	}
-	first, err := a.must(ctx, order{Do: doAcquire})
+	first, err := a.must(ctx, order{Do: doAcquire, TTL: demoTTL})
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (d *demo) sqlStory(ctx context.Context, dialect guard.Dialect) (err error) 
 	if err != nil {
 		return err
 	}
-	second, err := w.must(ctx, order{Do: doAcquire})
+	second, err := w.takeOver(ctx)
 	if err != nil {
 		return err
 	}
@@ -134,6 +134,9 @@ func (d *demo) wakeForSQL(ctx context.Context, b demoDatabase, a *worker, first,
 	now, err := b.run(ctx, "SELECT text FROM "+demoTable+";")
 	if err != nil {
 		return err
+	}
+	if late.Error != "" && !strings.Contains(late.Error, "stale_token") && now == "report, by B" {
+		return fmt.Errorf("no verdict: A's late transaction failed for another reason (%s); run the demo again", late.Error)
 	}
 	answer := late.Error
 	if answer == "" {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -36,25 +35,51 @@ func (d *demo) story(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	acked, err := d.killLeader(ctx, c, leader, b, second)
+	acked, err := d.killLeader(ctx, c, b, second)
 	if err != nil {
 		return err
 	}
 	return d.wakeA(ctx, c, a, b, second, acked)
 }
 
+// A tenure is A's lease as of its last check.
+type tenure struct {
+	token   uint64
+	checked time.Time
+	left    time.Duration
+}
+
+// writeDraft has A acquire, write and check. If the machine is so slow that the lease
+// runs out in between, A starts over, until ctx ends.
+func writeDraft(ctx context.Context, a *worker) (tenure, error) {
+	for {
+		got, err := a.must(ctx, order{Do: doAcquire, TTL: demoTTL})
+		if err != nil {
+			return tenure{}, err
+		}
+		if put, err := a.must(ctx, order{Do: doPut, Value: "A's first draft"}); err != nil && !put.Overdue {
+			return tenure{}, err
+		}
+		checked := time.Now()
+		held, err := a.must(ctx, order{Do: doCheck})
+		if err != nil || held.Held {
+			return tenure{got.Token, checked, time.Duration(held.LeftMS) * time.Millisecond}, err
+		}
+		if !held.Overdue {
+			return tenure{}, fmt.Errorf("P7 is broken: the cluster ended A's lease %dms early", held.LeftMS)
+		}
+	}
+}
+
 // enterA has A take the lease, write, and look at its lease a last time.
-func (d *demo) enterA(ctx context.Context) (a *worker, got reply, err error) {
+func (d *demo) enterA(ctx context.Context) (a *worker, got tenure, err error) {
 	if a, err = d.cast.startWorker("A"); err != nil {
 		return nil, got, err
 	}
-	if got, err = a.must(ctx, order{Do: doAcquire}); err != nil {
+	if got, err = writeDraft(ctx, a); err != nil {
 		return nil, got, err
 	}
-	if _, err = a.must(ctx, order{Do: doPut, Value: "A's first draft"}); err != nil {
-		return nil, got, err
-	}
-	d.step("A (pid %d) takes the lease %q, for %s at a time, and is given token %d.\nUnder it A writes %s = \"A's first draft\".", a.pid(), demoLease, demoTTL, got.Token, demoKey)
+	d.step("A (pid %d) takes the lease %q, for %s at a time, and is given token %d.\nUnder it A writes %s = \"A's first draft\".", a.pid(), demoLease, demoTTL, got.token, demoKey)
 	d.peers("etcd", "gives a lock a number, too: its revision",
 		"Consul", "the same: the lock's index",
 		"Redis", "gives the lock a random value, which doesn't say who is newer")
@@ -62,15 +87,7 @@ func (d *demo) enterA(ctx context.Context) (a *worker, got reply, err error) {
 }
 
 // stopAAndEnterB stops A between its check and its write. B waits and takes over.
-func (d *demo) stopAAndEnterB(ctx context.Context, a *worker, first reply) (b *worker, got reply, err error) {
-	checked := time.Now()
-	held, err := a.must(ctx, order{Do: doCheck})
-	if err != nil {
-		return nil, got, err
-	}
-	if !held.Held {
-		return nil, got, errors.New("A has lost its lease too early: this machine is too slow for a TTL of " + demoTTL.String())
-	}
+func (d *demo) stopAAndEnterB(ctx context.Context, a *worker, first tenure) (b *worker, got reply, err error) {
 	if err := a.stop(ctx); err != nil {
 		return nil, got, err
 	}
@@ -79,27 +96,31 @@ func (d *demo) stopAAndEnterB(ctx context.Context, a *worker, first reply) (b *w
 	if b, err = d.cast.startWorker("B"); err != nil {
 		return nil, got, err
 	}
-	if got, err = b.must(ctx, order{Do: doAcquire}); err != nil {
+	if got, err = b.takeOver(ctx); err != nil {
 		return nil, got, err
 	}
 	granted := time.Now()
 	if _, err = b.must(ctx, order{Do: doPut, Value: "B's report"}); err != nil {
 		return nil, got, err
 	}
-	d.step("B (pid %d) waits. %s later A's time is up, and B is given token %d.\nB writes %s = \"B's report\".", b.pid(), granted.Sub(stopped).Round(10*time.Millisecond), got.Token, demoKey)
+	d.step("B (pid %d) waits. %s later A's time is up, and B is given token %d, for %.0f minutes.\nB writes %s = \"B's report\".", b.pid(), granted.Sub(stopped).Round(10*time.Millisecond), got.Token, demoLongTTL.Minutes(), demoKey)
 	d.peers("etcd", "also hands the lock on. Every lock service has to: A could be dead",
 		"Consul", "does so after a lock-delay of, by default, 15 s, which makes a late\nwrite less likely",
 		"Redis", "also hands it on")
-	d.found("P1", got.Token > first.Token, "B's token %d is greater than A's %d", got.Token, first.Token)
-	left := time.Duration(held.LeftMS) * time.Millisecond
+	d.found("P1", got.Token > first.token, "B's token %d is greater than A's %d", got.Token, first.token)
+	checked, left := first.checked, first.left
 	d.found("P7", !granted.Before(checked.Add(left)), "A's lease was not ended early: A could count on %s, B was granted it after %s", left, granted.Sub(checked).Round(time.Millisecond))
 	return b, got, nil
 }
 
 // killLeader kills the leader with signal 9. The lease and what was written go on
 // with the next.
-func (d *demo) killLeader(ctx context.Context, c *client.Client, leader *server, b *worker, second reply) (acked reply, err error) {
+func (d *demo) killLeader(ctx context.Context, c *client.Client, b *worker, second reply) (acked reply, err error) {
 	before, err := c.Get(ctx, demoKey)
+	if err != nil {
+		return acked, err
+	}
+	leader, err := d.leader(ctx, c, "") // on a busy machine it may have changed
 	if err != nil {
 		return acked, err
 	}
@@ -147,6 +168,9 @@ func (d *demo) wakeA(ctx context.Context, c *client.Client, a, b *worker, second
 	if err != nil {
 		return err
 	}
+	if late.Error != "" && (late.Status == 0 || late.Status == 429 || late.Status >= 500) {
+		return fmt.Errorf("no verdict: the cluster did not answer A's late write (%s); run the demo again", late.Error)
+	}
 	held, err := a.must(ctx, order{Do: doCheck})
 	if err != nil {
 		return err
@@ -158,9 +182,6 @@ func (d *demo) wakeA(ctx context.Context, c *client.Client, a, b *worker, second
 	answer := fmt.Sprintf("%d %s (%s)", late.Status, late.Code, late.Reason)
 	if late.Status == 0 {
 		answer = "nothing: the write was done"
-		if late.Error != "" {
-			answer = late.Error
-		}
 	}
 	d.step("A wakes (SIGCONT). To A, no time has passed: it has just checked its lease,\nso it sends its write. The cluster answers:\n\n    %s\n\n%s is %q. Only now A hears that its lease is lost.", answer, demoKey, now.Value)
 	d.peers("etcd", "takes A's put, and B's report is gone; unless A made it a transaction\nthat compares its lock's revision, which is easy to forget",

@@ -26,8 +26,9 @@ const (
 
 // An order is a line to a worker's stdin, a reply one from its stdout.
 type order struct {
-	Do    string `json:"do"`
-	Value string `json:"value,omitempty"`
+	Do    string        `json:"do"`
+	Value string        `json:"value,omitempty"`
+	TTL   time.Duration `json:"ttl,omitempty"` // for doAcquire
 
 	Database *demoDatabase `json:"database,omitempty"` // for doSQL
 }
@@ -42,6 +43,7 @@ type reply struct {
 	Code     string `json:"code,omitempty"`
 	Reason   string `json:"reason,omitempty"`
 	Error    string `json:"error,omitempty"`
+	Overdue  bool   `json:"overdue,omitempty"` // the lease's time is up by the worker's own clock
 }
 
 // newDemoWorkerCommand is the process that A and B are: a program that uses the
@@ -79,10 +81,12 @@ type working struct {
 }
 
 func (w *working) do(ctx context.Context, o order) (r reply) {
+	ctx, cancel := context.WithTimeout(ctx, demoBound)
+	defer cancel()
 	var err error
 	switch {
 	case o.Do == doAcquire:
-		if w.lease, err = w.client.Acquire(ctx, demoLease, client.Holder(w.name), client.TTL(demoTTL), client.Wait(demoBound)); err == nil {
+		if w.lease, err = w.client.Acquire(ctx, demoLease, client.Holder(w.name), client.TTL(o.TTL), client.Wait(demoBound)); err == nil {
 			r.Token = w.lease.Token()
 		}
 	case w.lease == nil:
@@ -106,6 +110,10 @@ func (w *working) do(ctx context.Context, o order) (r reply) {
 	default:
 		err = fmt.Errorf("what is %q?", o.Do)
 	}
+	if w.lease != nil {
+		var lost *client.LostError
+		r.Overdue = errors.As(w.lease.Err(), &lost) && (lost.Reason == client.LostDeadline || time.Now().After(w.lease.Deadline()))
+	}
 	var refused *client.Error
 	if errors.As(err, &refused) {
 		r.Status, r.Code, r.Reason = refused.Status, string(refused.Code), refused.Reason
@@ -123,6 +131,8 @@ type worker struct {
 	in      io.Writer
 	replies chan reply
 	errs    *strings.Builder // valid when it has exited
+
+	keepsLease bool // the story needs its lease to last
 }
 
 func (c *cast) startWorker(name string) (*worker, error) {
@@ -181,12 +191,21 @@ func (w *worker) receive(ctx context.Context) (reply, error) {
 	}
 }
 
+// takeOver waits for the lease, and keeps it to the end of the story.
+func (w *worker) takeOver(ctx context.Context) (reply, error) {
+	w.keepsLease = true
+	return w.must(ctx, order{Do: doAcquire, TTL: demoLongTTL})
+}
+
 // must is an order that has to be carried out.
 func (w *worker) must(ctx context.Context, o order) (reply, error) {
 	if err := w.send(o); err != nil {
 		return reply{}, err
 	}
 	r, err := w.receive(ctx)
+	if err == nil && r.Overdue && w.keepsLease {
+		return r, fmt.Errorf("no verdict: %s could not renew its lease for %s, as when a machine is suspended; run the demo again", w.name, demoLongTTL)
+	}
 	if err == nil && r.Error != "" {
 		err = fmt.Errorf("%s could not %s: %s", w.name, o.Do, r.Error)
 	}

@@ -25,6 +25,10 @@ const (
 	devHTTPPort = 7001 // of the first node; the others follow
 	devRaftPort = 100  // above those
 	devMaxNodes = 5
+
+	// trialDiskBound is --disk-bound for dev and demo. Their nodes share one disk, so a
+	// node that exits when it is slow would help nobody.
+	trialDiskBound = time.Hour
 )
 
 func newDevCommand(env *environment) *cobra.Command {
@@ -68,7 +72,11 @@ func runDev(ctx context.Context, env *environment, nodes, port, watchHistory int
 	}
 	writer := newLogWriter(env.stderr, logJSON)
 	defer writer.flush()
-	log, err := newLogger(writer, "dev", logLevel, logJSON, missesNode)
+	exclude := missesNode
+	if hclog.LevelFromString(logLevel) < hclog.Error { // who asks for more gets everything
+		exclude = nil
+	}
+	log, err := newLogger(writer, "dev", logLevel, logJSON, exclude)
 	if err != nil {
 		return err
 	}
@@ -90,7 +98,7 @@ func runDev(ctx context.Context, env *environment, nodes, port, watchHistory int
 		cfg.HTTPAddr = fmt.Sprintf("127.0.0.1:%d", port+i)
 		cfg.RaftAddr = fmt.Sprintf("127.0.0.1:%d", port+devRaftPort+i)
 		cfg.Peers, cfg.Expect = peers, nodes
-		cfg.WatchHistory = watchHistory
+		cfg.WatchHistory, cfg.DiskBound = watchHistory, trialDiskBound
 		cfg.Logger, cfg.Version = log.Named(cfg.Name), version
 		wg.Go(func() {
 			if errs[i] = serveNode(ctx, cfg.HTTPAddr, cfg, httpapi.Options{}, raft, writer.flush); errs[i] != nil {
@@ -114,10 +122,14 @@ func runDev(ctx context.Context, env *environment, nodes, port, watchHistory int
 	return nil
 }
 
-// missesNode says whether a message only tells that one node can't reach another. All are in this process, and
-// don't start or stop at the same moment.
+// missesNode says whether a message of Raft only reports a timeout, a closed connection or
+// an election. All nodes are in this process, so the cause is their start, their stop or a
+// busy machine, and Raft retries. Errors of the disk and the state machine have other messages.
 func missesNode(_ hclog.Level, message string, _ ...any) bool {
-	return slices.ContainsFunc([]string{"failed to make request", "failed to heartbeat", "failed to appendEntries", "failed to pipeline"}, func(begin string) bool {
+	return slices.ContainsFunc([]string{
+		"failed to make request", "failed to heartbeat", "failed to appendEntries", "failed to pipeline", "failed to start pipeline",
+		"failed to decode incoming command", "failed to flush response", "peer has newer term",
+	}, func(begin string) bool {
 		return strings.HasPrefix(message, begin)
 	})
 }

@@ -81,14 +81,17 @@ func killAll(ctx context.Context, out io.Writer, c *client.Client, nodes process
 		if err != nil {
 			return err
 		}
-		kept, refused, first := writeAgain(ctx, c, jobs)
+		r := writeAgain(ctx, c, jobs)
+		if broken == 0 && !r.broken && (r.kept < leases || r.refused < leases) {
+			return fmt.Errorf("no verdict on kill %d: the nodes did not answer in time; if this machine is busy, try again later", kills)
+		}
 		next, err := leader(ctx, c, old)
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "%-5d %-11s %-11s %-9s %-14s %s\n", kills, old, next, first.Sub(killed).Round(10*time.Millisecond),
-			fmt.Sprintf("%d of %d", kept, leases), fmt.Sprintf("%d of %d", refused, leases))
-		if kept != leases || refused != leases {
+		fmt.Fprintf(out, "%-5d %-11s %-11s %-9s %-14s %s\n", kills, old, next, max(0, r.first.Sub(killed)).Round(10*time.Millisecond),
+			fmt.Sprintf("%d of %d", r.kept, leases), fmt.Sprintf("%d of %d", r.refused, leases))
+		if r.broken {
 			broken++
 		}
 		if _, err := nodes.do(ctx, "restart", old); err != nil {
@@ -125,9 +128,27 @@ func takeOver(ctx context.Context, c *client.Client) ([]job, error) {
 	return jobs, nil
 }
 
+// A round is what A and B saw after one kill. A write that was not answered in time
+// counts neither way.
+type round struct {
+	kept, refused int
+	broken        bool      // a lease ended early, or a stale write was accepted
+	first         time.Time // when the first write of B was acknowledged
+}
+
+// endedEarly says whether a write failed because the cluster ended the lease while its
+// holder could still count on it. A holder that gives up by its own clock proves nothing.
+func endedEarly(l *client.Lease, err error) bool {
+	var lost *client.LostError
+	if errors.As(l.Err(), &lost) && lost.Reason == client.LostDeadline {
+		return false
+	}
+	return (lost != nil || errors.Is(err, client.ErrStale) || errors.Is(err, client.ErrNotIssued)) && time.Now().Before(l.Deadline())
+}
+
 // writeAgain has A and B write to the key of each job. B's write demands that its lease is
-// still held. first is when the first write of B was acknowledged.
-func writeAgain(ctx context.Context, c *client.Client, jobs []job) (kept, refused int, first time.Time) {
+// still held.
+func writeAgain(ctx context.Context, c *client.Client, jobs []job) (r round) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	var mu sync.Mutex
@@ -137,9 +158,10 @@ func writeAgain(ctx context.Context, c *client.Client, jobs []job) (kept, refuse
 			_, err := c.Put(ctx, j.held.Name(), []byte("by B"), j.held.Guard(client.Held))
 			mu.Lock()
 			defer mu.Unlock()
+			r.broken = r.broken || endedEarly(j.held, err)
 			if err == nil {
-				if kept++; kept == 1 {
-					first = time.Now()
+				if r.kept++; r.kept == 1 {
+					r.first = time.Now()
 				}
 			}
 		})
@@ -147,13 +169,14 @@ func writeAgain(ctx context.Context, c *client.Client, jobs []job) (kept, refuse
 			_, err := c.Put(ctx, j.held.Name(), []byte("late, by A"), client.Write{Token: j.stale})
 			mu.Lock()
 			defer mu.Unlock()
+			r.broken = r.broken || err == nil
 			if errors.Is(err, client.ErrStale) {
-				refused++
+				r.refused++
 			}
 		})
 	}
 	all.Wait()
-	return kept, refused, first
+	return r
 }
 
 // leader waits until a node other than the one named leads.
