@@ -18,6 +18,9 @@ const compactLook = 5 * time.Second
 // that a follower a moment behind does not need the snapshot.
 const minTrailing = 256
 
+// MinTrailingEntries is used in place of a smaller Config.TrailingEntries.
+const MinTrailingEntries = minTrailing
+
 // compact takes a snapshot, after which Raft cuts the log. It does so after a number of entries, an
 // amount of log, or a time. Each snapshot writes the whole state, so the amount is at least three times
 // the last snapshot. On a full disk it does so at once, since that may make room.
@@ -29,6 +32,7 @@ func (n *Node) compact(ctx context.Context, mb *member) {
 	defer t.Stop()
 	last := time.Now()
 	var missed missedSnapshots
+	warnIfCapped := n.cfg.TrailingEntries != DefaultConfig().TrailingEntries
 	var lastEntries, lastBytes uint64 // as of the last snapshot
 	early := 1 + rand.Float64()       // of the next one
 	for {
@@ -58,6 +62,10 @@ func (n *Node) compact(ctx context.Context, mb *member) {
 		reloadable.TrailingLogs = trailing(n.cfg.TrailingEntries, max(n.cfg.TrailingBytes, state), mean)
 		if full {
 			reloadable.TrailingLogs = minTrailing
+		}
+		if warnIfCapped && reloadable.TrailingLogs < min(kept, n.cfg.TrailingEntries) {
+			warnIfCapped = false
+			n.log.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", n.cfg.TrailingEntries, "using", reloadable.TrailingLogs)
 		}
 		if err := mb.raft.ReloadConfig(reloadable); err != nil {
 			n.log.Error("setting how much log is kept failed", "error", err)

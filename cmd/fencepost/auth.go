@@ -35,7 +35,16 @@ Permissions are for all names that begin with what you give, and '' is all names
 is not allowed is refused. An admin manages members and backups. A fencing token works
 only for the principal that has acquired the lease.
 
-The file also has a secret by which nodes recognize each other. Keep it private.`
+The file also has a secret by which nodes recognize each other. Keep it private.
+Changes keep its owner, group, mode and comments, so you can make them as root.`
+	for _, sub := range c.Commands() {
+		sub.PreRunE = func(cmd *cobra.Command, _ []string) error {
+			if path := cmd.Flag("auth-file").Value.String(); path == stdio || path == "" {
+				return usageError(errors.New("--auth-file must name a file, not a stream; a file named - is ./-"))
+			}
+			return nil
+		}
+	}
 	return c
 }
 
@@ -67,8 +76,11 @@ With --certificate it needs no token, but a client certificate with that common 
 				return env.printJSON(map[string]string{"name": args[0], "token": token})
 			}
 			fmt.Fprintf(env.stderr, "Added %s to %s.\n", args[0], path)
-			if token != "" {
-				fmt.Fprintln(env.stdout, token)
+			if token == "" {
+				return nil
+			}
+			if _, err := fmt.Fprintln(env.stdout, token); err != nil {
+				return fmt.Errorf("print the token: %w; repeat the command to get a new one", err)
 			}
 			return nil
 		},
@@ -93,6 +105,9 @@ func newAuthListCommand(env *environment) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if env.output == outputJSON {
+				return env.printJSON(map[string]any{"principals": principalDocuments(p)})
+			}
 			rows := [][]string{{"NAME", "WITH", "READ", "ACQUIRE", "WRITE", "WATCH", "ADMIN"}}
 			for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
 				one := p.Principals[name]
@@ -110,6 +125,20 @@ func newAuthListCommand(env *environment) *cobra.Command {
 	}
 	authFileFlag(c.Flags(), &path)
 	return c
+}
+
+// principalDocuments lists the principals without their token hashes.
+func principalDocuments(p *access.Policy) []map[string]any {
+	all := []map[string]any{}
+	list := func(s []string) []string { return append([]string{}, s...) } // never null
+	for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
+		one := p.Principals[name]
+		all = append(all, map[string]any{
+			"name": name, "certificate": one.Certificate, "admin": one.Admin,
+			"read": list(one.Read), "acquire": list(one.Acquire), "write": list(one.Write), "watch": list(one.Watch),
+		})
+	}
+	return all
 }
 
 func prefixes(list []string) string {
@@ -137,6 +166,9 @@ func newAuthRemoveCommand(env *environment) *cobra.Command {
 			})
 			if err != nil {
 				return err
+			}
+			if env.output == outputJSON {
+				return env.printJSON(map[string]any{"name": args[0], "removed": true})
 			}
 			_, err = fmt.Fprintf(env.stdout, "removed %s\n", args[0])
 			return err
@@ -167,13 +199,18 @@ The actions are read, acquire, write, watch and admin.`,
 			if len(args) > 2 {
 				prefix = args[2]
 			}
+			allowed := p.Allows(args[0], action, prefix)
 			switch {
 			case p.Principals[args[0]] == nil:
 				return fmt.Errorf("%s has no principal %q", path, args[0])
-			case !p.Allows(args[0], action, prefix):
+			case env.output == outputJSON:
+				err = env.printJSON(map[string]bool{"allowed": allowed})
+			case allowed:
+				_, err = fmt.Fprintln(env.stdout, "yes")
+			}
+			if !allowed {
 				return errors.New("no")
 			}
-			_, err = fmt.Fprintln(env.stdout, "yes")
 			return err
 		},
 	}

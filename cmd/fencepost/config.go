@@ -1,8 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 
@@ -14,20 +16,42 @@ import (
 // configure fills the flags of a command that the command line left open: from
 // the environment, else from the file. It runs before anything reads a flag.
 func configure(env *environment, cmd *cobra.Command) error {
+	review := newFlagReview(cmd)
+	review.globalFlags()
 	if err := fromEnvironment(cmd.Flags()); err != nil {
 		return err
 	}
-	if env.config == "" {
-		return nil
+	if env.config != "" {
+		raw, err := env.readInput(cmd.Context(), env.config)
+		if err != nil {
+			return fmt.Errorf("read --config: %w", err)
+		}
+		if err := fromFile(raw, cmd); err != nil {
+			return fmt.Errorf("%s: %w", inputName(env.config), err)
+		}
+		review.note("config", hasMoreDocuments(raw), "has several YAML documents: all but the first are ignored")
 	}
-	raw, err := os.ReadFile(env.config)
-	if err != nil {
-		return fmt.Errorf("read --config: %w", err)
-	}
-	if err := fromFile(raw, cmd); err != nil {
-		return fmt.Errorf("%s: %w", env.config, err)
+	review.values()
+	review.misspeltVariables(cmd)
+	env.logJSON = review.text("log-json") == "true"
+	for _, w := range review.warnings {
+		env.warn("%s", w)
 	}
 	return nil
+}
+
+// hasMoreDocuments says whether anything follows the first YAML document.
+func hasMoreDocuments(raw []byte) bool {
+	d := yaml.NewDecoder(bytes.NewReader(raw))
+	for first := true; ; first = false {
+		var doc yaml.Node
+		if err := d.Decode(&doc); err != nil {
+			return !errors.Is(err, io.EOF)
+		}
+		if !first && doc.Content[0].Tag != "!!null" {
+			return true
+		}
+	}
 }
 
 // settable says whether a flag may come from outside the command line. "version"
@@ -75,15 +99,40 @@ func fromFile(raw []byte, cmd *cobra.Command) error {
 		if f == nil || f.Changed {
 			continue
 		}
-		value, err := flagValue(n)
-		if err == nil {
-			err = cmd.Flags().Set(name, value)
-		}
-		if err != nil {
+		if err := setFromFile(cmd.Flags(), f, n); err != nil {
 			return fmt.Errorf("line %d: %s: %w", n.Line, name, err)
 		}
 	}
 	return nil
+}
+
+// setFromFile sets a flag. Items that may contain commas are set one by one.
+func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, n *yaml.Node) error {
+	if n.Kind == yaml.AliasNode {
+		n = n.Alias
+	}
+	value, err := flagValue(n)
+	if err != nil {
+		return err
+	}
+	switch kind := f.Value.Type(); {
+	case kind == "stringArray" && (n.Kind != yaml.ScalarNode || n.Tag == "!!null"):
+		for _, item := range n.Content {
+			if n.Kind != yaml.SequenceNode || item.Tag == "!!null" { // as a prefix, "" would allow all names
+				return errors.New("must be a list of plain values")
+			}
+			err = errors.Join(err, flags.Set(f.Name, item.Value))
+		}
+	case kind == "stringToString" && n.Kind == yaml.MappingNode:
+		for i := 0; i+1 < len(n.Content); i += 2 {
+			// pflag honours CSV quoting only if there are two pairs, so each is given twice.
+			pair := `"` + strings.ReplaceAll(n.Content[i].Value+"="+n.Content[i+1].Value, `"`, `""`) + `"`
+			err = errors.Join(err, flags.Set(f.Name, pair+","+pair))
+		}
+	default:
+		err = flags.Set(f.Name, value)
+	}
+	return err
 }
 
 // section reads the part of the file that belongs to command at. Values of

@@ -1,11 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -79,7 +78,7 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 			if _, err := w.write(); err != nil {
 				return err // before stdin is waited for
 			}
-			value, err := env.value(args[1:], file)
+			value, err := env.value(cmd.Context(), args[1:], file)
 			if err != nil {
 				return err
 			}
@@ -94,31 +93,25 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 		},
 	}
 	w.flags(c)
-	c.Flags().StringVar(&file, "file", "", "read the value from this file")
+	c.Flags().StringVar(&file, "file", "", "read the value from this file; - is standard input")
 	c.Flags().StringVar(&contentType, "content-type", "application/octet-stream", "stored with the value")
 	c.Flags().BoolVar(&open, "open", false, "a new key belongs to no lease: any lease can change it")
 	return c
 }
 
 // value is what put writes: exactly one of argument, stdin and file.
-func (e *environment) value(args []string, file string) ([]byte, error) {
+func (e *environment) value(ctx context.Context, args []string, file string) ([]byte, error) {
 	switch {
 	case (len(args) == 1) == (file != ""):
 		return nil, usageError(errors.New("give the value once: as an argument, as - for stdin, or with --file"))
-	case file != "":
-		b, err := os.ReadFile(file)
-		if err != nil {
-			return nil, fmt.Errorf("read the value: %w", err)
-		}
-		return b, nil
-	case args[0] == "-":
-		b, err := io.ReadAll(e.stdin)
-		if err != nil {
-			return nil, fmt.Errorf("read the value from stdin: %w", err)
-		}
-		return b, nil
+	case file == "" && args[0] != stdio:
+		return []byte(args[0]), nil
 	}
-	return []byte(args[0]), nil
+	b, err := e.readInput(ctx, cmp.Or(file, stdio))
+	if err != nil {
+		return nil, fmt.Errorf("read the value: %w", err)
+	}
+	return b, nil
 }
 
 // run makes the one call of a command that writes, as its flags say, and prints

@@ -31,6 +31,7 @@ type environment struct {
 	config    string
 
 	patient bool // --timeout was given: try for so long, though no node listens
+	logJSON bool // warnings are part of a log in JSON
 	started bool // the command line was understood, and the command runs
 }
 
@@ -112,7 +113,7 @@ environment overrides the file:
 	f.StringVar(&env.tls.key, "tls-key", "", "PEM file with the key of --tls-cert")
 	f.StringVarP(&env.output, "output", "o", outputText, "what to print: text or json")
 	durationFlag(f, &env.timeout, "timeout", time.Millisecond, maxSpan, "how long to retry. Without this flag, a command (but not lock) fails at once if no node is running")
-	f.StringVar(&env.config, "config", "", "YAML file with flags")
+	f.StringVar(&env.config, "config", "", "YAML file with flags; - is standard input")
 
 	root.AddGroup(
 		&cobra.Group{ID: groupUse, Title: "Leases and keys:"},

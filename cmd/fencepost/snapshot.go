@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -60,63 +58,43 @@ func newSnapshotSaveCommand(env *environment) *cobra.Command {
 		Long: `Save a backup of all keys to a file, while the cluster goes on working.
 
 The file appears only when the backup is complete and checked. Leases are not part of a
-backup. --timeout is how long the connection may be silent, not how long the backup takes.`,
+backup. --timeout is how long the connection may be silent, not how long the backup takes.
+An existing file keeps its owner, group and mode, and symbolic links are followed.
+
+With - as FILE, the backup goes to standard output and the summary to standard error.
+Pipes and devices are written to as they are. The exit code is 0 only for a whole backup:
+
+  set -o pipefail; fencepost snapshot save - | gzip > backup.gz`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := env.client()
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			info, err := env.saveBackup(cmd.Context(), c, args[0])
+			b, err := env.saveBackup(cmd.Context(), c, args[0])
 			if err != nil {
 				return err
 			}
-			return info.print(env, "saved")
+			info, report := backupInfoOf(args[0], b), *env
+			if namesStream(args[0], env.stdout) {
+				report.stdout = env.stderr
+			}
+			return info.print(&report, "saved")
 		},
 	}
-}
-
-// saveBackup leaves either the whole backup or nothing at path.
-func (e *environment) saveBackup(ctx context.Context, c *client.Client, path string) (i backupInfo, err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.partial")
-	if err != nil {
-		return i, err
-	}
-	defer func() {
-		if f.Close(); err != nil {
-			os.Remove(f.Name())
-		}
-	}()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stalled := time.AfterFunc(e.timeout, cancel)
-	defer stalled.Stop()
-	b, err := c.Backup(ctx)
-	if err != nil {
-		return i, err
-	}
-	defer b.Close()
-	p := newProgress(e.stderr, "received", 0)
-	defer p.stop()
-	came := p.reader(b, func() { stalled.Reset(e.timeout) })
-	whole, err := fsm.ReadBackup(io.TeeReader(came, f), nil)
-	if err != nil {
-		return i, fmt.Errorf("the backup by %s at index %d did not come whole, and is not kept: %w", b.Node, b.Index, err)
-	}
-	if err := f.Chmod(0o600); err != nil { // it has every value
-		return i, err
-	}
-	if err := f.Sync(); err != nil {
-		return i, err
-	}
-	return backupInfoOf(path, whole), os.Rename(f.Name(), path)
 }
 
 func newSnapshotInspectCommand(env *environment) *cobra.Command {
 	return &cobra.Command{
 		Use: "inspect FILE", Short: "Check a backup file, and show what is in it", Args: arguments(1, "FILE"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			b, err := env.readBackup(args[0])
+		Long: "Check a backup file, and show what is in it. With - as FILE, it reads standard input.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in, err := env.openInput(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			defer in.Close()
+			b, err := env.checkBackup(cmd.Context(), args[0], in, io.Discard)
 			if err != nil {
 				return err
 			}
@@ -126,32 +104,7 @@ func newSnapshotInspectCommand(env *environment) *cobra.Command {
 	}
 }
 
-func (e *environment) readBackup(path string) (*fsm.Backup, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	size := int64(0)
-	if s, err := f.Stat(); err == nil {
-		size = s.Size()
-	}
-	p := newProgress(e.stderr, "checked", size)
-	defer p.stop()
-	b, err := fsm.ReadBackup(p.reader(f, func() {}), nil)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return b, nil
-}
-
-func newSnapshotRestoreCommand(env *environment) *cobra.Command {
-	var o client.RestoreOptions
-	var key string
-	var yes bool
-	c := &cobra.Command{
-		Use: "restore FILE", Short: "Replace all keys of the running cluster with those of a backup", Args: arguments(1, "FILE"),
-		Long: `Replace all keys of the running cluster with those of a backup.
+const restoreHelp = `Replace all keys of the running cluster with those of a backup.
 
 This happens on all nodes in one step. Until then the old keys are served, and a restore
 that is interrupted changes nothing. Afterwards:
@@ -163,15 +116,32 @@ that is interrupted changes nothing. Afterwards:
 If such a system has seen a greater token than this cluster ever issued, give that token
 with --above.
 
-The command shows what it is going to do and asks for confirmation.`,
+The command shows what it is going to do and asks for confirmation.
+
+With - as FILE, it reads standard input and needs --yes. A stream is checked to its end
+before anything is sent, which takes room for one copy of it in TMPDIR:
+
+  gunzip < backup.gz | fencepost snapshot restore - --yes`
+
+func newSnapshotRestoreCommand(env *environment) *cobra.Command {
+	var o client.RestoreOptions
+	var key string
+	var yes bool
+	c := &cobra.Command{
+		Use: "restore FILE", Short: "Replace all keys of the running cluster with those of a backup", Args: arguments(1, "FILE"),
+		Long: restoreHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if env.output == outputJSON && !yes {
 				return usageError(errors.New("-o json can't ask for confirmation: add --yes"))
 			}
-			b, err := env.readBackup(args[0])
+			if !yes && (namesStream(args[0], env.stdin) || env.config == stdio) {
+				return usageError(errors.New("standard input is in use, so the command can't ask for confirmation: add --yes"))
+			}
+			file, b, err := env.openBackup(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
+			defer file.Close()
 			if !yes && !restoreConfirmed(cmd.Context(), env, backupInfoOf(args[0], b)) {
 				return errors.New("not restored, and nothing was changed: the answer was not yes")
 			}
@@ -186,12 +156,8 @@ The command shows what it is going to do and asks for confirmation.`,
 			p := newProgress(env.stderr, "sent", b.Bytes)
 			defer p.stop()
 			open := func() (io.ReadCloser, error) {
-				f, err := os.Open(args[0])
-				if err != nil {
-					return nil, err
-				}
 				p.done.Store(0)
-				return &sending{p.reader(f, func() {}), f}, nil
+				return io.NopCloser(p.reader(io.NewSectionReader(file, 0, b.Bytes), func() {})), nil
 			}
 			r, err := c.Restore(ctx, b.Bytes, open, o)
 			if err != nil {
@@ -219,10 +185,4 @@ func restoreConfirmed(ctx context.Context, env *environment, i backupInfo) bool 
 	fmt.Fprintf(env.stdout, "%s has %d keys of cluster %s at index %d, taken %s.\nThey replace all keys of the cluster at %s.\nAll its leases end, and old tokens are refused.\n",
 		i.File, i.Keys, i.ClusterID, i.Index, i.Taken, strings.Join(env.endpoints, ", "))
 	return confirmed(ctx, env)
-}
-
-// sending is a file that is being sent.
-type sending struct {
-	io.Reader
-	io.Closer
 }
