@@ -319,8 +319,7 @@ func judge(e *Error) verdict {
 			return refused
 		}
 	case http.StatusServiceUnavailable:
-		switch e.Code {
-		case wire.CodeNoLeader, wire.CodeShuttingDown, wire.CodeOverloaded:
+		if status, _ := e.Code.HTTP(); status == e.Status {
 			return notNow
 		}
 		return maybe // some proxy's: who knows how far it had got

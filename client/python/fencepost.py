@@ -51,6 +51,9 @@ QUEUE_SECONDS = 240.0  # that one attempt stands in a queue; the next one finds 
 PROBE_SECONDS = 0.5  # between checks that the node works meanwhile: without a client, a place is kept for 2 s
 MARGIN = 0.1  # of the TTL: how much earlier the lease is given up
 
+# The codes of status 503. Any other 503 comes from a proxy, which may have passed the request on.
+_NOT_APPLIED = ("no_leader", "shutting_down", "overloaded", "not_ready", "not_live")
+
 
 class Error(Exception):
     """Every error of this module."""
@@ -183,10 +186,11 @@ class Client:
                         raise refused  # whatever became of earlier attempts
                     if 200 < response.status < 500:
                         self._leave(at)  # another node may know newer permissions
+                        unknown = unknown or refused.code == "key_expired"
                         if unknown and method != "GET":
                             break
                         raise refused
-                    unknown = unknown or refused.code not in ("no_leader", "shutting_down", "overloaded")
+                    unknown = unknown or refused.code not in _NOT_APPLIED
             except (OSError, http.client.HTTPException) as e:
                 last, unknown = e, True
             finally:

@@ -58,14 +58,17 @@ export const isReady = () => send('/readyz', {}, '').then(() => true, () => fals
 // then applied once or not at all.
 export async function change(target, body) {
 	const key = [...crypto.getRandomValues(new Uint32Array(4))].map(n => n.toString(36)).join('-')
-	for (let attempt = 1; ; attempt++) {
+	for (let attempt = 1, unknown = false; ; attempt++) {
 		try {
 			const answer = await send(target, {
 				method: 'POST', body: JSON.stringify(body), headers: { 'Content-Type': 'application/json', 'Idempotency-Key': key },
 			}, '')
 			return await answer.json()
 		} catch (e) {
-			if (attempt === 5 || e instanceof Refusal && e.status < 500) throw e
+			const status = e instanceof Refusal && e.code ? e.status : 0 // 0: no node has answered
+			if ([404, 409, 412, 422].includes(status)) throw e // these also settle earlier attempts
+			unknown ||= !(e.status < 500 || status === 503)
+			if (attempt === 5 || e.status < 500) throw unknown ? new Error('The outcome is unknown: it may have happened. Last error: ' + e.message) : e
 			await new Promise(again => setTimeout(again, 500 * attempt))
 		}
 	}
