@@ -81,6 +81,9 @@ func (c *Client) grantOnce(ctx context.Context, name string, asked acquisition) 
 // Renew extends a lease by its TTL, or a new one; it never shortens. ErrLost:
 // the token no longer holds it.
 func (c *Client) Renew(ctx context.Context, name string, token uint64, ttl time.Duration) (*Renewed, error) {
+	if ttl < 0 {
+		return nil, fmt.Errorf("renew %s: %w", brief(name), invalid("ttl_ms", "a TTL must not be negative, as %s is", ttl))
+	}
 	q, err := jsonCall("renew "+name, leasePath(name)+"/renew", wire.RenewRequest{Token: token, TTLMS: milliseconds(ttl)})
 	if err != nil {
 		return nil, err
