@@ -165,11 +165,11 @@ func (e *OutcomeError) Error() string {
 	case e.Key == "": // a read
 		what = "unavailable"
 	}
-	s := fmt.Sprintf("%s: %s (attempts: %d", e.Call, what, e.Attempts)
+	s := fmt.Sprintf("%s: %s (attempts: %d)", e.Call, what, e.Attempts)
 	if e.Last != nil {
-		s += fmt.Sprintf("; last: %v", e.Last)
+		s += fmt.Sprintf("; last: %v", e.Last) // nothing follows: it may end in a URL or an id that is copied
 	}
-	return s + ")"
+	return s
 }
 
 // Is matches ErrUnknown or ErrUnavailable.

@@ -163,7 +163,7 @@ func (x *exchange) getState() {
 // putState answers POST /tf/{name}.
 func (x *exchange) putState() {
 	if x.query.lock == "" {
-		x.refuse(wire.CodeTokenRequired, "a state can only be saved under its lock: set lock_address, and do without -lock=false")
+		x.refuse(wire.CodeTokenRequired, "a state can only be saved under its lock: set lock_address and do without -lock=false")
 		return
 	}
 	if !x.readBody(stateBytes) || x.elsewhere(true) {
@@ -286,7 +286,7 @@ func (x *exchange) lockState() {
 		x.ok(lock) // a repetition, since the first answer was lost
 		return
 	}
-	held.ID = cmp.Or(id, "none") + ": " + x.refusal(reply.Outcome, 0, false).Detail // Terraform shows nothing else
+	held.ID = cmp.Or(id, "none") + " (" + x.refusal(reply.Outcome, 0, false).Detail + ")" // Terraform shows nothing else; people copy the ID
 	x.answer(http.StatusLocked, contentTypeJSON, x.h.encoder.document(nil, held))
 }
 

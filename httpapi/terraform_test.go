@@ -32,7 +32,7 @@ func TestTerraformLocksWithALease(t *testing.T) {
 	a.do("LOCK", "/tf/net?ttl=90m", lock("A", "alice@a")).is(200, "") // its answer was lost
 	a.do("GET", "/v1/leases/tf/net", "").is(200, "").has("holder", "alice@a", "ttl_ms", 90*60*1000)
 	held := a.do("LOCK", "/tf/net", lock("B", "bob@b"))
-	if id, _ := held.body["ID"].(string); held.status != 423 || !strings.HasPrefix(id, "A: alice@a holds it") || held.body["Who"] != "alice@a" {
+	if id, _ := held.body["ID"].(string); held.status != 423 || !strings.HasPrefix(id, "A (alice@a holds it") || held.body["Who"] != "alice@a" {
 		t.Errorf("got %d %s", held.status, held.raw)
 	}
 	a.do("POST", "/tf/net?ID=A", from("A")).is(200, "").has("key", "tf/net/0")
@@ -212,7 +212,7 @@ func TestALeaseInTerraformsPlace(t *testing.T) {
 	a := newAPI(t)
 	a.do("POST", "/v1/leases/tf/net/acquire", `{"holder":"maintenance","ttl_ms":60000}`).is(200, "")
 	held := a.do("LOCK", "/tf/net", lock("A", "alice@a"))
-	if id, _ := held.body["ID"].(string); held.status != 423 || !strings.HasPrefix(id, "none: maintenance holds it") {
+	if id, _ := held.body["ID"].(string); held.status != 423 || !strings.HasPrefix(id, "none (maintenance holds it") {
 		t.Errorf("got %d %s", held.status, held.raw)
 	}
 }

@@ -48,7 +48,7 @@ func TestP11_TheAdviceOnAnUnknownOutcomeWorks(t *testing.T) {
 		}
 		return cmd.ProcessState.ExitCode(), out.String(), errs.String()
 	}
-	advice := regexp.MustCompile(`repeat the same command(?: within ten minutes with (.*): it is applied once)?`)
+	advice := regexp.MustCompile(`repeat the same command(?: within ten minutes.*\n(.*))?`)
 	token := c.mustAcquire("mine", 1e12)
 	for _, tt := range []struct{ command, want string }{
 		{"acquire free --ttl 1h -o token", ""},

@@ -170,7 +170,7 @@ func printDevHelp(env *environment, peers []string, dataDir string) {
   curl -X PUT  %[3]s/v1/kv/greeting -H 'Fencing-Token: <the token>' -d hello
   curl         %[3]s/v1/kv/greeting
   curl         %[3]s/v1/cluster
-  curl -N      %[3]s/v1/watch?from=1
+  curl -N      '%[3]s/v1/watch?from=1'
 
 Or open %[3]s in a browser.
 

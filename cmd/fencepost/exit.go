@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"syscall"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -120,15 +121,38 @@ func adviceOnUnknown(cmd *cobra.Command, key string) string {
 			again += " --" + name + " " + quoted(f.Value.String())
 		}
 	}
-	return "To find out, repeat the same command within ten minutes with " + again + ": it is applied once."
+	where := ""
+	if cmd.ArgsLenAtDash() >= 0 {
+		where = " before the -- separator"
+	}
+	// The flags come last, on a line of their own: a key with punctuation after it is another key.
+	return "To find out, repeat the same command within ten minutes. It is applied once if you add this" + where + ":\n  " + again
 }
 
-// quoted is a text as a shell takes it for one word.
+// quoted quotes a text as one word for a POSIX shell. Characters that printable would change
+// become calls of printf.
 func quoted(s string) string {
-	if strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789@._/:-") == "" {
+	if s != "" && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789@._/:-") == "" {
 		return s
 	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	word := []byte("'")
+	for len(s) > 0 {
+		r, size := utf8.DecodeRuneInString(s)
+		switch {
+		case r == '\'':
+			word = append(word, `'\''`...)
+		case escapes(r):
+			word = append(word, `'"$(printf '`...)
+			for i := range size {
+				word = fmt.Appendf(word, `\%03o`, s[i])
+			}
+			word = append(word, `')"'`...)
+		default:
+			word = append(word, s[:size]...)
+		}
+		s = s[size:]
+	}
+	return string(word) + "'"
 }
 
 // adviceOnSilence says what to do if nobody answered, and the last attempt failed so.
@@ -136,15 +160,18 @@ func adviceOnSilence(last error) string {
 	var untrusted *tls.CertificateVerificationError
 	switch {
 	case errors.As(last, &untrusted):
-		return "The server's certificate is not valid: check --tls-ca, and that the certificate is for the hosts in --endpoints."
+		return "The server's certificate is not valid: check that --tls-ca has its CA, and that --endpoints has the hosts that it is for."
 	case errors.Is(last, http.ErrSchemeMismatch):
-		return "The server does not speak TLS: check whether --endpoints should begin with http://."
+		return "The server does not speak TLS: check whether --endpoints should begin with http:// instead."
 	case last != nil && strings.Contains(last.Error(), "remote error: tls:"):
-		return "The server does not accept your client certificate: check --tls-cert and --tls-key."
+		return "The server does not accept your client certificate: check that --tls-cert and --tls-key name the right files."
 	}
 	var e *client.Error
 	if errors.As(last, &e) && e.Code == wire.CodeNoLeader {
 		return "The nodes have no leader: it takes a majority of them. 'fencepost cluster status' shows which are down."
+	}
+	if errors.As(last, &e) && e.Code != "" {
+		return "The nodes answer, but cannot do it now. Try again later; 'fencepost cluster status' shows their state."
 	}
 	return "Check that the nodes are running, and that --endpoints has their addresses."
 }
@@ -156,15 +183,15 @@ func adviceOn(cmd *cobra.Command, e *client.Error) string {
 		if f := cmd.Flags().Lookup("wait"); f != nil && f.Changed {
 			return "Try again later, or wait longer. 'fencepost leases' shows all holders."
 		}
-		return "Try again later, or wait for it with --wait. 'fencepost leases' shows all holders."
+		return "Try again later, or wait for it with --wait and a duration. 'fencepost leases' shows all holders."
 	case errors.Is(e, client.ErrLost) && e.Reason == wire.ReasonWrongLease:
-		return "Nothing was changed. Check the name of the lease, and --token."
+		return "Nothing was changed. Check the name of the lease, and --token as well."
 	case errors.Is(e, client.ErrLost):
 		return "Stop the work that this lease protects. To go on, acquire the lease again, and read before you write."
 	case errors.Is(e, client.ErrWrongLease) && e.Key == "":
 		return "Nothing was written. Use a token of the lease that you name, or name the token's lease."
 	case errors.Is(e, client.ErrWrongLease):
-		return "Nothing was written. Acquire " + e.Lease + " to change this key, or have its holder move it: 'fencepost kv move --help'."
+		return "Nothing was written. Acquire " + quoted(e.Lease) + " to change this key, or have its holder move it: 'fencepost kv move --help'."
 	case errors.Is(e, client.ErrStale):
 		return "Nothing was written. To go on, acquire the lease again, and read before you write."
 	case errors.Is(e, client.ErrNotIssued):
@@ -178,25 +205,25 @@ func adviceOn(cmd *cobra.Command, e *client.Error) string {
 	case e.Code == wire.CodeKeyReused:
 		return "That --idempotency-key belongs to another request: use a new one, or repeat exactly what was sent with it."
 	case e.Code == wire.CodeKeyExpired:
-		return "Check whether it has happened ('fencepost leases', 'fencepost kv get'), and only then send it again, without that key."
+		return "Check whether it has happened ('fencepost leases', 'fencepost kv list'), and only then send it again, without that key."
 	case e.Code == wire.CodeOtherCluster:
-		return "Nothing was changed. If that is what you want, add --force: it replaces the keys of this cluster with the other one's."
+		return "Nothing was changed. If that is what you want, add --force to replace the keys of this cluster with the other one's."
 	case e.Code == wire.CodeTokenRequired:
-		return "Every write needs --token, as 'fencepost acquire -o token' prints it."
+		return "Every write needs --token with the number that 'fencepost acquire NAME -o token' prints."
 	case e.Status == 429:
 		return "This request changed nothing. Wait a little and try again; 'fencepost cluster status' and the metrics show what is full."
 	case e.Status == 401:
-		return "Give your token in FENCEPOST_AUTH_TOKEN, or your client certificate with --tls-cert."
+		return "Set FENCEPOST_AUTH_TOKEN to your token, or --tls-cert to your client certificate."
 	case e.Status == 403:
 		return "An operator can allow it: 'fencepost auth --help'."
 	case e.Code == wire.CodeInvalidRequest && e.Field == wire.FieldConfirmJump:
-		return "If that is right, add --confirm-jump: those tokens are gone for good."
+		return "If that is right, add --confirm-jump to go on: those tokens are gone for good."
 	case e.Code == wire.CodeInvalidRequest && e.Field == wire.HeaderFencingGuard:
-		return "This lease is shared: add --guard held."
+		return "This lease is shared: add --guard held to the command."
 	case e.Code == wire.CodeInvalidRequest && e.Field != "":
 		return fmt.Sprintf("Correct %s and try again.", e.Field)
 	case e.Code == "":
-		return "The answer is not from fencepost: check --endpoints, and whether they should begin with https://."
+		return "The answer is not from fencepost: check that --endpoints are right, and whether they need https:// in front."
 	}
 	return ""
 }

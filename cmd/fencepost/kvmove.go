@@ -60,9 +60,9 @@ func (m *moving) check() error {
 	case m.open && m.force:
 		return errors.New("--open needs a token of the lease that has the key; to open it by force, move it to a lease of yours with --force first")
 	case !m.open && m.toToken == 0:
-		return errors.New("--to-token is missing: acquire " + m.to + " to get one")
+		return errors.New("--to-token is missing: acquire " + quoted(m.to) + " to get one")
 	case m.force == (m.token != 0):
-		return errors.New("give either --token, of the lease that has the key, or --force")
+		return errors.New("give either --token (of the lease that has the key) or --force")
 	}
 	return nil
 }

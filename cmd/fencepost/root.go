@@ -99,7 +99,7 @@ environment overrides the file:
 		switch {
 		case !errors.As(err, &none):
 		case cmd.Flags().Lookup(longName(none)) != nil:
-			err = fmt.Errorf("%w: did you mean --%s?", err, longName(none))
+			err = fmt.Errorf("%w: did you mean --%s with two dashes?", err, longName(none))
 		default:
 			err = fmt.Errorf("%w (an argument that begins with - goes after --)", err)
 		}

@@ -30,7 +30,7 @@ func Load(path string) (*Policy, error) {
 		return nil, err
 	}
 	if info.Mode().Perm()&0o027 != 0 { // Kubernetes lets the group read its secrets
-		return nil, fmt.Errorf("%s has secrets, but other users can read or change it: run 'chmod 600 %s'", path, path)
+		return nil, fmt.Errorf("%s has secrets, but other users can read or change it. Run: chmod 600 %s", path, shellPath(path))
 	}
 	text, err := io.ReadAll(f)
 	if err != nil {
