@@ -47,7 +47,7 @@ lint: ## gofmt, go vet, staticcheck
 	cd deploy/schemas && $(GO) vet
 	$(GO) run $(STATICCHECK) ./...
 
-fuzz: ## random bytes for all that reads what strangers send, a minute for each target (FUZZTIME=10m)
+fuzz: ## fuzz the parsers of untrusted input, a minute for each target (FUZZTIME=10m)
 	scripts/fuzz.sh $(FUZZTIME)
 
 bench: build ## speed, memory with 100,000 leases, and outage after kill -9: three processes on loopback (about four minutes)
@@ -73,6 +73,11 @@ cuts: ## 50 times: a host under 'fencepost lock' is cut off, and the next takes 
 generate: ## make fsm/fsmpb anew; needs protoc (Debian: protobuf-compiler)
 	$(GO) install $(PROTOC_GEN_GO)
 	PATH="$$PATH:$$($(GO) env GOPATH)/bin" protoc --go_out=. --go_opt=paths=source_relative --go_opt=Mfsm/fsmpb/fsm.proto=fsm/fsmpb fsm/fsmpb/fsm.proto
+
+.PHONY: docs
+docs: ## regenerate the OpenAPI document and the reference pages from the code
+	$(GO) test -vet=off -count 1 ./httpapi -run OpenAPIDocumentIsUpToDate -openapi
+	$(GO) test -vet=off -count 1 ./httpapi ./cmd/fencepost -run '^TestReference' -write-docs
 
 deb: build ## a Debian package of bin/fencepost, in dist/
 	scripts/deb.sh $(BIN)

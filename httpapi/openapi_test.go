@@ -36,7 +36,7 @@ func TestOpenAPIDocumentIsUpToDate(t *testing.T) {
 		return
 	}
 	if !bytes.Equal(openAPIDocument, want) {
-		t.Error("openapi.json is out of date: run 'go test ./httpapi -run OpenAPI -openapi'")
+		t.Error("openapi.json is out of date: run 'make docs'")
 	}
 }
 

@@ -12,14 +12,7 @@ import (
 
 // Every metric that the alerts, the dashboard and the documentation name is in the answer of a real node.
 func TestMonitoredMetricsExist(t *testing.T) {
-	ca, dir := testca.New(t), t.TempDir()
-	authority := ca.Write(dir)
-	cert, key := ca.Issue(dir, "n1", time.Now().Add(-time.Hour), time.Now().Add(time.Hour), "127.0.0.1")
-	c := startProcessesOn(t, 1, &tls.Config{RootCAs: pool(t, authority)}, func(*process) []string {
-		return []string{"--tls-cert", cert, "--tls-key", key, "--tls-ca", authority}
-	})
-	c.mustDo("POST", "/v1/leases/db/acquire", `{"holder":"a","ttl_ms":60000}`)
-	scrape := string(c.get(c.nodes[0], "/metrics").raw)
+	scrape := scrapeOfLeader(t)
 	found := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^(?:# TYPE )?(\w+)`).FindAllStringSubmatch(scrape, -1) {
 		found[m[1]] = true
@@ -39,4 +32,17 @@ func TestMonitoredMetricsExist(t *testing.T) {
 			}
 		}
 	}
+}
+
+// scrapeOfLeader returns the metrics of a real node that has them all: it leads, uses TLS and has served a request.
+func scrapeOfLeader(t *testing.T) string {
+	t.Helper()
+	ca, dir := testca.New(t), t.TempDir()
+	authority := ca.Write(dir)
+	cert, key := ca.Issue(dir, "n1", time.Now().Add(-time.Hour), time.Now().Add(time.Hour), "127.0.0.1")
+	c := startProcessesOn(t, 1, &tls.Config{RootCAs: pool(t, authority)}, func(*process) []string {
+		return []string{"--tls-cert", cert, "--tls-key", key, "--tls-ca", authority}
+	})
+	c.mustDo("POST", "/v1/leases/db/acquire", `{"holder":"a","ttl_ms":60000}`)
+	return string(c.get(c.nodes[0], "/metrics").raw)
 }

@@ -38,7 +38,7 @@ type environment struct {
 // run executes one command line and returns the process's exit code; the table
 // of codes is exitCodesHelp. It reads the environment variables of the process.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	env := &environment{stdin: stdin, stdout: stdout, stderr: stderr, timeout: 10 * time.Second}
+	env := &environment{stdin: stdin, stdout: stdout, stderr: stderr, timeout: defaultTimeout}
 	return env.run(ctx, args)
 }
 
@@ -139,6 +139,9 @@ func defaultEndpoints() (urls []string) {
 	}
 	return urls
 }
+
+// defaultTimeout is the default of --timeout.
+const defaultTimeout = 10 * time.Second
 
 // connectTimeout is how long a command tries to reach any node at all. An election or
 // the restart of one node does not count: others listen then.

@@ -1,0 +1,131 @@
+package httpapi
+
+import (
+	"fmt"
+	"os"
+	"reflect"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"fencepost/cluster"
+	"fencepost/fsm"
+	"fencepost/httpapi/wire"
+	"fencepost/scripts/testdocs"
+)
+
+func TestReferenceOfLimits(t *testing.T) {
+	source, err := os.ReadFile("referencelimits_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for settings, prefix := range map[reflect.Type]string{reflect.TypeFor[Limits](): "", reflect.TypeFor[cluster.Config](): "Max"} {
+		for f := range settings.Fields() {
+			if strings.HasPrefix(f.Name, prefix) && !regexp.MustCompile(`\b[lc]\.`+f.Name+`\b`).Match(source) {
+				t.Errorf("%s.%s is not in the reference: add a row here, and run 'make docs'", settings, f.Name)
+			}
+		}
+	}
+	p := testdocs.New("Limits", "httpapi/referencelimits_test.go")
+	listRequestLimits(p, DefaultLimits())
+	listQuotas(p, DefaultLimits(), cluster.DefaultConfig())
+	listNodeLimits(p, cluster.DefaultConfig())
+	p.Check(t, "../docs/reference/limits.md")
+}
+
+func listRequestLimits(p *testdocs.Page, l Limits) {
+	p.Text("## Requests\n\nThese are fixed. A request beyond them gets [`invalid_request` or `too_large`](http-api.md#error-codes).")
+	p.Table("what", "limit", "note")
+	p.Row("longest TTL", showMS(l.MaxTTLMS), "renew to hold a lease for longer")
+	p.Row("shortest TTL", showMS(l.MinTTLMS), "the default is "+showMS(l.DefaultTTLMS))
+	p.Row("wait of one request", showMS(l.MaxWaitMS), "clients wait longer by retrying with the same Idempotency-Key")
+	p.Row("grace period", showMS(l.MaxGraceMS), "")
+	p.Row("slots of a lease", showCount(fsm.MaxSlots), "a change takes time in proportion to the holders")
+	p.Row("name of a lease or key", showBytes(l.NameBytes), "see the [rules for names](http-api.md#conventions)")
+	p.Row("holder label", showBytes(l.HolderBytes), "")
+	p.Row("metadata of a holder", showBytes(l.MetadataBytes), "names and values together")
+	p.Row("value", showBytes(l.ValueBytes), "")
+	p.Row("stored Content-Type", showBytes(maxContentType), "")
+	p.Row("Idempotency-Key", showBytes(wire.MaxIdempotencyKey), "visible ASCII")
+	p.Row("JSON body", showBytes(l.DocumentBytes), showBytes(l.BatchBytes)+" for a transaction or a batch of renewals")
+	p.Row("operations in a transaction", showCount(l.TxnOps), "")
+	p.Row("renewals in a batch", showCount(l.BatchRenewals), "")
+	p.Row("items in a page", showCount(l.PageItems), "the default is "+showCount(l.DefaultItems)+"; a page ends early at "+showBytes(l.PageBytes)+" of values")
+	p.Row("Terraform state", showBytes(stateBytes), "the last "+showCount(stateRuns)+" can be read")
+	p.Row("token, version or index", showCount(uint64(wire.MaxNumber)), "exact in every JSON parser")
+}
+
+func listQuotas(p *testdocs.Page, l Limits, c cluster.Config) {
+	p.Text("## Quotas\n\nSet these [server flags](commands.md#fencepost-server) alike on all nodes. A client is a principal, or without permissions an address. " +
+		"A refused request changes nothing; the [runbook](../operations/runbook.md#clients-are-refused) says what to do.")
+	p.Table("what", "default", "flag", "note")
+	p.Row("leases, held or recently ended", showCount(c.MaxLeases), "`--max-leases`", "one principal gets half")
+	p.Row("keys and values", showBytes(c.MaxDataBytes), "`--max-data-bytes`", "includes the records of deleted keys")
+	p.Row("memory", "from the cgroup", "`--memory-limit`", "see [sizing](../operations/performance.md#sizing)")
+	p.Row("remembered requests", showCount(c.MaxRequests), "`--max-requests`", "one principal gets half; "+showCount(c.ReservedRequests)+" more are reserved for requests that make room")
+	p.Row("waiters for one lease", showCount(c.MaxQueue), "`--max-queue`", "a read shows the first "+showCount(waitersShown))
+	p.Row("waiters in all", showCount(c.MaxWaiters), "`--max-waiters`", "")
+	p.Row("watches at a node", showCount(c.MaxWatchers), "`--max-watchers`", "")
+	p.Row("one client's watches and waits at a node", showCount(l.ClientOpen), "`--max-client-open`", "")
+	p.Row("one client's requests a second", showCount(l.ClientRate), "`--max-client-rate`", "0 is unlimited; renewals and releases are refused last")
+
+	p.Text("## Retention")
+	p.Table("what", "kept")
+	p.Row("an ended lease", showMS(fsm.KeepEndedMS))
+	p.Row("the outcome under your own Idempotency-Key", showMS(fsm.KeepRequestMS))
+	p.Row("the outcome under a key that a node made", "at least "+showTime(keyUsable)+" after the 504 that returns it")
+	p.Row("a disconnected waiter's place", showTime(c.WaiterGrace)+" (`--waiter-grace`)")
+	p.Row("events", "up to "+showCount(c.WatchHistory)+", and as many renewals (`--watch-history`)")
+}
+
+func listNodeLimits(p *testdocs.Page, c cluster.Config) {
+	p.Text("## Admission control\n\nA node works on this many requests at once, and on fewer with a single core. Others wait for " +
+		showTime(admissionBound) + " to " + showTime(2*admissionBound) + ", and then get `overloaded`. Waiting for a lease doesn't count.")
+	p.Table("requests", "at once")
+	p.Row("reads and writes of keys", showCount(keyPlaces))
+	p.Row("renewals", showCount(renewPlaces))
+	p.Row("releases and cancels", showCount(endPlaces))
+	p.Row("lists, metrics, bodies from "+showBytes(heavyBytes), showCount(heavyPlaces))
+	p.Row("large batches of renewals", showCount(batchPlaces))
+	p.Row("others", showCount(commonPlaces))
+
+	p.Text("## Connections and buffers")
+	p.Table("what", "limit")
+	p.Row("request headers", showBytes(maxHeaderBytes)+", within "+showTime(readHeaderBound))
+	p.Row("slowest request body", showBytes(leastBytesPerSecond)+" a second, with no pause of "+showTime(bodyPause))
+	p.Row("idle connection", showTime(idleBound))
+	p.Row("a watcher that reads nothing", showTime(watchWriteBound))
+	p.Row("in-flight bytes of large requests, and of large responses", showBytes(transferBytes)+" each")
+	p.Row("in-flight bytes in Raft", showBytes(c.MaxInFlightBytes))
+	p.Row("concurrent uploads of backups", showCount(uploadsAtOnce))
+}
+
+func showCount[T int | int64 | uint64](n T) string {
+	if n < 1000 {
+		return fmt.Sprint(n)
+	}
+	return fmt.Sprintf("%s,%03d", showCount(n/1000), n%1000)
+}
+
+func showBytes[T int | int64 | uint64](n T) string {
+	units := []string{"bytes", "KiB", "MiB", "GiB"}
+	for len(units) > 1 && n%1024 == 0 {
+		n, units = n/1024, units[1:]
+	}
+	return showCount(n) + " " + units[0]
+}
+
+func showMS(ms uint64) string { return showTime(time.Duration(ms) * time.Millisecond) }
+
+func showTime(d time.Duration) string {
+	switch {
+	case d%time.Hour == 0:
+		return fmt.Sprintf("%d h", d/time.Hour)
+	case d%time.Minute == 0:
+		return fmt.Sprintf("%d min", d/time.Minute)
+	case d%time.Second == 0:
+		return fmt.Sprintf("%d s", d/time.Second)
+	}
+	return fmt.Sprintf("%d ms", d.Milliseconds())
+}
