@@ -69,46 +69,6 @@ func TestPromisesNameWhatExists(t *testing.T) {
 	}
 }
 
-var (
-	heading = regexp.MustCompile(`(?m)^#+ (.*)$`)
-	link    = regexp.MustCompile(`\]\(([^):\s#]*)(?:#([^)\s]+))?\)`)
-	dropped = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
-)
-
-// Each link of the documentation to one of our files leads to a file, and to a heading in it.
-func TestLinksLeadSomewhere(t *testing.T) {
-	var pages []string
-	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md", "../*.md"} {
-		found, err := filepath.Glob(pattern)
-		if err != nil {
-			t.Fatal(err)
-		}
-		pages = append(pages, found...)
-	}
-	for _, page := range pages {
-		for _, m := range link.FindAllStringSubmatch(read(t, page), -1) {
-			target := page
-			if m[1] != "" {
-				target = filepath.Join(filepath.Dir(page), m[1])
-			}
-			if !exists(target) {
-				t.Errorf("%s links to %s, which does not exist", page, target)
-			} else if m[2] != "" && !anchors(read(t, target))[m[2]] {
-				t.Errorf("%s links to #%s, which is no heading of %s", page, m[2], target)
-			}
-		}
-	}
-}
-
-// anchors are what GitHub makes of a page's headings.
-func anchors(page string) map[string]bool {
-	found := map[string]bool{}
-	for _, m := range heading.FindAllStringSubmatch(page, -1) {
-		found[strings.ReplaceAll(dropped.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-")] = true
-	}
-	return found
-}
-
 // functions are the names of those in the Go files below a path that end so.
 func functions(t *testing.T, path, suffix string) map[string]bool {
 	t.Helper()

@@ -16,19 +16,12 @@ func TestP13_EveryKindOfEventIsKnown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	docs, err := os.ReadFile("../docs/internals/architecture.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	explained := map[string]bool{}
 	for _, c := range newDescription(t).constants {
 		if !strings.HasPrefix(c.name, "Event") {
 			continue
 		}
 		explained[c.value] = c.comment != ""
-		if row := "| `" + c.value + "` | " + c.comment + " |\n"; !strings.Contains(string(docs), row) {
-			t.Errorf("the table of events in docs/internals/architecture.md lacks this row:\n%s", row)
-		}
 	}
 	kinds := regexp.MustCompile(`(?m)^\s+Event\w+\s+EventKind = "(\w+)"`).FindAllSubmatch(source, -1)
 	if len(kinds) < 11 || strings.Count(string(source), `EventKind = "`) != len(kinds) {

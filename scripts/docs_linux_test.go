@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,55 +20,109 @@ import (
 	"fencepost/scripts/testtools"
 )
 
+// shellSetup makes the examples cheap and independent of the machine's speed. make uses the binary
+// that the tests have built, "make run" goes to the background as if in another terminal, and
+// "make test" is a dry run. Timeouts are long, and the data of "make run" is in memory.
+const shellSetup = `
+export FENCEPOST_TIMEOUT=2m FENCEPOST_TTL=10m FENCEPOST_DISK_BOUND=2m READY_SECONDS=120
+export FENCEPOST_HEARTBEAT_TIMEOUT=2s FENCEPOST_ELECTION_TIMEOUT=2s FENCEPOST_LEADER_LEASE=2s
+make() {
+  case $1 in
+    test) command make -n test >/dev/null ;;
+    run)
+      mkdir .run && mount -t tmpfs none .run
+      ({ TMPDIR=$PWD/.run command make -o build run; echo @exited; } >.run/log 2>&1 </dev/null &)
+      until grep -qs 'is ready' .run/log; do
+        if grep -qs @exited .run/log; then cat .run/log; exit 1; fi
+        sleep 0.05
+      done ;;
+    *) command make -o build "$@" ;;
+  esac
+}
+`
+
+const (
+	setPath = `export PATH="$PWD/bin:$PATH"` + "\n"
+	// startOneNode stands in for three. A single node has no elections, which curl would not sit out.
+	startOneNode = setPath + `FENCEPOST_NODES=1 make run
+curl() { command curl "${@/127.0.0.1:700[23]/127.0.0.1:7001}"; }
+`
+)
+
 // The commands of the README work when they are pasted in one go, and also when a reader takes
 // so long over each that all leases have expired before the next.
 func TestReadmeCommands(t *testing.T) {
+	t.Parallel()
 	for name, prepare := range map[string]string{
 		"pasted in one go": "",
 		"at reading speed": `trap 'while curl -s http://127.0.0.1:7001/v1/leases | grep -q "\"held\":true"; do sleep 0.1; done' DEBUG`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			runPage(t, copySources(t), "README.md", prepare)
+			runPage(t, builtClone(t), "README.md", prepare)
 		})
 	}
 }
 
-// So do the commands of the pages that docs/README.md lists under tasks and recipes. They begin
-// with a running cluster.
+// So do the commands of every page under docs.
 func TestDocumentedCommands(t *testing.T) {
-	index, err := os.ReadFile("../docs/README.md")
-	if err != nil {
+	t.Parallel()
+	var pages int
+	err := fs.WalkDir(os.DirFS(".."), "docs", func(page string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(page) != ".md" || len(pasted(t, page)) == 0 {
+			return err
+		}
+		pages++
+		t.Run(filepath.Base(page), func(t *testing.T) {
+			t.Parallel()
+			prepare := prepareFor(t, page)
+			runPage(t, builtClone(t), page, prepare)
+		})
+		return nil
+	})
+	if want := 18; err != nil || pages < want {
+		t.Errorf("%d pages have commands, want at least %d; error: %v", pages, want, err)
+	}
+}
+
+// prepareFor returns the commands that start what a page expects. With -short, it skips slow pages.
+func prepareFor(t *testing.T, page string) string {
+	t.Helper()
+	name := filepath.Base(page)
+	ownCluster := slices.ContainsFunc(pasted(t, page), func(b block) bool { return strings.Contains(b.commands, "make cluster") })
+	if testing.Short() && (ownCluster || name == "databases.md" || name == "terraform.md" || name == "go.md") {
+		t.Skip("slow: starts several servers, or the compiler")
+	}
+	switch {
+	case ownCluster:
+		return setPath
+	case name == "databases.md":
+		return startOneNode + startPostgres(t)
+	case name == "terraform.md":
+		return startOneNode + copyTerraform(t)
+	case name == "python.md":
+		testtools.Need(t, "python3")
+	case name == "systemd-timer.md":
+		testtools.Need(t, "systemd-analyze")
+	}
+	return startOneNode
+}
+
+// builtClone is a copy of the sources with bin/fencepost in it.
+func builtClone(t *testing.T) string {
+	t.Helper()
+	testtools.Need(t, "bash", "curl", "make")
+	dir := copySources(t)
+	if err := os.Symlink(filepath.Dir(testtools.Program(t)), filepath.Join(dir, "bin")); err != nil {
 		t.Fatal(err)
 	}
-	tasks, _, _ := strings.Cut(string(index), "## Background")
-	dir := copySources(t)
-	var ran int
-	for _, link := range regexp.MustCompile(`(?m)\]\(([a-z/-]+\.md)\) \|`).FindAllStringSubmatch(tasks, -1) {
-		page := "docs/" + link[1]
-		if len(pasted(t, page)) == 0 {
-			continue
-		}
-		ran++
-		t.Run(link[1], func(t *testing.T) {
-			prepare := startCluster
-			if page == "docs/guide/databases.md" {
-				prepare += startPostgres(t)
-			}
-			if page == "docs/guide/terraform.md" {
-				prepare += copyTerraform(t)
-			}
-			runPage(t, dir, page, prepare)
-		})
-	}
-	if want := 13; ran < want {
-		t.Errorf("%d pages have commands, want at least %d", ran, want)
-	}
+	return dir
 }
 
 // The container of the Kubernetes recipe makes its report, does nothing while another pod has the
 // lease, and makes one again after that.
 func TestKubernetesRecipe(t *testing.T) {
+	t.Parallel()
 	page, err := os.ReadFile("../docs/guide/recipes/kubernetes.md")
 	if err != nil {
 		t.Fatal(err)
@@ -96,11 +151,11 @@ func TestKubernetesRecipe(t *testing.T) {
 	if len(c.Command) != 3 || len(c.Env) != 1 || c.Env[0].Name != "FENCEPOST" {
 		t.Fatalf("the container is %+v", c)
 	}
-	dir := copySources(t)
+	dir := builtClone(t)
 	if err := os.WriteFile(filepath.Join(dir, "job"), []byte(c.Command[2]), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	out := inNamespace(t, dir, startCluster+`
+	out := inNamespace(t, dir, shellSetup+startOneNode+`
 pod() { HOSTNAME=$1 FENCEPOST=http://127.0.0.1:7001 `+strings.Join(c.Command[:2], " ")+` "$(cat job)" && fencepost kv get report; echo; }
 echo @pods; pod pod-1
 T=$(fencepost acquire nightly-report --ttl 10m -o token); pod pod-2
@@ -110,8 +165,6 @@ fencepost release nightly-report --token "$T"; pod pod-3
 		t.Errorf("got %s", out)
 	}
 }
-
-const startCluster = "rm -rf .cluster; make -s cluster; export PATH=\"$PWD/bin:$PATH\""
 
 // startPostgres has the shell start a PostgreSQL of its own, and find it as the page says.
 func startPostgres(t *testing.T) string {
@@ -162,7 +215,7 @@ func pasted(t *testing.T, page string) (found []block) {
 func runPage(t *testing.T, dir, page, prepare string) {
 	t.Helper()
 	all := pasted(t, page)
-	script := "trap 'echo \"@failed $BASH_COMMAND@\"' ERR\n" + prepare + "\n"
+	script := "trap 'echo \"@failed $BASH_COMMAND@\"' ERR\n" + shellSetup + prepare + "\n"
 	for i, b := range all {
 		script += fmt.Sprintf("echo @block%d@\n%s", i, b.commands)
 	}
