@@ -121,7 +121,7 @@ func (a *fullDisk) land(ctx context.Context, c *cluster) (*landing, error) {
 		defer releaseAll(victims)
 		t.to = c.recorder.Now()
 		a.times = append(a.times, t)
-		ended := 0
+		ended, roomAt := 0, time.Now()
 		for _, n := range victims {
 			if !n.running() {
 				ended++
@@ -136,7 +136,7 @@ func (a *fullDisk) land(ctx context.Context, c *cluster) (*landing, error) {
 			}
 		}
 		for _, n := range victims {
-			a.tidy(ctx, n)
+			a.tidy(ctx, n, roomAt)
 		}
 		return fmt.Sprintf("a write to the log failed on each; %d of %d ended themselves", ended, len(victims)), nil
 	}}, nil
@@ -247,16 +247,16 @@ func saidSince(n *node, size int64) string {
 
 // tidy waits until a node with room again has no half snapshot any more, and has taken
 // a new one.
-func (a *fullDisk) tidy(ctx context.Context, n *node) {
+func (a *fullDisk) tidy(ctx context.Context, n *node, roomAt time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, tidyBound)
 	defer cancel()
-	began, half := time.Now(), ""
+	half := ""
 	for {
 		half = "no snapshot since"
 		entries, _ := os.ReadDir(filepath.Join(n.dir, "snapshots"))
 		for _, e := range entries {
 			info, err := e.Info()
-			if err == nil && !strings.HasSuffix(e.Name(), ".tmp") && info.ModTime().After(began) {
+			if err == nil && !strings.HasSuffix(e.Name(), ".tmp") && info.ModTime().After(roomAt) {
 				half = ""
 			}
 		}
@@ -277,7 +277,7 @@ func (a *fullDisk) tidy(ctx context.Context, n *node) {
 
 func (a *fullDisk) verdicts(e *evidence) []*check.Verdict {
 	serving := &check.Verdict{Name: "service goes on while the disks of a minority are full"}
-	hminoritiest := &check.Verdict{Name: "what is not served for want of room is told so"}
+	honest := &check.Verdict{Name: "what is not served for want of room is told so"}
 	minorities, refused := 0, 0
 	for _, t := range a.times {
 		acked := 0
@@ -291,7 +291,7 @@ func (a *fullDisk) verdicts(e *evidence) []*check.Verdict {
 			case x.Status >= 500:
 				refused++
 				if x.Status != http.StatusServiceUnavailable && x.Status != http.StatusGatewayTimeout {
-					hminoritiest.Find("%s: exchange %d was answered %d: %.100s", t.what, x.ID, x.Status, x.Answer)
+					honest.Find("%s: exchange %d was answered %d: %.100s", t.what, x.ID, x.Status, x.Answer)
 				}
 			}
 		}
@@ -303,7 +303,7 @@ func (a *fullDisk) verdicts(e *evidence) []*check.Verdict {
 		}
 	}
 	serving.Note = fmt.Sprintf("%d times", minorities)
-	hminoritiest.Note = fmt.Sprintf("%d answers", refused)
-	tidy := &check.Verdict{Name: "with room again there are new snapshots, and no half minorities", Findings: a.wrong, Note: fmt.Sprintf("%d times", len(a.times))}
-	return []*check.Verdict{serving, hminoritiest, tidy}
+	honest.Note = fmt.Sprintf("%d answers", refused)
+	tidy := &check.Verdict{Name: "with room again there are new snapshots, and no half ones", Findings: a.wrong, Note: fmt.Sprintf("%d times", len(a.times))}
+	return []*check.Verdict{serving, honest, tidy}
 }
