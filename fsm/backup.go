@@ -31,6 +31,9 @@ type Backup struct {
 	// NewestToken is the greatest watermark of all.
 	NewestToken uint64
 	Bytes       int64 // of the whole backup
+	// Migration is nil unless the backup has keys from before 0.1.0. The other fields
+	// describe the keys after their conversion.
+	Migration *Migration
 }
 
 // WriteBackup writes a backup of the snapshot's keys, of the cluster with that id
@@ -70,36 +73,29 @@ func (r *frameReader) backup(see func(*fsmpb.KeyRecord) error) (*Backup, error) 
 	if err != nil {
 		return nil, err
 	}
-	var last string
-	var keys, bytes uint64
-	for {
-		rec, err := r.record()
-		if err != nil {
-			return nil, err
-		}
-		if t, ok := rec.GetRecord().(*fsmpb.Record_Trailer); ok {
-			h := b.Header
-			if t.Trailer.Records != keys+1 || h.Keys != keys || h.DataBytes != bytes || t.Trailer.Digest != b.Checksum {
-				return nil, bad("it is not complete")
-			}
-			break
-		}
-		k := rec.GetKey()
-		if k == nil {
-			return nil, bad("its end is missing, or it has a record that is no key")
-		}
-		if wrong := badBackupKey(k, last, b.Header.Index); wrong != "" {
-			return nil, bad("it has %s", wrong)
-		}
+	var dataBytes uint64
+	out := &renamer{emit: func(k *fsmpb.KeyRecord) error {
 		own := keyOf(k)
-		last, keys, bytes = k.Key, keys+1, bytes+own.bytes()
+		dataBytes += own.bytes()
 		b.Checksum += own.digest()
 		b.NewestToken = max(b.NewestToken, k.Watermark)
-		if see != nil {
-			if err := see(k); err != nil {
-				return nil, err
-			}
+		if see == nil {
+			return nil
 		}
+		return see(k)
+	}}
+	digest, ownerless, err := r.backupKeys(b.Header, out.add)
+	if err != nil {
+		return nil, err
+	}
+	if err := out.flushWhile(func(string) bool { return true }); err != nil {
+		return nil, err
+	}
+	if digest != b.Checksum || len(out.renamed) > 0 {
+		if !ownerless {
+			return nil, bad("it is not complete")
+		}
+		b.Migration, b.Header.DataBytes = &Migration{Renamed: out.renamed}, dataBytes
 	}
 	if rec, err := r.record(); err != nil {
 		return nil, err
@@ -111,6 +107,42 @@ func (r *frameReader) backup(see func(*fsmpb.KeyRecord) error) (*Backup, error) 
 	}
 	b.Bytes = r.bytes
 	return b, nil
+}
+
+// backupKeys reads the keys and the trailer. It returns the trailer's digest, and whether
+// that is the one that a version before 0.1.0 computed for these keys.
+func (r *frameReader) backupKeys(h *fsmpb.BackupHeader, see func(*fsmpb.KeyRecord) error) (digest uint64, ownerless bool, err error) {
+	var last string
+	var keys, bytes, ownerlessSum uint64
+	ownerless = true
+	for {
+		rec, err := r.record()
+		if err != nil {
+			return 0, false, err
+		}
+		if t := rec.GetTrailer(); t != nil {
+			if t.Records != keys+1 || h.Keys != keys || h.DataBytes != bytes {
+				return 0, false, bad("it is not complete")
+			}
+			return t.Digest, ownerless && t.Digest == ownerlessSum, nil
+		}
+		k := rec.GetKey()
+		if k == nil {
+			return 0, false, bad("its end is missing, or it has a record that is no key")
+		}
+		own, name := keyOf(k), k.Key
+		if ownerless = ownerless && k.Lease == ""; ownerless {
+			ownerlessSum += own.ownerlessDigest()
+			name = replaceOuterSpaces(name)
+		}
+		if wrong := badBackupKey(k, name, last, h.Index); wrong != "" {
+			return 0, false, bad("it has %s", wrong)
+		}
+		last, keys, bytes = k.Key, keys+1, bytes+own.bytes()
+		if err := see(k); err != nil {
+			return 0, false, err
+		}
+	}
 }
 
 func (r *frameReader) backupHeader() (*Backup, error) {

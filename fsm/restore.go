@@ -71,7 +71,7 @@ func (s *State) restoreChunk(c *fsmpb.RestoreChunk) *fsmpb.Outcome {
 func (g *staging) add(records []*fsmpb.KeyRecord) (field string) {
 	last := g.keys.Last()
 	for _, r := range records {
-		if badBackupKey(r, last, g.backupIndex) != "" {
+		if badBackupKey(r, r.GetKey(), last, g.backupIndex) != "" {
 			return "keys"
 		}
 		last = r.Key
@@ -94,10 +94,10 @@ func (g *staging) put(k *Key) {
 
 // badBackupKey says what is wrong with a key that comes after another in a backup
 // taken at that index. Numbers above the index would not be below the floor that
-// the restore sets (P5).
-func badBackupKey(r *fsmpb.KeyRecord, last string, index uint64) string {
+// the restore sets (P5). The key is restored under name.
+func badBackupKey(r *fsmpb.KeyRecord, name, last string, index uint64) string {
 	switch {
-	case !nameOK(r.GetKey()) || r.Lease != "" && !nameOK(r.Lease):
+	case !nameOK(name) || r.Lease != "" && !nameOK(r.Lease):
 		return "a key without a proper name, or of a lease without one"
 	case r.Key <= last:
 		return "keys that are not in order"

@@ -95,10 +95,15 @@ func (x *exchange) restore() {
 		x.notRestored(err)
 		return
 	}
+	var renamed uint64
+	if m := spool.Backup.Migration; m != nil {
+		renamed = uint64(len(m.Renamed))
+	}
 	x.setIndex(done.Index)
 	x.ok(wire.Restored{
 		Restored: true, Index: done.Index, ClusterID: done.ClusterID, BackupIndex: done.BackupIndex,
 		Taken: time.UnixMilli(done.TakenUnixMS).UTC().Format(time.RFC3339Nano), Keys: done.Keys, DataBytes: done.DataBytes,
+		RenamedKeys: renamed,
 	})
 }
 

@@ -42,6 +42,16 @@ type Server struct {
 // Version is the format of a data directory.
 const Version = 2
 
+// migrationSteps lead from format 1 to this one. 'make compat' runs the commands in them.
+const migrationSteps = `Its data is unchanged. Migrate it through a backup:
+  1. Stop all clients: their leases are not carried over.
+  2. Start the nodes with the old version, and run against their leader:
+       fencepost snapshot save migration.fp
+  3. Stop the old nodes, and keep their directories. Start this version on empty data directories.
+  4. With this version, run:
+       fencepost snapshot restore migration.fp --force --yes
+More is in docs/operations/upgrades.md`
+
 // Dir is a data directory that no other process uses.
 type Dir struct {
 	Path string
@@ -99,8 +109,11 @@ func ReadIdentity(path string) (Identity, error) {
 	if err := json.Unmarshal(b, &id); err != nil || id.ID == "" {
 		return Identity{}, fmt.Errorf("data directory %s has a damaged node.json", path)
 	}
+	if id.Version == 1 {
+		return Identity{}, fmt.Errorf("data directory %s has format 1, from before fencepost 0.1.0, which this version can't open. %s", path, migrationSteps)
+	}
 	if id.Version != Version {
-		return Identity{}, fmt.Errorf("data directory %s has format %d, which this version of fencepost does not know", path, id.Version)
+		return Identity{}, fmt.Errorf("data directory %s has format %d, which this version of fencepost does not know: run the version that wrote it, or a newer one", path, id.Version)
 	}
 	return id, nil
 }

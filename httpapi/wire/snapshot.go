@@ -23,4 +23,7 @@ type Restored struct {
 	Keys uint64 `json:"keys"`
 	// As the data quota counts them.
 	DataBytes uint64 `json:"data_bytes"`
+	// So many keys of a backup from before 0.1.0 were renamed, because they began or ended with a space.
+	// 'fencepost snapshot inspect' lists them.
+	RenamedKeys uint64 `json:"renamed_keys,omitzero"`
 }
