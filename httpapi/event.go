@@ -17,7 +17,7 @@ const (
 )
 
 func eventKindsOf(name string) (eventKinds, bool) {
-	switch name {
+	switch wire.CanonicalWatchKind(name) {
 	case wire.WatchLease:
 		return leaseEvents, true
 	case wire.WatchKV:

@@ -341,6 +341,7 @@ func TestWatchIsNarrowedToKindsAndPrefix(t *testing.T) {
 			"kind=lease":              "granted released granted granted expired",
 			"kind=kv":                 "put put put put deleted fenced",
 			"kind=refused":            "refused refused",
+			"kind=refusal":            "refused refused",
 			"kind=refused&kind=lease": "granted released granted refused refused granted expired",
 			"kind=kv,refused":         "put put put put deleted fenced refused refused",
 			"prefix=k/1":              "put put refused refused",

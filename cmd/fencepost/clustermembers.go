@@ -16,18 +16,26 @@ import (
 )
 
 func newTransferCommand(env *environment) *cobra.Command {
-	return &cobra.Command{
-		Use: "transfer [NAME]", Short: "Hand leadership to another node", Args: arguments(0, "NAME"),
+	var to string
+	c := &cobra.Command{
+		Use: "transfer [NAME]", Short: "Hand leadership to another node",
+		Args: cobra.MatchAll(arguments(0, "NAME"), func(_ *cobra.Command, args []string) error {
+			if len(args) == 1 && to != "" && to != args[0] {
+				return fmt.Errorf("%q and --to %q name different nodes: leave out --to", args[0], to)
+			}
+			return nil
+		}),
 		Long: `Hand leadership to another node. This takes milliseconds.
 
 Without a name, the healthy voter with the newest log gets it. A node that is stopped
 with SIGTERM hands over by itself.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			to := ""
 			if len(args) == 1 {
 				if to = args[0]; to == "" {
 					return usageError(errors.New("NAME is empty: name a member, or leave it out"))
 				}
+			} else if to != "" {
+				fmt.Fprintln(env.stderr, "--to is deprecated: give the node's name as an argument")
 			}
 			c, ctx, done, err := env.connect(cmd.Context())
 			if err != nil {
@@ -45,6 +53,9 @@ with SIGTERM hands over by itself.`,
 			return err
 		},
 	}
+	// Not MarkDeprecated: cobra would print its warning to stdout, in front of the JSON.
+	c.Flags().StringVar(&to, "to", "", "deprecated: the same as NAME")
+	return c
 }
 
 func newRemoveCommand(env *environment) *cobra.Command {

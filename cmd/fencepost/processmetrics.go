@@ -25,11 +25,8 @@ func raftMetrics(log hclog.Logger) prometheus.Gatherer {
 	if err == nil {
 		c := metrics.DefaultConfig("fencepost")
 		c.EnableHostname, c.EnableRuntimeMetrics = false, false
-		// Samples of every single entry, on every node: they cost more than they tell. How long entries
-		// take is in fencepost_commit_seconds and fencepost_log_append_seconds.
-		c.BlockedPrefixes = []string{
-			"fencepost.raft.commitTime", "fencepost.raft.fsm", "fencepost.raft.leader.dispatchLog", "fencepost.raft.net", "fencepost.raft.rpc",
-		}
+		// A sample for every single entry, on every node, costs more than it tells.
+		c.BlockedPrefixes = []string{"fencepost.raft.fsm.apply"}
 		_, err = metrics.NewGlobal(c, s)
 	}
 	if err != nil {

@@ -27,6 +27,11 @@ events that have been deleted. With -o json each line is one event:
 The first column is when it happened, by the clock of the node that led then.`,
 		Args: arguments(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			for i, kind := range w.Kinds {
+				if w.Kinds[i] = wire.CanonicalWatchKind(kind); w.Kinds[i] != kind {
+					fmt.Fprintf(env.stderr, "--kind %s is deprecated: use --kind %s\n", kind, w.Kinds[i])
+				}
+			}
 			if err := checkWatch(w); err != nil {
 				return err
 			}
