@@ -25,7 +25,7 @@ func RegularFile(path string) (string, error) {
 		dir, name := filepath.Split(path)
 		dir, err := filepath.EvalSymlinks(dir + ".")
 		if err != nil {
-			return "", err
+			return "", fmt.Errorf("find the directory of %s: %w", path, err)
 		}
 		path = filepath.Join(dir, name)
 		target, err := os.Readlink(path)

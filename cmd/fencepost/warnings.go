@@ -109,6 +109,11 @@ func (r *flagReview) values() {
 		r.dataOwner(r.text("data-dir"))
 	case "dev":
 		r.dataOwner(filepath.Join(r.text("data-dir"), "n1"))
+	case "recover":
+		for _, name := range []string{"raft.db", "snapshots", "node.json"} {
+			target, err := os.Readlink(filepath.Join(r.text("data-dir"), name))
+			r.note("data-dir", err == nil, "has a link from %s to %s: the recovered data takes the place of the link, and its target is no longer used", name, target)
+		}
 	case "lock":
 		asked, most := r.duration("kill-after"), r.duration("ttl")/lossParts
 		r.note("kill-after", asked > most, "%s is more than a fifth of --ttl: using %s if the lease runs out", asked, most)

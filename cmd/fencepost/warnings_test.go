@@ -82,6 +82,16 @@ func TestRootIsWarnedOfAnotherUsersDataDirectory(t *testing.T) {
 	}
 }
 
+func TestRecoverWarnsOfLinksInTheDataDirectory(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Symlink("elsewhere", filepath.Join(dir, "snapshots")); err != nil {
+		t.Fatal(err)
+	}
+	if got := warningsOf(t, "", "recover", "--data-dir", dir); !strings.Contains(got, "from snapshots to elsewhere") {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestListsInTheFileKeepTheirItems(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "auth.yaml")
