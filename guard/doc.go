@@ -4,8 +4,8 @@
 // A holder of a lease may be paused, lose the lease without noticing, and then write. Only
 // whoever stores the data can refuse that write. The rule is the same everywhere: remember the
 // greatest token that was accepted, refuse smaller ones, and do both in the same atomic step as
-// the change. A resource accepts tokens of one lease only, since those of others say nothing
-// about who is newer.
+// the change. A resource accepts tokens of one lease only, since a newer token of another
+// lease would lock the rightful holder out.
 //
 //	db := guard.DB{SQL: sqlDB, Dialect: guard.Postgres}
 //	err := db.Do(ctx, "orders", guard.Of(lease), func(tx *sql.Tx) error {
