@@ -38,6 +38,7 @@
 //	members.go     who is in the cluster; joining it; promotion
 //	remove.go      leaving it, and how a node finds out
 //	transfer.go    handing leadership over
+//	stall.go       a leader that cannot commit resigns
 //	upgrade.go     which commands all members understand
 //
 // Requests:

@@ -95,7 +95,7 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 func (w *leaderWork) takeOffice(ctx context.Context, mb *member) bool {
 	pausesBefore := w.lead.pauses.count.Load()
 	term := mb.raft.CurrentTerm()
-	if !await(ctx, mb.raft.Barrier(enqueueBound)) || mb.raft.CurrentTerm() != term {
+	if w.lead.leaving.Load() > 0 || !await(ctx, mb.raft.Barrier(enqueueBound)) || mb.raft.CurrentTerm() != term {
 		return false
 	}
 	if r := w.lead.reading.Load(); r == nil || r.term != term {

@@ -21,6 +21,7 @@ type leadership struct {
 	pauses        *pauses
 	reprove       chan struct{} // buffer of one: prove leadership again
 	handOverTerm  atomic.Uint64 // a term in which it began to hand leadership over
+	leaving       atomic.Int32  // above 0 while leadership is being given up: nothing new goes into the log
 
 	reading atomic.Pointer[reading] // of the cluster clock; nil unless leading
 	clock   func() time.Time        // monotonic

@@ -341,10 +341,7 @@ func (ms *membership) proven(ctx context.Context, node *fsmpb.Node) error {
 // term 0, which changes nothing there; the answer names the node. Nodes of other clusters
 // don't answer, and with TLS only a member's certificate is accepted.
 func (ms *membership) answersRaft(mb *member, id raft.ServerID, at raft.ServerAddress) error {
-	self := ms.identity().ID
-	ask := &raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: mb.transport.EncodePeer(raft.ServerID(self), mb.transport.LocalAddr()),
-	}}
+	ask := &raft.RequestPreVoteRequest{RPCHeader: mb.rpcHeader(ms.identity().ID)}
 	var answer raft.RequestPreVoteResponse
 	if err := mb.transport.RequestPreVote(id, at, ask, &answer); err != nil {
 		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)

@@ -158,7 +158,7 @@ func (n *Node) run(p *parts) error {
 		return r != nil && r.State() == raft.Follower
 	}
 	peers := transport.New(n.closed, p.transport, transport.Node{
-		Now: n.wall, CommitLimit: p.store.CommitLimit, Leads: n.leadsNode,
+		Now: n.wall, CommitLimit: p.store.CommitLimit, Leads: n.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.RPC,
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
 	})
 	r, err := raft.NewRaft(conf, n.machine, p.store, p.store, stoppableSnapshots{p.store.Snapshots, n.closed}, peers)
@@ -177,6 +177,7 @@ func (n *Node) run(p *parts) error {
 	work := &leaderWork{n.self, n.leadership, n.requests, n.membership}
 	n.wg.Go(func() { work.followLeadership(n.closed, mb) })
 	n.wg.Go(func() { mb.health.run(n.closed, n.metrics.leaderChanges.Inc) })
+	n.wg.Go(func() { work.watchCommits(n.closed, mb) })
 	n.wg.Go(func() { n.compact(n.closed, mb) })
 	n.wg.Go(func() { n.tendFitness(n.closed, mb) })
 	if n.dir != nil {
@@ -222,24 +223,22 @@ func (n *Node) shutDown() error {
 }
 
 // handOver gives leadership to a follower that has caught up, so that a planned
-// stop costs milliseconds and not an election. Raft leaves the question
-// unanswered if it shuts down meanwhile, so the node looks for itself.
+// stop costs milliseconds and not an election.
 func (n *Node) handOver(mb *member) {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*n.cfg.Election)
 	defer cancel()
-	var asked time.Time
 	tried := map[string]int{}
 	for mb.raft.State() == raft.Leader {
-		if time.Since(asked) > n.cfg.Election {
-			asking, done := context.WithTimeout(ctx, n.cfg.Election) // of nodes that are down as well
-			if to, ok := n.successor(asking, mb, tried); ok {
-				tried[to.ID]++
-				mb.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr))
+		asking, done := context.WithTimeout(ctx, n.cfg.Election) // of nodes that are down as well
+		to, ok := n.successor(asking, mb, tried)
+		done()
+		if ok {
+			tried[to.ID]++
+			if n.stepDownFor(ctx, mb, to) == nil {
+				return
 			}
-			done()
-			asked = time.Now()
 		}
-		if !sleep(ctx, handOverLook) {
+		if !sleep(ctx, leaderRetry) {
 			n.log.Warn("no other node took over leadership before this one stopped")
 			return
 		}

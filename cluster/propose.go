@@ -24,7 +24,9 @@ type requests struct {
 	*self
 	lead     *leadership
 	gate     *gate
-	inFlight atomic.Int64 // bytes at the gate and at Raft that have not ended
+	inFlight atomic.Int64  // bytes at the gate and at Raft that have not ended
+	begun    atomic.Uint64 // proposals that have passed the gate
+	atRaft   atomic.Int64  // those of them that have not ended
 	renewals *shared
 	writes   *shared
 	waits    *waits
@@ -126,12 +128,15 @@ type verdict struct {
 // handOver stamps a command, which has a slot of the gate, with the cluster clock and gives it to
 // Raft. ended is called when Raft no longer has it, be it long after everybody has given up.
 func (q *requests) handOver(c *fsmpb.Command, ended func(verdict)) {
+	q.begun.Add(1)
+	q.atRaft.Add(1)
 	end := func(v verdict) {
+		q.atRaft.Add(-1)
 		q.gate.leave()
 		ended(v)
 	}
 	r := q.lead.reading.Load() // only now: the wait may have been long
-	if r == nil {
+	if r == nil || q.lead.leaving.Load() > 0 {
 		end(verdict{err: ErrNoLeader})
 		return
 	}

@@ -76,11 +76,16 @@ func (ms *membership) handOverToAny(ctx context.Context, mb *member) error {
 	}); err != nil {
 		return err
 	}
-	to, ok := ms.successor(ctx, mb, nil)
-	if !ok || !to.Healthy {
-		return fmt.Errorf("%w: no other voter is up and fit to lead", ErrNotEligible)
+	err := fmt.Errorf("%w: no other voter is up and fit to lead", ErrNotEligible)
+	for tried := map[string]int{}; errors.Is(err, ErrNotEligible); {
+		to, ok := ms.successor(ctx, mb, tried)
+		if !ok || !to.Healthy || tried[to.ID] > 0 {
+			break
+		}
+		tried[to.ID]++
+		err = ms.handOverTo(ctx, mb, to)
 	}
-	return ms.handOverTo(ctx, mb, to)
+	return err
 }
 
 // successor chooses the voter to hand leadership to. It prefers those that say they are healthy,
@@ -118,35 +123,97 @@ func (ms *membership) successor(ctx context.Context, mb *member, tried map[strin
 }
 
 // handOverTo makes another voter the leader, and returns when this node knows the new one.
-//
-// During a transfer followers vote even though they hear a leader. The message that starts it can
-// arrive late, when Raft no longer waits for it. So a quorum may confirm that this node leads, and
-// elect another one right after. Therefore this node answers no reads until the transfer is over.
-// If it still leads then, its reads go through the log for the rest of its term.
 func (ms *membership) handOverTo(ctx context.Context, mb *member, to Member) error {
-	if ms.closed.Err() != nil {
-		return ErrShuttingDown // Raft would perhaps never answer
+	if err := ms.stepDownFor(ctx, mb, to); err != nil {
+		return err
 	}
-	ms.lead.handOverTerm.Store(mb.raft.CurrentTerm())
+	if !pollUntil(ctx, 4*ms.cfg.Election, func() bool {
+		_, id := mb.raft.LeaderWithID()
+		return id != "" && string(id) != ms.identity().ID
+	}) {
+		return fmt.Errorf("%w: leadership was given up, and nobody is known to have it", ErrOutcomeUnknown)
+	}
+	return nil
+}
+
+// stepDownFor brings another voter up to date and has it start an election. Proposals pause only
+// once that voter has shown that it takes entries, and for two election timeouts at most.
+//
+// It replaces Raft's LeadershipTransfer, which refuses all proposals while it waits for a stalled
+// follower, and can go on refusing them until the process ends (hashicorp/raft#696).
+func (ms *membership) stepDownFor(ctx context.Context, mb *member, to Member) error {
+	if ms.closed.Err() != nil {
+		return ErrShuttingDown
+	}
+	term, last := mb.raft.CurrentTerm(), mb.raft.LastIndex()
+	has := func(index uint64) bool { return mb.transport.Matched(raft.ServerID(to.ID), term) >= index }
+	ready := pollUntil(ctx, ms.cfg.Election, func() bool { return has(last) || !mb.leads(term) })
+	if ready {
+		defer ms.lead.leaving.Add(-1)
+		if ms.lead.leaving.Add(1) > 1 {
+			return ErrNoLeader // another transfer came first
+		}
+		// Proposals that finish here get a definite answer. A slow disk of our own is no reason to stay.
+		pollUntil(ctx, ms.cfg.Election, func() bool { return ms.requests.atRaft.Load() == 0 && has(mb.raft.LastIndex()) || !mb.leads(term) })
+		ready = has(mb.raft.LastIndex())
+	}
+	switch {
+	case !mb.leads(term):
+		return ErrNoLeader
+	case !ready:
+		return fmt.Errorf("%w: %s did not catch up with the log within %s", ErrNotEligible, to.Name, ms.cfg.Election)
+	}
+	return ms.callElection(ctx, mb, term, to)
+}
+
+// callElection tells a voter to start an election at once, and waits until that ends this term.
+//
+// In that election followers vote even though they hear a leader, and the message that starts it can
+// arrive late. So a quorum may confirm that this node leads, and elect another one right after.
+// Therefore this node answers no reads until the transfer is over. If it still leads then, its
+// reads go through the log for the rest of its term.
+func (ms *membership) callElection(ctx context.Context, mb *member, term uint64, to Member) error {
+	ms.lead.handOverTerm.Store(term)
 	ms.lead.ready.hold()
 	defer func() {
 		ms.lead.ready.letGo()
 		ms.lead.dropReady() // a leader that still is one proves itself anew
 	}()
 	ms.log.Info("handing leadership over", "to", to.Name)
-	err := ms.awaitChange(ctx, mb.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr)))
-	if err != nil {
-		return err
+	ctx, failed := context.WithCancel(ctx)
+	defer failed()
+	go func() { // ends by the transport's timeout, which is too long to pause proposals for
+		ask := &raft.TimeoutNowRequest{RPCHeader: mb.rpcHeader(ms.identity().ID)}
+		if mb.transport.TimeoutNow(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr), ask, new(raft.TimeoutNowResponse)) != nil {
+			failed()
+		}
+	}()
+	if !pollUntil(ctx, ms.cfg.Election, func() bool { return !mb.leads(term) }) {
+		return fmt.Errorf("%w: %s was told to take over, and has not done so yet", ErrOutcomeUnknown, to.Name)
 	}
-	known, cancel := context.WithTimeout(ctx, 4*ms.cfg.Election)
+	return nil
+}
+
+// pollUntil waits until done is true. It returns false after the timeout, or when ctx ends.
+func pollUntil(ctx context.Context, timeout time.Duration, done func() bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for {
-		if _, id := mb.raft.LeaderWithID(); id != "" && string(id) != ms.identity().ID {
-			return nil
+	for !done() {
+		if !sleep(ctx, handOverLook) {
+			return done()
 		}
-		if !sleep(known, handOverLook) {
-			return fmt.Errorf("%w: leadership was given up, and nobody is known to have it", ErrOutcomeUnknown)
-		}
+	}
+	return true
+}
+
+func (m *member) leads(term uint64) bool {
+	return m.raft.State() == raft.Leader && m.raft.CurrentTerm() == term
+}
+
+// rpcHeader begins a Raft message that the node with this id sends past the library.
+func (m *member) rpcHeader(id string) raft.RPCHeader {
+	return raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: m.transport.EncodePeer(raft.ServerID(id), m.transport.LocalAddr()),
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -90,19 +89,15 @@ func TestTransferMovesLeadership(t *testing.T) {
 	})
 }
 
-// A transfer to a node whose disk hangs comes to nothing, as far as this leader can
+// A transfer whose last message gets no answer comes to nothing, as far as this leader can
 // tell. While it is tried no read is answered, and afterwards reads go through the log:
 // the message that starts the election may be on its way still.
 func TestP10_TransferThatMayStillHappen(t *testing.T) {
-	inSim(t, func(t *testing.T, s *sim) {
+	inLossySim(t, func(t *testing.T, s *sim, network *lossyNetwork) {
 		l := s.leader()
-		g := l.mustAcquire("db", time.Minute)
+		l.mustAcquire("db", time.Minute)
 		to := s.followers(l)[0]
-		resume := sync.OnceFunc(to.store.stall())
-		defer resume()
-		if o, err := l.put("k", g.Token, "v"); err != nil || o.Code != fsmpb.Code_CODE_OK {
-			t.Fatal(o, err) // which the target lacks
-		}
+		network.lose(func(_, _ string, m any) bool { _, ok := m.(*raft.TimeoutNowRequest); return ok })
 		ended := make(chan error, 1)
 		go func() {
 			_, err := l.Transfer(t.Context(), to.cfg.Name)
@@ -135,7 +130,6 @@ func TestP10_TransferThatMayStillHappen(t *testing.T) {
 				t.Fatal("the read did not go through the log")
 			}
 		}
-		resume()
 		s.leader()
 		s.sameEverywhere()
 	})

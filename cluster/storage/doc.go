@@ -2,6 +2,7 @@
 //
 // Open gives Raft a Store. What is below it, from Raft down to the disk:
 //
+//	superseded.go     drops a log that a snapshot from the leader contradicts
 //	asynclog.go       a leader's followers write an entry while the leader still does
 //	watchdog.go       ends the process if a write hangs
 //	journal.go        the log, in a row of files that cost one flush for each append: journallist.go

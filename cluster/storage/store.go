@@ -37,6 +37,7 @@ type Store struct {
 	*AsyncLog // log and votes, as Raft uses them
 	Snapshots raft.SnapshotStore
 
+	newest  *newestSnapshot
 	disk    *disk
 	watched *watchedStore
 	bolt    *raftboltdb.BoltStore // nil: on simulated disks
@@ -71,6 +72,7 @@ func Open(o Options) (*Store, error) {
 	s.watched.fail = s.disk.fail
 	s.journal.progress = s.watched.noteProgress
 	s.AsyncLog = newAsyncLog(s.watched, s.watched, s.journal.hasRoom, o.Exit)
+	s.trackSnapshots()
 	return s, nil
 }
 
@@ -85,6 +87,7 @@ func New(logs raft.LogStore, stable raft.StableStore, snaps raft.SnapshotStore, 
 	s.watched = watchStore(notedLogs{logs, s.disk}, stable)
 	s.watched.fail = s.disk.fail
 	s.AsyncLog = newAsyncLog(s.watched, s.watched, hasRoom, o.Exit)
+	s.trackSnapshots()
 	return s
 }
 

@@ -11,5 +11,7 @@
 //	terms.go       messages of absurd terms are refused
 //	heartbeats.go  which heartbeats may overtake other messages
 //	transport.go   commits are announced only once the leader has them on its disk, and nodes that
-//	               come back are sent at once what they lack
+//	               come back are sent at once what they lack; followers.go how far each of them is
+//	incoming.go    appends and vote requests that the library would refuse for ever
+//	snapshots.go   a snapshot whose sender has stopped is given up
 package transport

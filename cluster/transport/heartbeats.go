@@ -16,11 +16,11 @@ type heartbeatFilter struct {
 	inbox  chan raft.RPC
 	closed chan struct{}
 	once   *sync.Once
-	handle func(term uint64, handle func()) bool // see Node.HandleHeartbeat
+	node   Node
 }
 
-func newHeartbeatFilter(t termLimiter, handle func(uint64, func()) bool) heartbeatFilter {
-	f := heartbeatFilter{t, make(chan raft.RPC), make(chan struct{}), new(sync.Once), handle}
+func newHeartbeatFilter(t termLimiter, n Node) heartbeatFilter {
+	f := heartbeatFilter{t, make(chan raft.RPC), make(chan struct{}), new(sync.Once), n}
 	go func() {
 		for {
 			select {
@@ -40,6 +40,18 @@ func (f heartbeatFilter) pass(rpc raft.RPC) {
 		rpc.Respond(nil, err)
 		return
 	}
+	if rpc.Reader != nil && f.node.SnapshotIdle > 0 {
+		rpc = withIdleTimeout(rpc, f.node.SnapshotIdle, f.closed)
+	}
+	if f.node.Raft != nil {
+		if r := f.node.Raft(); r != nil {
+			rpc.Command = adjust(r, rpc.Command, f.deliver)
+		}
+	}
+	f.deliver(rpc)
+}
+
+func (f heartbeatFilter) deliver(rpc raft.RPC) {
 	select {
 	case f.inbox <- rpc:
 	case <-f.closed:
@@ -51,7 +63,7 @@ func (f heartbeatFilter) Consumer() <-chan raft.RPC { return f.inbox }
 func (f heartbeatFilter) SetHeartbeatHandler(handle func(raft.RPC)) {
 	f.Network.SetHeartbeatHandler(func(rpc raft.RPC) {
 		a, ok := rpc.Command.(*raft.AppendEntriesRequest)
-		if !ok || !f.handle(a.Term, func() { handle(rpc) }) {
+		if !ok || !f.node.HandleHeartbeat(a.Term, func() { handle(rpc) }) {
 			f.pass(rpc)
 		}
 	})

@@ -2,8 +2,9 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"io"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -27,59 +28,155 @@ type Node struct {
 	HandleHeartbeat func(term uint64, handle func()) bool
 	// Leads says that this node leads in a term, and that the other one is a member.
 	Leads func(term uint64, other raft.ServerID) bool
+	// Raft returns this node's Raft, or nil while that starts. Without it, incoming messages are not adjusted.
+	Raft func() *raft.Raft
+	// SnapshotIdle is how long an incoming snapshot may deliver no data; 0: for ever.
+	SnapshotIdle time.Duration
 }
 
 // CaughtUp is how many entries a node may lack and still count as up to date.
 const CaughtUp = 100
 
-// contactLook is how often replication to a lost node looks whether it is back.
-const contactLook = 10 * time.Millisecond
+const (
+	// contactLook is how often replication to a lost node looks whether it is back.
+	contactLook = 10 * time.Millisecond
+	// reportedFailures is how many failed appends in a row Raft gets to see, and logs.
+	reportedFailures = 3
+	// retryPause replaces Raft's backoff.
+	retryPause = 100 * time.Millisecond
+	// messageBytes limits the entries of one message, which has to arrive within a fixed timeout.
+	messageBytes = 2 << 20
+)
+
+// ErrResigned is the error of the messages that Resign suppresses.
+var ErrResigned = errors.New("this node has resigned as leader")
 
 // Transport is the transport that Raft is given.
 //
-// It sends followers what they lack as soon as they can be reached again. Raft doubles its pause
-// after each failure in a row, up to ten seconds, and a node that has come back would be of no use
-// until that is over. So a failure is returned only after a heartbeat has reached the node, and
-// there is only one failure, however long it was away.
+// It sends followers what they lack as soon as they can take it. Raft doubles its pause after
+// each failure in a row, up to ten seconds, and a node that has recovered would be of no use
+// until that is over. So Raft sees only the first few failures, and the transport does the retries.
 type Transport struct {
 	Network
-	ctx  context.Context
-	node Node
+	ctx       context.Context
+	node      Node
+	followers followers
+	resigned  atomic.Pointer[resignation]
+}
 
-	mu       sync.Mutex                  // guards what follows
-	heard    map[raft.ServerID]time.Time // when a heartbeat was answered last
-	upToDate map[raft.ServerID]time.Time // when the node last had all that was committed, but for CaughtUp entries
+type resignation struct {
+	term         uint64
+	abstainUntil time.Time
 }
 
 // New makes the transport of a node. Its work ends with ctx.
 func New(ctx context.Context, network Network, n Node) *Transport {
-	checked := newHeartbeatFilter(termLimiter{network, n.Now}, n.HandleHeartbeat)
-	return &Transport{
-		Network: commitLimiter{checked, n.CommitLimit}, ctx: ctx, node: n,
-		heard: map[raft.ServerID]time.Time{}, upToDate: map[raft.ServerID]time.Time{},
-	}
+	checked := newHeartbeatFilter(termLimiter{network, n.Now}, n)
+	t := &Transport{Network: commitLimiter{checked, n.CommitLimit}, ctx: ctx, node: n}
+	t.resigned.Store(new(resignation))
+	return t
 }
 
-func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	began := time.Now()
-	err := t.Network.AppendEntries(id, to, args, resp)
-	heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0
-	switch {
-	case err != nil && !heartbeat:
-		t.awaitContact(id, args.Term, began)
-	case err == nil && resp.Success:
-		t.note(id, heartbeat, args.PrevLogEntry+uint64(len(args.Entries))+CaughtUp >= args.LeaderCommitIndex)
+// Resign ends this node's leadership of a term, even if Raft's main goroutine is stuck: it stops
+// the heartbeats, so the others elect a leader. The node stands in no election for abstain.
+func (t *Transport) Resign(term uint64, abstain time.Duration) {
+	t.resigned.Store(&resignation{term, time.Now().Add(abstain)})
+}
+
+func (t *Transport) hasResigned(term uint64) bool { return term != 0 && t.resigned.Load().term == term }
+
+func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if r := t.resigned.Load(); args.Term > r.term && time.Now().Before(r.abstainUntil) {
+		return ErrResigned
 	}
+	err := t.Network.RequestPreVote(id, to, args, resp)
+	resp.Granted = resp.Granted && string(resp.ID) == string(id)
 	return err
 }
 
+// RequestVote counts a vote only for the node that gave it. A candidate with an outdated
+// configuration may reach a wiped node at the address of its former self.
+func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	err := t.Network.RequestVote(id, to, args, resp)
+	resp.Granted = resp.Granted && string(resp.ID) == string(id)
+	return err
+}
+
+func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if t.hasResigned(args.Term) {
+		return ErrResigned
+	}
+	if heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0; heartbeat {
+		err := t.Network.AppendEntries(id, to, args, resp)
+		if err == nil {
+			t.followers.update(id, args.Term, func(f *follower) { f.heard, f.addr = time.Now(), to })
+		}
+		return err
+	}
+	for rest := *args; ; {
+		part := rest
+		part.Entries = firstMessage(rest.Entries)
+		if err := t.replicate(id, to, &part, resp); err != nil || !resp.Success || len(part.Entries) == len(rest.Entries) {
+			return err
+		}
+		last := part.Entries[len(part.Entries)-1]
+		rest.PrevLogEntry, rest.PrevLogTerm, rest.Entries = last.Index, last.Term, rest.Entries[len(part.Entries):]
+	}
+}
+
+// firstMessage returns the entries that fit into one message, and at least one.
+func firstMessage(entries []*raft.Log) []*raft.Log {
+	size := 0
+	for i, e := range entries {
+		if size += len(e.Data); size > messageBytes && i > 0 {
+			return entries[:i]
+		}
+	}
+	return entries
+}
+
+// replicate sends one message of entries.
+func (t *Transport) replicate(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	for {
+		began := time.Now()
+		err := t.Network.AppendEntries(id, to, args, resp)
+		if err == nil {
+			break
+		}
+		t.followers.update(id, args.Term, func(f *follower) { f.failures++ })
+		t.awaitContact(id, args.Term, began)
+		if f := t.followers.get(id); f.failures <= reportedFailures || f.addr != to || !t.pause(id, args.Term, retryPause) {
+			return err
+		}
+	}
+	t.followers.update(id, args.Term, func(f *follower) { f.noteAnswer(args, resp) })
+	if len(args.Entries) > 0 && !resp.Success && !resp.NoRetryBackoff && resp.Term == args.Term { // it could not store them: its disk is full
+		resp.NoRetryBackoff = t.pause(id, args.Term, retryPause)
+	}
+	return nil
+}
+
 func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	if t.hasResigned(args.Term) {
+		return ErrResigned
+	}
 	began := time.Now()
-	err := t.Network.InstallSnapshot(id, to, args, resp, data)
+	sending := func() { t.followers.update(id, args.Term, func(f *follower) { f.active = time.Now() }) }
+	err := t.Network.InstallSnapshot(id, to, args, resp, notifyingReader{data, sending})
 	if err != nil {
 		t.awaitContact(id, args.Term, began)
 	}
 	return err
+}
+
+type notifyingReader struct {
+	io.Reader
+	notify func()
+}
+
+func (r notifyingReader) Read(b []byte) (int, error) {
+	r.notify()
+	return r.Reader.Read(b)
 }
 
 // AppendEntriesPipeline: with it, one refused append can wedge a follower for ever.
@@ -87,41 +184,24 @@ func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-func (t *Transport) note(id raft.ServerID, heartbeat, upToDate bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if heartbeat {
-		t.heard[id] = time.Now()
-	} else if upToDate {
-		t.upToDate[id] = time.Now()
-	}
-}
-
 // awaitContact waits until a heartbeat has been answered since then, or there is no reason to
 // wait any more.
 func (t *Transport) awaitContact(id raft.ServerID, term uint64, since time.Time) {
-	heard := func() bool {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		return t.heard[id].After(since)
-	}
-	look := time.NewTicker(contactLook)
-	defer look.Stop()
-	for !heard() && t.node.Leads(term, id) {
-		select {
-		case <-t.ctx.Done():
-			return
-		case <-look.C:
-		}
+	for !t.followers.get(id).heard.After(since) && t.pause(id, term, contactLook) {
 	}
 }
 
-// IsUpToDate says that the node has lately had all that was committed.
-func (t *Transport) IsUpToDate(id string, lately time.Duration) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	at, ok := t.upToDate[raft.ServerID(id)]
-	return ok && time.Since(at) <= lately
+// pause waits, unless this node no longer replicates to the other in this term.
+func (t *Transport) pause(id raft.ServerID, term uint64, d time.Duration) (waited bool) {
+	if t.hasResigned(term) || !t.node.Leads(term, id) {
+		return false
+	}
+	select {
+	case <-t.ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
 }
 
 // commitLimiter announces no commit beyond what this node has written itself (see

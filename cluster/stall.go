@@ -1,0 +1,80 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// minStallLook is the least time between two looks at a leader's progress. A longer election timeout replaces it.
+	minStallLook = 250 * time.Millisecond
+	// stallLooks is how often a leader may be seen with work and without progress: five seconds by
+	// default. Looks are counted, not time, so a process that was paused gets its chance to commit.
+	stallLooks = 20
+	// abstainElections is for how many election timeouts a leader that has resigned lets others go first.
+	abstainElections = 8
+	// stuckDiskBounds is how many times DiskBound Raft may take to step down after that.
+	stuckDiskBounds = 3
+)
+
+// watchCommits makes a leader resign that has work and applies nothing. Raft keeps a leader as long
+// as its heartbeats are answered, even if its entries don't get through, its disk hangs, or one of
+// its goroutines is stuck. This takes no lock that such a goroutine could hold.
+func (w *leaderWork) watchCommits(ctx context.Context, mb *member) {
+	look := max(minStallLook, w.cfg.Election)
+	self := w.identity().ID
+	var term, applied, begun uint64
+	for stalled := 0; sleep(ctx, look); {
+		nowApplied, nowBegun := w.machine.entries.Load(), w.requests.begun.Load()
+		switch {
+		case !mb.leads(term) || nowApplied != applied:
+			stalled = 0
+		case nowBegun != begun || w.requests.atRaft.Load() > 0 || w.lead.ready.term() == 0:
+			stalled++
+		}
+		if stalled >= stallLooks && !mb.anotherMayDoBetter(self, term, stallLooks/2*look) {
+			stalled = stallLooks / 2 // followers that have just caught up are no reason to resign
+		}
+		if stalled >= stallLooks {
+			w.resign(ctx, mb, term)
+		}
+		term, applied, begun = mb.raft.CurrentTerm(), nowApplied, nowBegun
+	}
+}
+
+// anotherMayDoBetter is false if there is no other voter, or if the leader's entries reach a majority
+// that is still catching up or has no room for them. Every leader would have to wait for that.
+func (m *member) anotherMayDoBetter(self string, term uint64, lately time.Duration) bool {
+	voters, reached, complete := 1, 1, 1
+	for _, s := range m.configuration().Servers {
+		if s.Suffrage != raft.Voter || string(s.ID) == self {
+			continue
+		}
+		voters++
+		if m.transport.Replicates(s.ID, lately) {
+			reached++
+		}
+		if m.transport.Matched(s.ID, term) >= m.raft.LastIndex() {
+			complete++
+		}
+	}
+	return voters > 1 && (reached <= voters/2 || complete > voters/2)
+}
+
+// resign gives up the leadership of a term. If Raft does not even notice that, the node exits.
+func (w *leaderWork) resign(ctx context.Context, mb *member, term uint64) {
+	w.log.Error("this leader cannot commit, and resigns: check its disk, and that large packets reach the other nodes", "term", term)
+	w.lead.leaving.Add(1)
+	defer w.lead.leaving.Add(-1)
+	mb.transport.Resign(term, abstainElections*w.cfg.Election)
+	bound := stuckDiskBounds*w.cfg.DiskBound + 2*w.cfg.LeaderLease
+	for range bound / leaderRetry {
+		if !sleep(ctx, leaderRetry) || !mb.leads(term) {
+			return
+		}
+	}
+	w.cfg.Exit(fmt.Sprintf("Raft is stuck: it still leads %s after this node resigned", bound))
+}

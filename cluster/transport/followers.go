@@ -1,0 +1,81 @@
+package transport
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// follower is what a leader has seen of another node. The library keeps its own record private.
+type follower struct {
+	heard    time.Time          // when it last answered a heartbeat,
+	addr     raft.ServerAddress // and where
+	active   time.Time          // when it last answered an append, or took a piece of a snapshot
+	upToDate time.Time          // when it last had all that was committed, but for CaughtUp entries
+	matched  uint64             // its log equals the leader's up to here
+	failures int                // appends in a row without an answer
+}
+
+func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+	f.failures, f.active = 0, time.Now()
+	if !resp.Success {
+		return
+	}
+	f.matched = args.PrevLogEntry + uint64(len(args.Entries))
+	if f.matched+CaughtUp >= args.LeaderCommitIndex {
+		f.upToDate = f.active
+	}
+}
+
+// followers are those of the last term that this node has led.
+type followers struct {
+	mu   sync.Mutex // guards all
+	term uint64
+	byID map[raft.ServerID]*follower
+}
+
+// update changes a follower's record, unless the news is of an earlier term. change must not block.
+func (fs *followers) update(id raft.ServerID, term uint64, change func(*follower)) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if term < fs.term {
+		return
+	}
+	if term > fs.term || fs.byID == nil {
+		fs.term, fs.byID = term, map[raft.ServerID]*follower{}
+	}
+	if fs.byID[id] == nil {
+		fs.byID[id] = new(follower)
+	}
+	change(fs.byID[id])
+}
+
+func (fs *followers) get(id raft.ServerID) follower {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if f := fs.byID[id]; f != nil {
+		return *f
+	}
+	return follower{}
+}
+
+// Matched is the last index that a node has acknowledged to this leader in a term.
+func (t *Transport) Matched(id raft.ServerID, term uint64) uint64 {
+	t.followers.mu.Lock()
+	defer t.followers.mu.Unlock()
+	if f := t.followers.byID[id]; f != nil && t.followers.term == term {
+		return f.matched
+	}
+	return 0
+}
+
+// Replicates says that entries or a snapshot have lately reached the node, even if it refused them.
+func (t *Transport) Replicates(id raft.ServerID, lately time.Duration) bool {
+	return time.Since(t.followers.get(id).active) <= lately
+}
+
+// IsUpToDate says that the node has lately had all that was committed.
+func (t *Transport) IsUpToDate(id string, lately time.Duration) bool {
+	return time.Since(t.followers.get(raft.ServerID(id)).upToDate) <= lately
+}
