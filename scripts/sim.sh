@@ -3,12 +3,17 @@
 # checks, in as many processes as there are processors. The last line is
 # "N passed, N failed", of simulated clusters; exit 1 if any failed.
 #
-# Environment: FAILOVERS; SEED (of the time), the first one; SIM_DIR (a new directory),
-# where the evidence of a failure is left; LEDGER, a file to add a line to.
+# Environment: NODES (3 or 5); FAILOVERS; SEED (of the time), the first one; SIM_DIR (a new directory),
+# where the evidence of a failure is left.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 failovers=${FAILOVERS:-2000}
+export SIM_NODES=${NODES:-3}
+if [[ $SIM_NODES != [35] ]]; then
+  echo "sim: NODES must be 3 or 5, not '$SIM_NODES'" >&2
+  exit 2
+fi
 seed=${SEED:-$(($(date +%s) % 1000000 * 1000))}
 jobs=$(nproc)
 work=$(mktemp -d)
@@ -33,12 +38,9 @@ total() { awk -F'\t' -v name="$1" '$1 == name {n += $2} END {print n + 0}' "$wor
 grep -hoE '^(landed|total) [^'$'\t'']+' "$work"/out.* | sort -u | while IFS= read -r name; do
   printf '%-50s %d\n' "$name" "$(total "$name")"
 done
-echo "seeds from $seed; $((SECONDS - began)) s on $jobs processors"
+echo "$SIM_NODES nodes; seeds from $seed; $((SECONDS - began)) s on $jobs processors"
 violations=$(total "total worlds with violations")
 if ((failed)) && ((${violations:-0} == 0)); then violations=1; fi
-if [[ -n ${LEDGER:-} ]]; then
-  echo "| $(date -u +%F) | $(git rev-parse --short HEAD) | $seed | $(total 'total failovers') | $(total 'total worlds') | $(total 'total exchanges') | $(total 'total log entries') | $violations |" >>"$LEDGER"
-fi
 passed=$(($(total 'total worlds') - violations))
 if ((failed)); then
   echo "the evidence is in $SIM_DIR, the output in $work"

@@ -27,12 +27,18 @@ type disk struct {
 	hung      time.Time     // since when the first of them does
 	torn      int           // appends that were under way at a crash
 	snapshots []*snapshot   // newest last
-	archive   map[uint64]*raft.Log
-	former    []map[uint64]*raft.Log // for the judge: what was on it when it was wiped
+	written   *written      // for the judge
 }
 
-func newDisk(rng *rand.Rand) *disk {
-	return &disk{logs: raft.NewInmemStore(), rng: rng, archive: make(map[uint64]*raft.Log)}
+func newDisk(rng *rand.Rand, w *written) *disk {
+	return &disk{logs: raft.NewInmemStore(), rng: rng, written: w}
+}
+
+// sound says that the disk is neither slow nor hung.
+func (d *disk) sound() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.each == 0 && d.hang == nil
 }
 
 // crash loses what is under way.
@@ -92,15 +98,7 @@ func (d *disk) resumeLocked() {
 func (d *disk) wipe() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	last, err := d.logs.LastIndex()
-	if err != nil {
-		panic(err) // a store in memory has none
-	}
-	if n := len(d.snapshots); n > 0 {
-		last = max(last, d.snapshots[n-1].meta.Index)
-	}
-	d.former = append(d.former, d.kept(last))
-	d.logs, d.archive, d.snapshots = raft.NewInmemStore(), make(map[uint64]*raft.Log), nil
+	d.logs, d.snapshots = raft.NewInmemStore(), nil
 }
 
 // mount is the disk as one boot of a node sees it.
@@ -148,7 +146,7 @@ func (m *mounted) StoreLog(l *raft.Log) error { return m.StoreLogs([]*raft.Log{l
 func (m *mounted) StoreLogs(ls []*raft.Log) error {
 	before := m.live()
 	if !m.wait() {
-		return m.logs.StoreLogs(ls)
+		return m.store(ls)
 	}
 	if before { // it was under way: some of it may have reached the disk
 		m.d.mu.Lock()
@@ -157,10 +155,20 @@ func (m *mounted) StoreLogs(ls []*raft.Log) error {
 		latest := m.d.boot == m.boot+1
 		m.d.mu.Unlock()
 		if latest && n > 0 && m.follows(ls[0]) {
-			return errors.Join(m.logs.StoreLogs(ls[:n]), errCrashed)
+			return errors.Join(m.store(ls[:n]), errCrashed)
 		}
 	}
 	return errCrashed
+}
+
+// store appends entries. Like the journal, it empties the log if they would leave a gap.
+func (m *mounted) store(ls []*raft.Log) error {
+	m.d.written.add(m.d.termAt(ls[0].Index-1), ls)
+	first, _ := m.logs.FirstIndex() // a store in memory does not fail
+	if last, _ := m.logs.LastIndex(); last > 0 && ls[0].Index > last+1 {
+		_ = m.logs.DeleteRange(first, last)
+	}
+	return m.logs.StoreLogs(ls)
 }
 
 // follows says whether an entry is the next one of the log as the disk has it.
@@ -175,28 +183,10 @@ func (m *mounted) live() bool {
 	return m.d.boot == m.boot
 }
 
-// DeleteRange keeps what compaction deletes, for the judge.
 func (m *mounted) DeleteRange(first, last uint64) error {
 	if m.wait() {
 		return errCrashed
 	}
-	oldest, err := m.logs.FirstIndex()
-	if err != nil {
-		return err
-	}
-	newest, err := m.logs.LastIndex()
-	if err != nil {
-		return err
-	}
-	m.d.mu.Lock()
-	for i := first; i <= last; i++ {
-		delete(m.d.archive, i)
-		l := new(raft.Log)
-		if first == oldest && last < newest && m.logs.GetLog(i, l) == nil {
-			m.d.archive[i] = l
-		}
-	}
-	m.d.mu.Unlock()
 	return m.logs.DeleteRange(first, last)
 }
 
@@ -220,25 +210,18 @@ func (m *mounted) set(write func() error) error {
 	return write()
 }
 
-// entries are the logs that the disk has had up to an index.
-func (d *disk) entries(upTo uint64) []map[uint64]*raft.Log {
+// termAt is the term of an entry, by a snapshot or the log; 0: the disk has none there.
+func (d *disk) termAt(index uint64) uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return append([]map[uint64]*raft.Log{d.kept(upTo)}, d.former...)
-}
-
-// kept is what compaction deleted, and what is there.
-func (d *disk) kept(upTo uint64) map[uint64]*raft.Log {
-	all := make(map[uint64]*raft.Log, upTo)
-	for i := uint64(1); i <= upTo; i++ {
-		l := new(raft.Log)
-		if d.logs.GetLog(i, l) == nil {
-			all[i] = l
-		} else if kept := d.archive[i]; kept != nil {
-			all[i] = kept
+	for _, s := range d.snapshots {
+		if s.meta.Index == index {
+			return s.meta.Term
 		}
 	}
-	return all
+	var l raft.Log
+	_ = d.logs.GetLog(index, &l)
+	return l.Term
 }
 
 // snapshot is one that was written whole.

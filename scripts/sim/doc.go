@@ -11,10 +11,12 @@
 //
 // While a world runs, it also checks what only a simulation can see: no two clients believe
 // at the same time that they hold an exclusive lease (P3, P7), and all replicas are equal (P14).
+// And while a healthy, connected majority exists, it must commit, even if a fault lasts (liveness.go).
+// Operators give commands just before and after faults begin (operator.go).
 //
 // A seed repeats the faults and the load, but not the order in which goroutines run. So to
 // find a violation again, run its seed several times.
 //
-//	make sim                                 # 2,000 failovers
-//	SIM_FAILOVERS=100 SIM_SEED=7 go test -count 1 -run TestWorlds -v ./scripts/sim
+//	make sim NODES=5                         # 2,000 failovers; three nodes by default
+//	SIM_NODES=5 SIM_FAILOVERS=100 SIM_SEED=7 go test -count 1 -run TestWorlds -v ./scripts/sim
 package sim

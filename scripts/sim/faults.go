@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 )
@@ -40,22 +41,49 @@ var faults = []fault{
 	{restores, 8, restoreBackup},
 	{"N21 a node is away for long", 4, longAway},
 	{"N26 a flood of dead renewals", 3, flood},
+	{"N29 a random partial partition", 3, cutRandomLinks},
+	{"N30 a follower's Raft link stalls, and it is told to lead", 2, transferToStalled},
+	{"N31 the leader's entries are dropped, its heartbeats are not", 2, dropEntries},
 }
 
-// torment lands faults, one after the other and sometimes two at once.
+// faultsOfFive leave a majority only in a cluster of five.
+var faultsOfFive = []fault{
+	{"N27 two nodes are down", 8, crashTwo},
+	{"N28 two nodes are split from three", 8, splitTwoFromThree},
+	{"N29 the leader reaches the majority only through one node", 5, bridgeLeader},
+}
+
+func faultsFor(nodes int) []fault {
+	if nodes < 5 {
+		return faults
+	}
+	return slices.Concat(faults, faultsOfFive)
+}
+
+// torment lands faults, one after the other and sometimes two at once. A third of them meet an
+// operator's command.
 func (w *world) torment(landed map[string]int) {
 	r := w.newRand()
 	var mu sync.Mutex // guards landed
-	one := func(r *rand.Rand) {
-		f := drawFault(r)
-		for f.name == restores && !w.restores {
-			f = drawFault(r)
-		}
+	land := func(f fault, r *rand.Rand) {
 		if f.land(w, r) {
 			mu.Lock()
 			landed[f.name]++
 			mu.Unlock()
 		}
+	}
+	one := func(r *rand.Rand) {
+		var operator sync.WaitGroup
+		defer operator.Wait()
+		if own := w.newRand(); r.IntN(3) == 0 {
+			offset := operatorOffset(r)
+			operator.Go(func() {
+				time.Sleep(offset)
+				land(w.draw(commands, own), own)
+			})
+			time.Sleep(-offset)
+		}
+		land(w.draw(faultsFor(len(w.hosts)), r), r)
 	}
 	for range w.opts.Faults {
 		other, both := w.newRand(), r.IntN(4) == 0
@@ -77,7 +105,16 @@ func (w *world) torment(landed map[string]int) {
 	}
 }
 
-func drawFault(r *rand.Rand) fault {
+// draw picks one of the faults that this world may have.
+func (w *world) draw(from []fault, r *rand.Rand) fault {
+	for {
+		if f := drawFault(from, r); w.restores || f.name != restores && f.name != restoreCommand {
+			return f
+		}
+	}
+}
+
+func drawFault(faults []fault, r *rand.Rand) fault {
 	total := 0
 	for _, f := range faults {
 		total += f.weight
@@ -107,7 +144,7 @@ func (w *world) others(h *host) (all []*host) {
 
 func (w *world) crash(h *host, away time.Duration) bool {
 	landed := h.crash()
-	time.Sleep(away)
+	w.hold(away)
 	w.must(h.start())
 	return landed
 }
@@ -131,17 +168,17 @@ func crashAll(w *world, r *rand.Rand) bool {
 	return true
 }
 
-// crashWriting lets the power of the leader fail in the middle of a write, which one
-// follower has finished and the other has not heard of; and then lets the two that do
-// not have it go on without the third.
+// crashWriting lets the power of the leader fail in the middle of a write, which half of the
+// followers have finished and the others have not heard of; and then lets those that do
+// not have it go on alone.
 func crashWriting(w *world, r *rand.Rand) bool {
 	h := w.leader()
 	if h == nil {
 		return false
 	}
-	others := w.others(h)
-	r.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-	behind := w.net.between(h.name, others[0].name)
+	others := shuffled(r, w.others(h))
+	have, lack := others[:len(others)/2], others[len(others)/2:]
+	behind := w.across([]*host{h}, lack)
 	for _, l := range behind {
 		l.cut()
 	}
@@ -150,10 +187,7 @@ func crashWriting(w *world, r *rand.Rand) bool {
 	before := h.disk.tears()
 	h.crash()
 	h.disk.slow(0) // also where another fault has taken the node down before
-	var ahead []*link
-	for _, o := range []*host{h, others[0]} {
-		ahead = append(ahead, w.net.between(others[1].name, o.name)...)
-	}
+	ahead := w.across(have, append(lack, h))
 	for _, l := range ahead {
 		l.cut()
 	}
@@ -193,13 +227,13 @@ func stopLeader(w *world, r *rand.Rand) bool {
 }
 
 // severed holds what goes over some links for a while.
-func severed(links []*link, d time.Duration) bool {
+func (w *world) severed(links []*link, d time.Duration) bool {
 	held := uint64(0)
 	for _, l := range links {
 		held -= l.heldBack()
 		l.cut()
 	}
-	time.Sleep(d)
+	w.hold(d)
 	for _, l := range links {
 		l.heal()
 		held += l.heldBack()
@@ -216,7 +250,7 @@ func cutLeader(w *world, r *rand.Rand) bool {
 	for _, o := range w.others(h) {
 		links = append(links, w.net.between(h.name, o.name)...)
 	}
-	return severed(links, between(r, 300*time.Millisecond, 5*time.Second))
+	return w.severed(links, between(r, 300*time.Millisecond, 5*time.Second))
 }
 
 func muteLeader(w *world, r *rand.Rand) bool {
@@ -228,7 +262,7 @@ func muteLeader(w *world, r *rand.Rand) bool {
 	for _, o := range w.others(h) {
 		links = append(links, w.net.link(h.name, o.name))
 	}
-	return severed(links, between(r, 300*time.Millisecond, 5*time.Second))
+	return w.severed(links, between(r, 300*time.Millisecond, 5*time.Second))
 }
 
 func deafenLeader(w *world, r *rand.Rand) bool {
@@ -240,13 +274,13 @@ func deafenLeader(w *world, r *rand.Rand) bool {
 	for _, o := range w.others(h) {
 		links = append(links, w.net.link(o.name, h.name))
 	}
-	return severed(links, between(r, 300*time.Millisecond, 5*time.Second))
+	return w.severed(links, between(r, 300*time.Millisecond, 5*time.Second))
 }
 
 func cutPair(w *world, r *rand.Rand) bool {
 	i := r.IntN(len(w.hosts))
 	a, b := w.hosts[i], w.hosts[(i+1)%len(w.hosts)]
-	return severed(w.net.between(a.name, b.name), between(r, 300*time.Millisecond, 6*time.Second))
+	return w.severed(w.net.between(a.name, b.name), between(r, 300*time.Millisecond, 6*time.Second))
 }
 
 // holdLeader is as much of a stopped process as can be had here: nothing comes from
@@ -259,11 +293,11 @@ func holdLeader(w *world, r *rand.Rand) bool {
 	links := w.net.of(h.name)
 	h.disk.stall()
 	defer h.disk.resume()
-	return severed(links, between(r, 200*time.Millisecond, 1800*time.Millisecond))
+	return w.severed(links, between(r, 200*time.Millisecond, 1800*time.Millisecond))
 }
 
 func cutClient(w *world, r *rand.Rand) bool {
-	return severed(w.net.of(w.load.clientName(r)), between(r, 500*time.Millisecond, 6*time.Second))
+	return w.severed(w.net.of(w.load.clientName(r)), between(r, 500*time.Millisecond, 6*time.Second))
 }
 
 func slowLinks(w *world, r *rand.Rand) bool {

@@ -30,6 +30,8 @@ type host struct {
 	replaced int    // how often it has lost its disk
 	lost     bool   // it has, and nobody has taken it in yet; guarded by change
 
+	absent atomic.Bool // it is being removed or joins anew, and counts for no majority
+
 	change chan struct{}           // holds one during a start, crash or stop; a mutex would hold up fake time
 	up     atomic.Pointer[process] // nil: down
 }

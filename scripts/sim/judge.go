@@ -11,29 +11,20 @@ import (
 	"fencepost/scripts/check/replay"
 )
 
-// entries are the committed entries up to one of Raft's indexes, from all disks together. Of two
-// that differ at one index, the one of the higher term is the committed one: its
-// leader had all that was committed before.
+// entries are the committed entries up to one of Raft's indexes, which the nodes have applied.
 func (w *world) entries(upTo uint64) (all []check.Entry) {
-	var logs []map[uint64]*raft.Log
-	numbers := &numbering{fsm.New()}
+	last := position{index: upTo}
 	for _, h := range w.hosts {
-		logs = append(logs, h.disk.entries(upTo)...)
+		last.term = max(last.term, h.disk.termAt(upTo))
 	}
-	for i := uint64(1); i <= upTo; i++ {
-		var best *raft.Log
-		for _, l := range logs {
-			if e := l[i]; e != nil && (best == nil || e.Term > best.Term) {
-				best = e
-			}
-		}
-		if best == nil {
-			w.wrong.add(fmt.Sprintf("no disk has entry %d", i))
-			return all
-		}
-		e := check.Entry{Term: best.Term}
-		if best.Type == raft.LogCommand {
-			c, err := fsm.Decode(best.Data)
+	log, err := w.written.upTo(last)
+	w.must(err)
+	numbers := &numbering{fsm.New()}
+	for _, entry := range log {
+		i := entry.Index
+		e := check.Entry{Term: entry.Term}
+		if entry.Type == raft.LogCommand {
+			c, err := fsm.Decode(entry.Data)
 			if err != nil {
 				w.wrong.add(fmt.Sprintf("entry %d cannot be read: %v", i, err))
 				return all
@@ -42,7 +33,7 @@ func (w *world) entries(upTo uint64) (all []check.Entry) {
 			w.restored = w.restored || c.GetRestoreCommit() != nil
 		}
 		var err error
-		if e.Index, err = numbers.of(i, best.Term, e.Command); err != nil {
+		if e.Index, err = numbers.of(i, entry.Term, e.Command); err != nil {
 			w.wrong.add(fmt.Sprintf("entry %d cannot be applied: %v", i, err))
 			return all
 		}

@@ -41,10 +41,17 @@ func replaceMember(w *world, r *rand.Rand) bool {
 	}
 	w.replacing <- struct{}{} // a second one at a time could lose what was acknowledged
 	defer func() { <-w.replacing }()
+	h.absent.Store(true)
+	defer h.absent.Store(false)
 	ctx, cancel := context.WithTimeout(context.Background(), replaceBound)
 	defer cancel()
-	if r.IntN(2) == 0 && !w.remove(ctx, h) {
-		return false
+	if r.IntN(2) == 0 {
+		if !w.remove(ctx, h) {
+			return false
+		}
+		if r.IntN(2) == 0 {
+			w.remove(ctx, h) // an operator who is not sure repeats it
+		}
 	}
 	h.lose()
 	// A node without a cluster asks over HTTP, and speaks Raft once it is taken in.
@@ -53,7 +60,8 @@ func replaceMember(w *world, r *rand.Rand) bool {
 		why = errors.New("it was taken in")
 		h.found()
 		w.must(h.start())
-		if until(ctx, func() bool { return w.votes(ctx, h) }) {
+		// The repeated join changes nothing, and succeeds once the promotion is committed.
+		if until(ctx, func() bool { return w.votes(ctx, h) && w.takeIn(ctx, h) == nil && w.votes(ctx, h) }) {
 			return true
 		}
 	}

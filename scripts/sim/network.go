@@ -38,6 +38,9 @@ type link struct {
 	rng    *rand.Rand
 	delay  time.Duration
 	held   uint64 // sendings that had to wait
+
+	dropRaft, dropEntries atomic.Int32  // above 0: all of Raft's messages are lost, or those with entries
+	dropped               atomic.Uint64 // how many were
 }
 
 func (n *network) link(from, to string) *link {
@@ -104,6 +107,13 @@ func (l *link) pass(ctx context.Context) error {
 	case <-ctx.Done():
 		return errUnreachable
 	}
+}
+
+// sound says that the link has no fault.
+func (l *link) sound() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.closed && l.delay == 0 && l.dropRaft.Load() == 0 && l.dropEntries.Load() == 0
 }
 
 func (l *link) heldBack() uint64 {

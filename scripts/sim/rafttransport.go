@@ -22,9 +22,20 @@ type transport struct {
 }
 
 func (t *transport) over(from, to string) error {
+	l := t.net.link(from, to)
+	if l.dropRaft.Load() > 0 {
+		return t.lose(l)
+	}
 	ctx, cancel := context.WithTimeout(t.life, rpcBound)
 	defer cancel()
-	return t.net.link(from, to).pass(ctx)
+	return l.pass(ctx)
+}
+
+// lose drops a message, which its sender learns by the timeout.
+func (t *transport) lose(l *link) error {
+	l.dropped.Add(1)
+	rest(t.life, rpcBound)
+	return errUnreachable
 }
 
 func (t *transport) call(to raft.ServerAddress, send func() error) error {
@@ -42,6 +53,9 @@ func (t *transport) call(to raft.ServerAddress, send func() error) error {
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if l := t.net.link(t.host, string(to)); len(args.Entries) > 0 && l.dropEntries.Load() > 0 {
+		return t.lose(l)
+	}
 	return t.call(to, func() error { return t.InmemTransport.AppendEntries(id, to, args, resp) })
 }
 

@@ -16,7 +16,7 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// backups are those that were taken in a world that has restores.
+// backups are those that were taken in a world.
 type backups struct {
 	mu   sync.Mutex // guards what follows
 	kept [][]byte
@@ -58,19 +58,33 @@ func (w *world) restore(p *process, saved []byte, o cluster.RestoreOptions) erro
 	return err
 }
 
-// someBackup is a new one, or one of those that were taken before; nil: there is none.
-func (w *world) someBackup(r *rand.Rand) []byte {
+// takeBackup takes one of any node, and keeps it.
+func takeBackup(w *world, r *rand.Rand) bool {
+	p := w.hosts[r.IntN(len(w.hosts))].up.Load()
+	if p == nil {
+		return false
+	}
+	b, err := p.node.Backup()
+	if err != nil {
+		return false
+	}
+	defer b.Close()
+	var to bytes.Buffer
+	_, err = b.WriteTo(&to)
+	w.must(err)
 	w.backups.mu.Lock()
 	defer w.backups.mu.Unlock()
-	if p := w.hosts[r.IntN(len(w.hosts))].up.Load(); p != nil && r.IntN(2) == 0 {
-		if b, err := p.node.Backup(); err == nil {
-			var to bytes.Buffer
-			_, err = b.WriteTo(&to)
-			w.must(err)
-			b.Close()
-			w.backups.kept = append(w.backups.kept, to.Bytes())
-		}
+	w.backups.kept = append(w.backups.kept, to.Bytes())
+	return true
+}
+
+// someBackup is a new one, or one of those that were taken before; nil: there is none.
+func (w *world) someBackup(r *rand.Rand) []byte {
+	if r.IntN(2) == 0 {
+		takeBackup(w, r)
 	}
+	w.backups.mu.Lock()
+	defer w.backups.mu.Unlock()
 	if len(w.backups.kept) == 0 {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -22,19 +23,28 @@ import (
 const faultsPerWorld = 25
 
 // manyWorlds are so many that each fault must have landed in one of them.
-const manyWorlds = 25
+const manyWorlds = 50
 
 // TestWorlds lives through worlds, of one seed after the other, until so many
 // failovers have been seen (SIM_FAILOVERS), or a check fails. SIM_SEED is the first
 // seed, otherwise it is of the time. The evidence of a failure goes to SIM_DIR.
+// Without SIM_NODES, odd seeds have three nodes and even ones five. SIM_LOG=1 prints the nodes' logs.
 func TestWorlds(t *testing.T) {
 	want := number(t, "SIM_FAILOVERS", 40)
 	seed := uint64(number(t, "SIM_SEED", int(time.Now().UnixNano()>>10&0xffffff)))
+	nodes := number(t, "SIM_NODES", 0)
+	if nodes != 0 && nodes != 3 && nodes != 5 {
+		t.Fatalf("SIM_NODES is %d, and must be 3 or 5", nodes)
+	}
 	var sum totals
 	for sum.failovers < want && !t.Failed() {
 		var r *Report
 		began := time.Now()
-		bubble.Test(t, func(t *testing.T) { r = Run(Options{Seed: seed, Faults: faultsPerWorld, Dir: os.Getenv("SIM_DIR")}) })
+		o := Options{Seed: seed, Nodes: cmp.Or(nodes, 5-2*int(seed%2)), Faults: faultsPerWorld, Dir: os.Getenv("SIM_DIR")}
+		if os.Getenv("SIM_LOG") != "" {
+			o.Log = os.Stderr
+		}
+		bubble.Test(t, func(t *testing.T) { r = Run(o) })
 		r.Judge()
 		sum.add(r)
 		t.Logf("seed %d: %d failovers in %s, %d exchanges, %s", seed, r.Failovers, r.Lasted.Round(time.Second), r.Operations, time.Since(began).Round(time.Millisecond))
@@ -51,7 +61,7 @@ func TestWorlds(t *testing.T) {
 	if len(sum.landed) < len(faults)/2 {
 		t.Errorf("only these faults have landed: %v", sum.landed)
 	}
-	for _, f := range faults {
+	for _, f := range slices.Concat(faultsFor(nodes), commands) {
 		if sum.worlds >= manyWorlds && sum.landed[f.name] == 0 {
 			t.Errorf("%s has never landed in %d worlds", f.name, sum.worlds)
 		}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -18,6 +19,7 @@ import (
 // Options say which world it is.
 type Options struct {
 	Seed   uint64
+	Nodes  int       // 3 or 5; 0: 3
 	Dir    string    // for the view of a history without an order; "": nowhere
 	Faults int       // that land before everything heals
 	Log    io.Writer // of the nodes; nil: none
@@ -75,11 +77,13 @@ type world struct {
 
 	peersMu sync.Mutex // one change of who reaches whom at a time
 
-	over    atomic.Bool // no node is started any more
-	exits   findings
-	wrong   findings // what was seen to be wrong while it ran
-	beliefs beliefs
-	load    *load
+	over     atomic.Bool // no node is started any more
+	exits    findings
+	wrong    findings // what was seen to be wrong while it ran
+	beliefs  beliefs
+	liveness liveness
+	written  written
+	load     *load
 }
 
 // findings collects texts from any goroutine.
@@ -112,7 +116,9 @@ func Run(opts Options) *Report {
 	terms := w.countTerms()
 	w.load = startLoad(w)
 	time.Sleep(time.Second)
+	endLiveness := w.watchLiveness()
 	w.torment(report.Landed)
+	live := endLiveness()
 	w.heal()
 	w.load.mischief.stop()
 	w.progress()
@@ -139,7 +145,7 @@ func Run(opts Options) *Report {
 	report.Log = w.entries(last)
 	report.Operations, report.Entries = len(report.History.Exchanges), len(report.Log)
 	report.Installs = int(w.net.installs.Load())
-	report.Verdicts = append(w.seen(digests), keptUp(report.History.Streams, told))
+	report.Verdicts = append(w.seen(digests), live, keptUp(report.History.Streams, told))
 	report.world = w
 	return report
 }
@@ -161,8 +167,8 @@ func newWorld(opts Options) *world {
 	}
 	w.net = newNetwork(w.newRand())
 	w.beliefs.held = make(map[string]belief)
-	for i := range 3 {
-		h := &host{w: w, name: fmt.Sprintf("n%d", i+1), id: fmt.Sprintf("id%d", i+1), disk: newDisk(w.newRand()), change: make(chan struct{}, 1)}
+	for i := range cmp.Or(opts.Nodes, 3) {
+		h := &host{w: w, name: fmt.Sprintf("n%d", i+1), id: fmt.Sprintf("id%d", i+1), disk: newDisk(w.newRand(), &w.written), change: make(chan struct{}, 1)}
 		w.hosts = append(w.hosts, h)
 		w.voters[h.id] = h.name
 	}
