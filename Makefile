@@ -61,8 +61,8 @@ pgo: build ## record a new CPU profile, by which the compiler optimizes 'make bu
 chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (NODES=5 NEMESIS=N1,N6 HITS=20)
 	NODES=$(NODES) scripts/chaos.sh
 
-sim: ## simulated failovers with all checks (FAILOVERS=2000; a few minutes)
-	scripts/sim.sh
+sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000; a few minutes)
+	NODES=$(NODES) scripts/sim.sh
 
 planted: ## put known bugs into a copy of the sources: each must be found (a few minutes)
 	scripts/planted.sh

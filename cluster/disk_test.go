@@ -228,6 +228,7 @@ func TestStoppingOnAHungDiskEndsTheProcess(t *testing.T) {
 			close(closed)
 		}()
 		next := s.leader(l)
+		time.Sleep(l.cfg.DiskBound)
 		l.mu.Lock()
 		why := l.exited
 		l.mu.Unlock()

@@ -5,7 +5,7 @@
 # failed, and so has a patch that does not apply any more.
 #
 # Environment: FAILOVERS (500), how many the simulator may take to find one; PLANT, the
-# name of one bug.
+# names of some bugs, with spaces between them. The patches of the others must still apply.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -13,15 +13,26 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 git ls-files -z | grep -zv '^scripts/planted/' | xargs -0 cp --parents -t "$work"
 passed=0 failed=0
-for plant in scripts/planted/${PLANT:-*}.patch; do
+plants=()
+read -ra names <<<"${PLANT:-*}"
+for name in "${names[@]}"; do
+  if ! found=$(compgen -G "scripts/planted/$name.patch" | sort); then
+    echo "planted: scripts/planted has no bug named $name" >&2
+    exit 2
+  fi
+  mapfile -t -O "${#plants[@]}" plants <<<"$found"
+done
+for plant in scripts/planted/*.patch; do
+  if ! patch -d "$work" --dry-run -s -p1 -F0 <"$plant" >/dev/null; then
+    echo "FAIL $(basename "$plant" .patch): the patch does not apply any more"
+    exit 1
+  fi
+done
+for plant in "${plants[@]}"; do
   name=$(basename "$plant" .patch)
   run=$(sed -n 's/^run: //p' "$plant")
   run=${run:-go test -count 1 -run TestWorlds ./scripts/sim}
-  if ! patch -d "$work" -s -p1 -F0 <"$plant" >/dev/null; then
-    echo "FAIL $name: the patch does not apply any more"
-    failed=$((failed + 1))
-    exit 1 # the copy is no longer what it should be
-  fi
+  patch -d "$work" -s -p1 -F0 <"$plant" >/dev/null
   began=$SECONDS
   status=0
   (cd "$work" && SIM_FAILOVERS=${FAILOVERS:-500} SIM_SEED=1 timeout 600 $run) >"$work/out" 2>&1 || status=$?
