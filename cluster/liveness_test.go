@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -186,15 +187,15 @@ func TestALeaderWaitsForFullFollowersAndGoesOnAtOnce(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		term := l.Status().Term
-		full := error(syscall.ENOSPC)
+		full := &os.PathError{Op: "write", Path: "journal", Err: syscall.ENOSPC}
 		for _, f := range s.followers(l) {
-			f.store.failing.Store(&full)
+			f.store.fails(full)
 		}
 		if _, err := l.acquire("db", time.Minute, ""); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Fatalf("with two full disks: %v", err)
 		}
 		time.Sleep(12 * time.Second)
-		s.followers(l)[0].store.failing.Store(nil)
+		s.followers(l)[0].store.fails(nil)
 		s.servesWithin(time.Second)
 		if now := l.Status().Term; now != term {
 			t.Errorf("term %d, was %d", now, term)

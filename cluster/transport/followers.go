@@ -28,7 +28,8 @@ func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.Append
 	}
 }
 
-// followers are those of the last term that this node has led.
+// followers are the records of one term. An answer from a later term voids them: a deposed leader
+// whose disk hangs may not notice, and must not go on handing leadership over.
 type followers struct {
 	mu   sync.Mutex // guards all
 	term uint64

@@ -109,7 +109,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args 
 	if heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0; heartbeat {
 		err := t.Network.AppendEntries(id, to, args, resp)
 		if err == nil {
-			t.followers.update(id, args.Term, func(f *follower) { f.heard, f.addr = time.Now(), to })
+			t.followers.update(id, max(args.Term, resp.Term), func(f *follower) { f.heard, f.addr = time.Now(), to })
 		}
 		return err
 	}
@@ -149,7 +149,7 @@ func (t *Transport) replicate(id raft.ServerID, to raft.ServerAddress, args *raf
 			return err
 		}
 	}
-	t.followers.update(id, args.Term, func(f *follower) { f.noteAnswer(args, resp) })
+	t.followers.update(id, max(args.Term, resp.Term), func(f *follower) { f.noteAnswer(args, resp) })
 	if len(args.Entries) > 0 && !resp.Success && !resp.NoRetryBackoff && resp.Term == args.Term { // it could not store them: its disk is full
 		resp.NoRetryBackoff = t.pause(id, args.Term, retryPause)
 	}
