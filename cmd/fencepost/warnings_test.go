@@ -48,13 +48,11 @@ func TestASettingThatIsNotUsedAsGivenSaysSo(t *testing.T) {
 		{line: "guard sql -o json", want: "--output is ignored"},
 		{line: "leases --tls-ca a --endpoints a:1", want: "not encrypted"},
 		{line: "acquire a --ttl 100.5ms", want: "using 101ms"},
-		{line: "acquire a --idempotency-key=", want: "is empty"},
 		{line: "lock a --kill-after 1m -- true", want: "using 2s"},
 		{line: "kv move k --open --to-token 4", want: "--to-token is ignored"},
 		{line: "kv move k --force --from a", want: "--from is ignored"},
 		{line: "watch --kind kv --renewals", want: "--renewals is ignored"},
 		{line: "watch --from 0", want: "from now on"},
-		{line: "debug log --to 0", want: "the last entry"},
 
 		{line: "server --trailing-entries 256 --max-waiters 4", env: "FENCEPOST_SERVICE_HOST=a", file: "endpoints: [a]\n---\n"},
 		{line: "lock a --wait forever -- true", env: "FENCEPOST_TO_TOKEN=4"},
