@@ -22,12 +22,12 @@ func TestMain(m *testing.M) { testtools.Main(m) }
 // A cluster is not started on ports of which one is taken, also if whoever has it answers
 // like a node. The error names the port.
 func TestClusterNamesTheTakenPort(t *testing.T) {
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	port := testtools.BasePort(t, 0, 1, 2, 10, 11, 12)
+	taken, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	port := taken.Addr().(*net.TCPAddr).Port
 	started := filepath.Join(t.TempDir(), "started")
 	server := filepath.Join(t.TempDir(), "fencepost")
 	if err := os.WriteFile(server, []byte("#!/bin/sh\ntouch "+started+"\n"), 0o700); err != nil {
@@ -75,16 +75,7 @@ func TestClusterNoticesThatAnotherNodeAnswers(t *testing.T) {
 		poll(func() bool { return syscall.Kill(pid, 0) != nil })
 	})}
 	defer other.Close()
-	var free [2]int
-	for i := range free {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		free[i] = l.Addr().(*net.TCPAddr).Port
-		l.Close()
-	}
+	free := testtools.Ports(t, 2)
 	go func() {
 		poll(func() bool { _, err := os.Stat(started); return err == nil })
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", free[0]))

@@ -17,6 +17,7 @@ import (
 // The node does what a command asks, and its answers are lost. Who does as the message
 // says, in another process, has it done once and learns the outcome.
 func TestP11_TheAdviceOnAnUnknownOutcomeWorks(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 1)
 	target, err := url.Parse(c.nodes[0].url)
 	if err != nil {

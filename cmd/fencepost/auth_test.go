@@ -53,6 +53,7 @@ func TestAuthCommands(t *testing.T) {
 // Real nodes form a cluster with permissions, pass requests on in the caller's name, and take
 // a new member. Whoever is not allowed gets nowhere at any of them.
 func TestPermissionsOnRealProcesses(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "auth.yaml")
 	worker := addPrincipal(t, file, "worker", "--acquire", "db", "--write", "db/", "--read", "db")
 	thief := addPrincipal(t, file, "thief", "--acquire", "db", "--write", "db/")

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"fencepost/httpapi/wire"
@@ -127,9 +128,10 @@ func startBenchNode(t *testing.T, n *benchNode) string {
 }
 
 func TestBench(t *testing.T) {
+	t.Parallel()
 	n := new(benchNode)
 	url := startBenchNode(t, n)
-	code, stdout, stderr := command(t, "", "bench", "--endpoints", url, "--duration", "600ms", "--clients", "1,3", "-o", "json",
+	code, stdout, stderr := command(t, "", "bench", "--endpoints", url, "--duration", "200ms", "--clients", "1,3", "-o", "json",
 		"--works", "acquire-release,renew,write,read", "--hold", "100")
 	if code != 0 || !strings.Contains(stderr, "100 leases") || !strings.Contains(stderr, " 7 MiB") || n.most < 100 {
 		t.Fatalf("exit %d with %d keys at the most: %s", code, n.most, stderr)
@@ -157,7 +159,7 @@ func TestBench(t *testing.T) {
 	if len(n.keys) != 0 {
 		t.Errorf("keys are left behind: %v", n.keys)
 	}
-	code, stdout, _ = command(t, "", "bench", "--endpoints", url, "--duration", "600ms", "--clients", "1", "--works", "read")
+	code, stdout, _ = command(t, "", "bench", "--endpoints", url, "--duration", "200ms", "--clients", "1", "--works", "read")
 	if code != 0 || !strings.Contains(stdout, "OPS/S") || !strings.Contains(stdout, "read") {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
@@ -166,6 +168,7 @@ func TestBench(t *testing.T) {
 // Each write is counted once the client's own stream has told of it, and readers
 // that do not read are there beside it.
 func TestBenchWatchBesideStoppedReaders(t *testing.T) {
+	t.Parallel()
 	n := new(benchNode)
 	url := startBenchNode(t, n)
 	code, stdout, stderr := command(t, "", "bench", "--endpoints", url, "--duration", "600ms", "--clients", "3", "-o", "json",
@@ -184,21 +187,42 @@ func TestBenchWatchBesideStoppedReaders(t *testing.T) {
 
 // A lease that is free before its time is an error, however fast it looks.
 func TestP7_BenchSeesEarlyExpiry(t *testing.T) {
-	for _, early := range []time.Duration{0, benchWatched / 2} {
-		url := startBenchNode(t, &benchNode{early: early})
-		code, stdout, stderr := command(t, "", "bench", "--endpoints", url, "--duration", "1s", "--clients", "2", "--works", workExpiry, "-o", "json")
-		var got struct{ Results []benchCell }
-		if err := json.Unmarshal([]byte(stdout), &got); err != nil || len(got.Results) != 1 {
-			t.Fatalf("exit %d: %s %s", code, stdout, stderr)
-		}
-		c := got.Results[0]
-		if early == 0 && (c.Ops == 0 || c.Errors != 0) || early > 0 && (c.Errors == 0 || !strings.Contains(c.Error, "early")) {
-			t.Errorf("leases that end %s early: %+v", early, c)
-		}
+	t.Parallel()
+	n := new(benchNode)
+	url := startBenchNode(t, n)
+	code, stdout, stderr := command(t, "", "bench", "--endpoints", url, "--duration", "1s", "--clients", "2", "--works", workExpiry, "-o", "json")
+	var got struct{ Results []benchCell }
+	if err := json.Unmarshal([]byte(stdout), &got); err != nil || len(got.Results) != 1 {
+		t.Fatalf("exit %d: %s %s", code, stdout, stderr)
 	}
+	if c := got.Results[0]; c.Ops == 0 || c.Errors != 0 {
+		t.Errorf("leases that end on time: %+v", c)
+	}
+	early := &benchNode{early: benchWatched / 2}
+	url = startBenchNode(t, early)
+	synctest.Test(t, func(t *testing.T) { // in real time, a busy machine would look too late
+		c := newBenchClient(benchSetup{base: url, work: workExpiry, names: "bench/" + workExpiry}, 0)
+		c.http.Transport = early
+		if err := c.prepare(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		var tally benchTally
+		c.loop(t.Context(), time.Now(), time.Second, &tally)
+		if cell := summarize(c.setup, []benchTally{tally}); cell.Ops != 0 || !strings.Contains(cell.Error, "10ms early") {
+			t.Errorf("leases that end %s early: %+v", early.early, cell)
+		}
+	})
+}
+
+// RoundTrip answers without a network.
+func (n *benchNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	n.ServeHTTP(w, r)
+	return w.Result(), nil
 }
 
 func TestBenchWithoutSuccessFails(t *testing.T) {
+	t.Parallel()
 	url := startBenchNode(t, &benchNode{refuse: true})
 	for _, work := range benchWorkNames() {
 		code, stdout, stderr := command(t, "", "bench", "--endpoints", url, "--duration", "150ms", "--clients", "2", "--works", work)

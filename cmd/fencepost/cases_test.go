@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 
 // A single node is killed and read at once: its first answers have everything.
 func TestP9_ASingleNodeReadsWhatItHad(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 1)
 	n := c.nodes[0]
 	token := c.mustAcquire("db", time.Hour)
@@ -40,6 +42,7 @@ func TestP9_ASingleNodeReadsWhatItHad(t *testing.T) {
 // sees no error and holders lose nothing; plain requests see 503 with a time to
 // come back, or 504 for what was under way, from a node that answers.
 func TestP10_ARollingRestart(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	kept := c.mustAcquire("kept", 5*time.Second)
 	var stop atomic.Bool
@@ -113,29 +116,36 @@ func TestP10_ARollingRestart(t *testing.T) {
 	t.Logf("%d rounds by the library; plain requests: %v", done.Load(), answers)
 }
 
-// Eight programs take turns by the command line, each doing next to nothing.
+// Eight programs take turns by the command line, each doing next to nothing. No time passes
+// between two turns: the log entry that releases the lease also grants it.
 func TestEightTurnsTakeNoTime(t *testing.T) {
-	c := startProcesses(t, 3)
+	t.Parallel()
+	c := startStable(t)
 	endpoints := c.nodes[0].url + "," + c.nodes[1].url + "," + c.nodes[2].url
-	began := time.Now()
+	first := c.mustAcquire("date", time.Hour)
 	var wg sync.WaitGroup
-	var inside, turns atomic.Int64
+	var inside atomic.Int64
 	for range 8 {
 		wg.Go(func() {
-			code, token, errs := command(t, "", "acquire", "date", "--endpoints", endpoints, "--wait", "1m", "-o", "token")
+			code, token, errs := command(t, "", "acquire", "date", "--endpoints", endpoints, "--ttl", "1h", "--wait", "1m", "-o", "token")
 			if code != exitDone || inside.Add(1) != 1 {
 				t.Errorf("exit %d, %d inside: %s", code, inside.Load(), errs)
 			}
-			turns.Add(1)
 			inside.Add(-1)
 			if code, _, errs := command(t, "", "release", "date", "--endpoints", endpoints, "--token", strings.TrimSpace(token)); code != exitDone {
 				t.Errorf("release: exit %d: %s", code, errs)
 			}
 		})
 	}
+	c.untilQueued("date", 8)
+	c.release("date", first)
 	wg.Wait()
-	if took := time.Since(began); took > 2*time.Second || turns.Load() != 8 {
-		t.Errorf("%d turns in %s, want 8 in 2 s at the most", turns.Load(), took)
+	entries := map[string][]uint64{}
+	for _, e := range c.story("date") {
+		entries[string(e.Kind)] = append(entries[string(e.Kind)], e.Index)
+	}
+	if granted, released := entries["granted"], entries["released"]; len(granted) != 9 || len(released) != 9 || !slices.Equal(granted[1:], released[:8]) {
+		t.Errorf("granted by entries %v, released by %v; want eight releases that each grant the next turn", granted, released)
 	}
 }
 
@@ -143,7 +153,8 @@ func TestEightTurnsTakeNoTime(t *testing.T) {
 // follower first. Nobody is told of an error, and when the holder lets go at the
 // new leader, B has the lease at once, then C.
 func TestP12_WaitingThroughNodesThatDie(t *testing.T) {
-	c := startProcesses(t, 3)
+	t.Parallel()
+	c := startStable(t)
 	a := c.mustAcquire("db", time.Hour)
 	leader, follower := c.leader(), c.follower()
 	type grant struct {
@@ -154,7 +165,7 @@ func TestP12_WaitingThroughNodesThatDie(t *testing.T) {
 	for i, through := range []*process{follower, leader} {
 		cl, who := c.client(through), string(rune('B'+i))
 		go func() {
-			g, err := cl.Grant(t.Context(), "db", client.Holder(who), client.TTL(time.Hour), client.Wait(time.Minute))
+			g, err := cl.Grant(t.Context(), "db", client.Holder(who), client.TTL(time.Hour), client.Wait(5*time.Minute))
 			if err != nil {
 				failed <- fmt.Errorf("%s: %w", who, err)
 				return
@@ -173,8 +184,8 @@ func TestP12_WaitingThroughNodesThatDie(t *testing.T) {
 			return g
 		case err := <-failed:
 			t.Fatal(err)
-		case <-time.After(2 * time.Second):
-			t.Fatalf("nobody was granted the lease within 2 s, %s is next", want)
+		case <-time.After(30 * time.Second):
+			t.Fatalf("nobody was granted the lease, %s is next", want)
 		}
 		return grant{}
 	}
@@ -210,8 +221,11 @@ func TestP12_WaitingThroughNodesThatDie(t *testing.T) {
 	if after := fmt.Sprint(tickets()); after != before {
 		t.Errorf("places in the queue: %s, were %s", after, before)
 	}
-	c.release("db", a)
+	freed := c.release("db", a).header.Get("Fencepost-Index")
 	b := next("B")
+	if fmt.Sprint(b.token) != freed {
+		t.Errorf("B was granted the lease by entry %d, want the release, entry %s", b.token, freed)
+	}
 	c.holds("db", b.token)
 	if len(granted) != 0 {
 		t.Fatal("both were granted the lease")

@@ -199,6 +199,7 @@ func TestWriteFlagsReachTheRequest(t *testing.T) {
 }
 
 func TestExitCodes(t *testing.T) {
+	t.Parallel()
 	held := problemAnswer(wire.Problem{Code: wire.CodeLeaseHeld, Holder: pointer("other"), Token: 41, ExpiresInMS: pointer(uint64(2000))})
 	refusing := newFakeNode(t, map[string]http.HandlerFunc{
 		"POST /v1/leases/held/acquire": held,
@@ -241,7 +242,7 @@ func TestExitCodes(t *testing.T) {
 		{"unavailable", put("later", "--endpoints", gone.URL, "--timeout", "200ms"), exitUnavailable, "nothing was changed"},
 		{"nobody there", []string{"leases", "--endpoints", gone.URL, "--timeout", "200ms"}, exitUnavailable, "--endpoints"},
 		{"a repetition that nobody answers", put("k", "--endpoints", gone.URL, "--timeout", "200ms", "--idempotency-key", "mine"), exitUnknown, "an earlier one"},
-		{"unknown", put("perhaps", "--timeout", "200ms", "--idempotency-key", "mine"), exitUnknown, "--idempotency-key mine"},
+		{"unknown", put("perhaps", "--timeout", "2s", "--idempotency-key", "mine"), exitUnknown, "--idempotency-key mine"},
 		{"no command", []string{"frobnicate"}, exitUsage, "unknown command"},
 		{"no subcommand", []string{"kv"}, exitUsage, "get, list, move, put"},
 		{"wrong subcommand", []string{"kv", "frobnicate"}, exitUsage, "unknown command"},

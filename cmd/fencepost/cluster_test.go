@@ -24,6 +24,7 @@ func expect(t *testing.T, what string, a answer, status int, code, reason string
 // The fence holds against a superseded holder, through deletion and restart of
 // every node; and numbers that are no tokens do no harm.
 func TestP4_P5_P6_FenceOnRealProcesses(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	a := c.mustAcquire("job", time.Minute)
 	expect(t, "first write", c.put("k", a, "a"), 200, "", "")
@@ -72,6 +73,7 @@ func TestP4_P5_P6_FenceOnRealProcesses(t *testing.T) {
 // Under load the leader is killed again and again: tokens rise, and what was
 // acknowledged is there.
 func TestP1_P9_KillTheLeaderUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	var stop atomic.Bool
 	var wg sync.WaitGroup
@@ -105,6 +107,7 @@ func TestP1_P9_KillTheLeaderUnderLoad(t *testing.T) {
 					return
 				}
 				counts[w].Add(1)
+				time.Sleep(5 * time.Millisecond) // the pace of a client
 			}
 		})
 	}
@@ -132,6 +135,7 @@ func TestP1_P9_KillTheLeaderUnderLoad(t *testing.T) {
 
 // All nodes are killed at once and come back in any order, one of them late.
 func TestP9_KillAllAtOnce(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	var newest uint64
 	for round := range 3 {
@@ -163,10 +167,11 @@ func TestP9_KillAllAtOnce(t *testing.T) {
 // The leader is stopped for longer than the TTL and goes on afterwards. The
 // holder renews at the others and loses nothing.
 func TestP7_HolderOutlivesAPausedLeader(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
-	const ttl = 1500 * time.Millisecond
-	token := c.mustAcquire("job", ttl)
+	const ttl = 4 * time.Second
 	l := c.leader()
+	token := c.mustAcquire("job", ttl)
 	var stop atomic.Bool
 	var wg sync.WaitGroup
 	var renewals atomic.Int64
@@ -190,9 +195,11 @@ func TestP7_HolderOutlivesAPausedLeader(t *testing.T) {
 	})
 	c.signal(l, syscall.SIGSTOP)
 	next := c.leader(l)
+	eventually(t, "a lease of the same TTL begins", func() bool {
+		return c.do(next, "POST", "/v1/leases/clock/acquire", fmt.Sprintf(`{"holder":"test","ttl_ms":%d}`, ttl.Milliseconds())).status == 200
+	})
 	eventually(t, "the pause is longer than the TTL, by the new leader's clock", func() bool {
-		a := c.get(next, "/v1/leases/job")
-		return a.number("renewals") > 40 || t.Failed()
+		return c.get(next, "/v1/leases/clock").body["held"] == false || t.Failed()
 	})
 	c.signal(l, syscall.SIGCONT)
 	c.awaitReady(c.nodes...)
@@ -209,6 +216,7 @@ func TestP7_HolderOutlivesAPausedLeader(t *testing.T) {
 // A wiped node is a new node: it neither forms a second cluster nor votes as
 // its former self, and takes its old name's place.
 func TestP9_WipedNodeIsANewNode(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	token := c.mustAcquire("job", time.Minute)
 	wiped := c.follower()
@@ -252,6 +260,7 @@ func TestP9_WipedNodeIsANewNode(t *testing.T) {
 
 // A stop by SIGTERM leaves no process and no port, and ends with 0.
 func TestStopLeavesNothing(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	for _, n := range c.nodes {
 		c.signal(n, syscall.SIGTERM)
@@ -276,7 +285,8 @@ func TestStopLeavesNothing(t *testing.T) {
 // What people watch is there: ours and Raft's, which come by a
 // way that a build tag or a version can silently cut; and no name of a lease.
 func TestMetricsOfARealNode(t *testing.T) {
-	c := startProcesses(t, 3)
+	t.Parallel()
+	c := startStable(t)
 	token := c.mustAcquire("secret-name", time.Minute)
 	c.put("k", token-1, "refused")
 	text := string(c.get(c.leader(), "/metrics").raw)

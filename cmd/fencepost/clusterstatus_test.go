@@ -63,6 +63,7 @@ func TestStatusWithoutAQuorum(t *testing.T) {
 
 // Once every node says that it is ready, the status has them all.
 func TestStatusOfReadyNodesListsThemAll(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3) // which waits until all are ready
 	code, out, errs := command(t, "", "cluster", "status", "--endpoints", c.urls())
 	if code != exitDone || !strings.Contains(out, "of 3 voters") {
@@ -73,6 +74,7 @@ func TestStatusOfReadyNodesListsThemAll(t *testing.T) {
 // A node that was restarted without the others has applied nothing, so it has no records of
 // the members. The status says NO QUORUM all the same, and a script learns it by the exit code.
 func TestStatusAfterARestartWithoutAQuorum(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	c.awaitMembers()
 	for _, n := range c.nodes {

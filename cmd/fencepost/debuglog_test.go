@@ -60,6 +60,7 @@ func dumped(t *testing.T, n *process) (info logInfo, entries map[uint64]check.En
 // The logs of three nodes that were killed agree, and have every acknowledged write
 // at the index that its client was told; the nodes go on afterwards.
 func TestP9_DumpOfKilledNodes(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	puts, grants := map[uint64]string{}, map[uint64]string{}
 	put := func(token uint64, key string) {

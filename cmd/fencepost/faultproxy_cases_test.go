@@ -31,7 +31,8 @@ func (c *processes) holdsValue(key, value string, version uint64) {
 // The node answers and the client does not hear it. The client repeats itself at
 // another node under the same key: one effect, and the answer that it missed.
 func TestP11_TheAnswerIsDropped(t *testing.T) {
-	c := startProcesses(t, 3)
+	t.Parallel()
+	c := startStable(t)
 	p := newFaultProxy(t, c.follower())
 
 	t.Run("acquire", func(t *testing.T) {
@@ -100,8 +101,9 @@ func TestP11_TheAnswerIsDropped(t *testing.T) {
 // The answers of renewals 3, 5 and 6 are dropped, and a caller gives one up while
 // it is on its way. The token stays, and each next renewal succeeds.
 func TestP11_TheAnswerOfARenewalIsDropped(t *testing.T) {
-	const ttl = 5 * time.Second
-	c := startProcesses(t, 3)
+	t.Parallel()
+	const ttl = time.Minute
+	c := startStable(t)
 	p := newFaultProxy(t, c.follower())
 	cl, err := client.New([]string{p.URL, "http://127.0.0.1:1"}) // with one it would look for the nodes, and go round the proxy
 	if err != nil {
@@ -124,8 +126,9 @@ func TestP11_TheAnswerOfARenewalIsDropped(t *testing.T) {
 			}
 			cancel()
 		}
+		sent := time.Now()
 		r, err := cl.Renew(t.Context(), "db", g.Token, ttl)
-		if err != nil || r.Token != g.Token || time.Until(r.Until) < ttl/2 {
+		if err != nil || r.Token != g.Token || r.Until.Sub(sent) < ttl/2 {
 			t.Fatalf("renewal %d: %+v %v", i, r, err)
 		}
 		if drop {
@@ -138,7 +141,8 @@ func TestP11_TheAnswerOfARenewalIsDropped(t *testing.T) {
 
 // The node gets a request twice at once. It has one effect, and both are told it.
 func TestP11_TheRequestIsDuplicated(t *testing.T) {
-	c := startProcesses(t, 3)
+	t.Parallel()
+	c := startStable(t)
 	p := newFaultProxy(t, c.follower())
 	twins := func(t *testing.T, field string, want uint64) {
 		t.Helper()

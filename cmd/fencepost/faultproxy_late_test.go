@@ -22,7 +22,8 @@ func late(t *testing.T, p *faultProxy, suffix string, attempt func() error) *exc
 
 // Requests arrive when others have gone on. They change nothing for those.
 func TestP4_P11_TheRequestComesLate(t *testing.T) {
-	c := startProcesses(t, 3)
+	t.Parallel()
+	c := startStable(t)
 	p := newFaultProxy(t, c.follower())
 	once := func() *client.Client { return p.client(c, client.WithoutRetry()) }
 	// passed makes B the holder of what A had.
@@ -159,7 +160,8 @@ func TestP4_P11_TheRequestComesLate(t *testing.T) {
 // A holder loses its lease and wins it again. What it sent under the old one, and
 // what arrives only now, is refused; its new token tells that somebody was there.
 func TestP4_OldWritesOfAHolderThatIsBack(t *testing.T) {
-	c := startProcesses(t, 3)
+	t.Parallel()
+	c := startStable(t)
 	p := newFaultProxy(t, c.follower())
 	a := c.mustAcquire("job", time.Hour)
 	var queued []*exchange

@@ -14,6 +14,7 @@ import (
 // followers and leaders, for longer than its TTL; with all of them stopped its
 // holder is told before the TTL from the last renewal is over.
 func TestP7_LeaseIsKeptWhileNodesStop(t *testing.T) {
+	t.Parallel()
 	const ttl = 5 * time.Second
 	c := startProcesses(t, 3)
 	cl := c.client(c.leader())

@@ -10,6 +10,7 @@ import (
 // P16: from the shell, a key is refused to another lease, shown with its owner, moved,
 // and opened.
 func TestP16_MoveAKey(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 1)
 	payroll, mailer := c.mustAcquire("payroll", time.Hour), c.mustAcquire("mailer", time.Hour)
 	fencepost := func(want int, words string, args ...string) {

@@ -107,6 +107,7 @@ func TestCommandOnATerminal(t *testing.T) {
 // A value on a terminal ends with a newline, and moves no cursor. Elsewhere it is what
 // was stored.
 func TestKeyGetOnATerminal(t *testing.T) {
+	t.Parallel()
 	const value = "one\ntwo\x1b[2J\xff"
 	encoded := base64.StdEncoding.EncodeToString([]byte(value))
 	n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/kv/k": jsonAnswer(wire.Key{Key: "k", ValueBase64: &encoded})})

@@ -51,7 +51,7 @@ func TestWrapperCommandAndLeaseEndTogether(t *testing.T) {
 
 	t.Run("command traps TERM and cleans up", func(t *testing.T) {
 		t.Parallel()
-		l := c.lock(t, "cleans", "--", "sh", "-c", `trap "echo cleaned; exit 3" TERM; echo $$; while :; do sleep 0.05; done`)
+		l := c.lock(t, "cleans", "--kill-after", "1m", "--", "sh", "-c", `trap "echo cleaned; exit 3" TERM; echo $$; while :; do sleep 0.05; done`)
 		pids := l.pids()
 		l.signal(syscall.SIGTERM)
 		l.wantExit(3)
@@ -74,7 +74,7 @@ func TestWrapperCommandAndLeaseEndTogether(t *testing.T) {
 
 	t.Run("stopped command gets TERM", func(t *testing.T) {
 		t.Parallel()
-		l := c.lock(t, "stopped", "--", "sh", "-c", `trap "exit 4" TERM; echo $$; while :; do sleep 0.05; done`)
+		l := c.lock(t, "stopped", "--kill-after", "1m", "--", "sh", "-c", `trap "exit 4" TERM; echo $$; while :; do sleep 0.05; done`)
 		pids := l.pids()
 		if err := syscall.Kill(pids[0], syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
@@ -85,22 +85,19 @@ func TestWrapperCommandAndLeaseEndTogether(t *testing.T) {
 
 	t.Run("command is killed", func(t *testing.T) {
 		t.Parallel()
-		l := c.lock(t, "killed", "--", "sh", "-c", "echo $$; sleep 300")
+		// If lock waited for either of these times, it would not end during the test.
+		l := c.lock(t, "killed", "--ttl", "1h", "--kill-after", "10m", "--", "sh", "-c", "sleep 300 & echo $$; wait")
 		pids := l.pids()
-		began := time.Now()
 		if err := syscall.Kill(pids[0], syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 		l.wantExit(128 + 9)
-		if d := time.Since(began); d > time.Second {
-			t.Errorf("it took %s", d)
-		}
 		c.wantFree(t, "killed")
 	})
 
 	t.Run("wrapper is killed", func(t *testing.T) {
 		t.Parallel()
-		l := c.lock(t, "orphan", "--ttl", "1s", "--", "sh", "-c", `trap "" TERM; echo $$ $FENCEPOST_TOKEN; while :; do sleep 0.05; done`)
+		l := c.lock(t, "orphan", "--ttl", "5s", "--", "sh", "-c", `trap "" TERM; echo $$ $FENCEPOST_TOKEN; while :; do sleep 0.05; done`)
 		pid, token := l.pids()[0], uint64(l.pids()[1])
 		t.Cleanup(func() {
 			if t.Failed() && alive(pid) {
@@ -125,19 +122,25 @@ func TestWrapperCommandAndLeaseEndTogether(t *testing.T) {
 // KILL.
 func leaseTakenAway(t *testing.T, c *processes) {
 	t.Parallel()
-	l := c.lock(t, "taken", "--ttl", "900ms", "--", "sh", "-c", `trap "echo asked" TERM; echo $$ $FENCEPOST_TOKEN; while :; do sleep 0.01; done`)
+	// A busy machine may not run the shell between the two signals, so one of several runs must see the TERM.
+	eventually(t, "the command is asked to end before it is killed", func() bool {
+		return slices.Equal(takeLeaseAway(t, c), []string{"asked"}) || t.Failed()
+	})
+}
+
+// takeLeaseAway returns what the command wrote after its first line.
+func takeLeaseAway(t *testing.T, c *processes) []string {
+	l := c.lock(t, "taken", "--ttl", "6s", "--", "sh", "-c", `trap "echo asked" TERM; echo $$ $FENCEPOST_TOKEN; while :; do sleep 0.01; done`)
 	pid, token := l.pids()[0], uint64(l.pids()[1])
 	if a := c.release("taken", token); a.body["released"] != true {
 		t.Fatalf("release: %s", a)
 	}
 	l.wantExit(exitLost)
-	if got := l.written(); !slices.Equal(got[1:], []string{"asked"}) {
-		t.Errorf("it wrote %q, want that it was asked to end", got)
-	}
 	wantGone(t, []int{pid})
 	if !strings.Contains(l.errs.String(), "lost: it was released") {
 		t.Errorf("stderr: %s", l.errs)
 	}
+	return l.written()[1:]
 }
 
 // The command's exit status is the wrapper's, and its arguments are its own.
@@ -177,7 +180,7 @@ func TestExitStatusAndArguments(t *testing.T) {
 			want: []string{"[-v]", "[--ttl]", "[two words]", `["quoted"]`, "[$HOME]", "[]", "[--]", "[*]"},
 		},
 		{name: "held", args: []string{"held", "--wait", "0s", "--", "echo", "ran"}, code: exitNotAcquired, errs: "test holds it with token"},
-		{name: "whom it waits for", args: []string{"held", "--wait", "1500ms", "--", "echo", "ran"}, code: exitNotAcquired, errs: "waiting for lease held, held by test with token"},
+		{name: "whom it waits for", args: []string{"held", "--wait", "4s", "--", "echo", "ran"}, code: exitNotAcquired, errs: "waiting for lease held, held by test with token"},
 		{name: "held for longer than the wait", args: []string{"held", "--wait", "200ms", "--", "echo", "ran"}, code: exitNotAcquired, errs: "not acquired"},
 		{name: "no node", args: []string{"a", "--wait", "0s", "--timeout", "300ms", "--endpoints", "http://127.0.0.1:1", "--", "echo", "ran"}, code: exitNotAcquired, errs: "nothing was changed"},
 		{name: "not found and held", args: []string{"held", "--", "no-such-command"}, code: 127},

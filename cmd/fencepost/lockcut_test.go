@@ -115,7 +115,7 @@ func (c *cable) close() {
 
 // ticking writes the time, in nanoseconds, about every 5 ms, and cannot be talked
 // out of it.
-const ticking = `trap "" TERM INT HUP; echo $$; while :; do date +%s%N; sleep 0.005; done`
+const ticking = `trap "" TERM INT HUP; echo $$; while :; do date +%s%N; sleep 0.01; done`
 
 // stamp is the time in a line of that output.
 func stamp(t *testing.T, line string) time.Time {
@@ -131,7 +131,7 @@ func stamp(t *testing.T, line string) time.Time {
 // to a TERM is gone before its lease could be another's.
 func TestP7_CommandIsGoneWhenNoNodeAnswers(t *testing.T) {
 	t.Parallel()
-	const ttl = 2 * time.Second
+	const ttl = 10 * time.Second // its margin must outlast the delays of a busy machine
 	c := startProcesses(t, 3)
 	l := c.lock(t, "frozen", "--ttl", ttl.String(), "--", "sh", "-c", ticking)
 	l.lines(3)
@@ -163,11 +163,12 @@ func TestP7_CommandIsGoneWhenNoNodeAnswers(t *testing.T) {
 
 // Two hosts, one name: the first is cut off from all nodes. Its command's last
 // output is before the first output of the second's. FENCEPOST_TEST_CUTS sets how
-// many runs there are (make cuts: 50).
+// many runs there are (make cuts: 50), and shortens the TTL for an idle machine.
 func TestP7_CutOffCommandEndsBeforeTheNextBegins(t *testing.T) {
 	t.Parallel()
-	runs := 2
+	runs, ttl := 2, "6s" // the margin, a tenth, must outlast the delays of a busy machine
 	if s := os.Getenv("FENCEPOST_TEST_CUTS"); s != "" {
+		ttl = "1s"
 		var err error
 		if runs, err = strconv.Atoi(s); err != nil {
 			t.Fatal(err)
@@ -176,7 +177,7 @@ func TestP7_CutOffCommandEndsBeforeTheNextBegins(t *testing.T) {
 	c := startProcesses(t, 3)
 	least, most := time.Hour, time.Duration(0)
 	for i := range runs {
-		gap := c.cutOff(t, fmt.Sprintf("cut-%d", i))
+		gap := c.cutOff(t, fmt.Sprintf("cut-%d", i), ttl)
 		if gap <= 0 {
 			t.Errorf("run %d: the first command wrote until %s after the second began", i, -gap)
 		}
@@ -186,7 +187,7 @@ func TestP7_CutOffCommandEndsBeforeTheNextBegins(t *testing.T) {
 }
 
 // cutOff is one run; it returns the time between the two commands.
-func (c *processes) cutOff(t *testing.T, name string) time.Duration {
+func (c *processes) cutOff(t *testing.T, name, ttl string) time.Duration {
 	t.Helper()
 	var cables []*cable
 	var urls []string
@@ -194,7 +195,6 @@ func (c *processes) cutOff(t *testing.T, name string) time.Duration {
 		w := newCable(t, n.http)
 		cables, urls = append(cables, w), append(urls, w.url())
 	}
-	const ttl = "1s"
 	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+strings.Join(urls, ","))
 	first := startLock(t, c.bin, env, name, "--ttl", ttl, "--", "sh", "-c", ticking)
 	first.lines(3)

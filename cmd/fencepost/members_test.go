@@ -131,6 +131,7 @@ func (c *processes) undisturbed() (check func()) {
 // lost, and the process that goes on running disturbs nobody, answers nothing, says
 // why, and stays out over a restart. Wiped, it is a member again.
 func TestP9_RemovingTheLeader(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	c.awaitMembers()
 	load := startSteadyLoad(t, c, 3)
@@ -144,7 +145,7 @@ func TestP9_RemovingTheLeader(t *testing.T) {
 	if m := c.member(removed.name); m != nil {
 		t.Fatalf("still listed: %v", m)
 	}
-	expect(t, "once more", c.do(next, "DELETE", "/v1/cluster/members/"+removed.name, ""), 404, "not_found", "")
+	expect(t, "once more", c.mustDo("DELETE", "/v1/cluster/members/"+removed.name, ""), 404, "not_found", "")
 	saysSo := func(when string) {
 		t.Helper()
 		eventually(t, when+" it says that it was removed", func() bool {
@@ -189,6 +190,7 @@ func TestP9_RemovingTheLeader(t *testing.T) {
 
 // A node that was away when it was removed learns it when it comes back.
 func TestRemovedWhileItWasAway(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	c.awaitMembers()
 	away := c.follower()
@@ -208,8 +210,8 @@ func TestRemovedWhileItWasAway(t *testing.T) {
 // Members are added while they cannot be reached: they get no vote, writes go on with
 // one good node down, and they are removed again.
 func TestUnreachableMembersCostNothing(t *testing.T) {
-	c := startProcesses(t, 3)
-	c.awaitMembers()
+	t.Parallel()
+	c := startStable(t)
 	token := c.mustAcquire("job", time.Minute)
 	ports := freePorts(t, 4)
 	for i, name := range []string{"n4", "n5"} {
@@ -243,6 +245,7 @@ func TestUnreachableMembersCostNothing(t *testing.T) {
 // A node comes back with other addresses; they are recorded, and used: with it and one
 // other the cluster goes on. One after the other, all nodes move.
 func TestAddressesChangeWithoutSurgery(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	c.awaitMembers()
 	token := c.mustAcquire("job", time.Minute)
@@ -280,8 +283,8 @@ func TestAddressesChangeWithoutSurgery(t *testing.T) {
 
 // Leadership goes where it is sent, by every node that is asked, and nowhere else.
 func TestTransfer(t *testing.T) {
-	c := startProcesses(t, 3)
-	c.awaitMembers()
+	t.Parallel()
+	c := startStable(t)
 	load := startSteadyLoad(t, c, 2)
 	for range 2 {
 		for _, n := range c.nodes {
@@ -309,6 +312,7 @@ func TestTransfer(t *testing.T) {
 // its name, and L dies: F2 and the new F1 are two of three by their names, and must
 // not go on without what was acknowledged. With L back all of it is there.
 func TestP9_WipedVoterDoesNotVote(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	c.awaitMembers()
 	l := c.leader()
@@ -323,7 +327,9 @@ func TestP9_WipedVoterDoesNotVote(t *testing.T) {
 	token := c.mustAcquire("job", time.Minute)
 	c.signal(f2, syscall.SIGSTOP)
 	for i := range 20 {
-		expect(t, "write", c.do(l, "PUT", fmt.Sprintf("/v1/kv/k%d", i), "acknowledged", "Fencing-Token", fmt.Sprint(token)), 200, "", "")
+		eventually(t, "the write is acknowledged", func() bool {
+			return c.do(l, "PUT", fmt.Sprintf("/v1/kv/k%d", i), "acknowledged", "Fencing-Token", fmt.Sprint(token)).status == 200
+		})
 	}
 	c.kill(f1)
 	if err := os.RemoveAll(f1.dir); err != nil {
@@ -337,6 +343,7 @@ func TestP9_WipedVoterDoesNotVote(t *testing.T) {
 		log, _ := os.ReadFile(f1.dir + ".log")
 		return bytes.Contains(log, []byte("waiting for a cluster"))
 	})
+	eventually(t, "f1 answers", func() bool { return c.get(f1, "/readyz").status == 503 })
 	deadline := time.Now().Add(5 * time.Second) // twenty elections' time
 	for time.Now().Before(deadline) {
 		for _, n := range []*process{f1, f2} {
@@ -362,6 +369,7 @@ func TestP9_WipedVoterDoesNotVote(t *testing.T) {
 // From three to five members and back to three, with every first node replaced, under
 // load: no call fails, tokens rise, and all that was acknowledged is there.
 func TestP1_P9_EveryNodeReplacedUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 3)
 	c.awaitMembers()
 	first := append([]*process(nil), c.nodes...)

@@ -12,6 +12,7 @@ import (
 
 // Every metric that the alerts, the dashboard and the documentation name is in the answer of a real node.
 func TestMonitoredMetricsExist(t *testing.T) {
+	t.Parallel()
 	scrape := scrapeOfLeader(t)
 	found := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^(?:# TYPE )?(\w+)`).FindAllStringSubmatch(scrape, -1) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"crypto/rand"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -49,6 +50,15 @@ type life struct {
 func startProcesses(t *testing.T, count int, flags ...string) *processes {
 	t.Helper()
 	return startProcessesOn(t, count, nil, func(*process) []string { return flags })
+}
+
+// startStable starts three nodes for a test that relies on who leads. With the default
+// timeouts, a busy machine causes elections.
+func startStable(t *testing.T) *processes {
+	t.Helper()
+	c := startProcesses(t, 3, "--heartbeat-timeout", "2s", "--election-timeout", "2s", "--leader-lease", "2s")
+	c.awaitMembers()
+	return c
 }
 
 // startProcessesOn is startProcesses with an API over TLS, unless conf is nil, and flags
@@ -169,13 +179,16 @@ func (c *processes) signal(n *process, s syscall.Signal) {
 	}
 }
 
-// eventually polls until ok, within a bound that only a fault exceeds.
+// eventually polls until ok, within a bound that only a fault exceeds. It backs off, to
+// leave the processors to the tests that run in parallel.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(10 * time.Millisecond) {
+	deadline := time.Now().Add(time.Minute)
+	for pause := 10 * time.Millisecond; !ok(); pause = min(pause*5/4, 100*time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within 30 s: %s", what)
+			t.Fatalf("not within a minute: %s", what)
 		}
+		time.Sleep(pause)
 	}
 }
 
@@ -303,7 +316,7 @@ func (c *processes) get(n *process, path string) answer { return c.do(n, "GET", 
 // other than "not now" or "unknown", at any node that runs.
 func (c *processes) mustDo(method, path, body string, header ...string) answer {
 	c.t.Helper()
-	header = append(header, "Idempotency-Key", fmt.Sprintf("k%d", time.Now().UnixNano()))
+	header = append(header, "Idempotency-Key", rand.Text())
 	var a answer
 	i := 0
 	eventually(c.t, method+" "+path+" is answered", func() bool {

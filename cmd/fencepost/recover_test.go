@@ -71,6 +71,7 @@ func (c *processes) asWritten(line string) (output string) {
 // too; old holders and old tokens are refused on every key; a former member that is not
 // wiped gets in nowhere; wiped ones join, and any two of the three serve.
 func TestP1_P5_RecoverFromASurvivorThatLagged(t *testing.T) {
+	t.Parallel()
 	lines := consoleLines(t, "../../docs/operations/recovery.md", "Steps")
 	c := startProcesses(t, 3)
 	lagged := c.nodes[2]
@@ -218,6 +219,7 @@ func (c *processes) formerMemberStaysOut(former, recovered *process) {
 
 // Whoever does not say yes has changed nothing, and the directory stays one's own.
 func TestRecoverAsks(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 1)
 	n := c.nodes[0]
 	token := c.mustAcquire("db", time.Hour)

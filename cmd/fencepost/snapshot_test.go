@@ -25,6 +25,7 @@ import (
 // are above 200 and differ, old holders are told restored, old tokens are refused on
 // every key, and the resource takes the new holder at once.
 func TestP1_P5_RestoreAfterEverythingIsLost(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "backup")
 	old := startProcesses(t, 3)
 	var tokens []uint64
@@ -113,6 +114,7 @@ func saved(t *testing.T, into any, args ...string) {
 // What is not whole is refused by the command before it is sent, and a stream
 // that is cut off leaves no file.
 func TestSnapshotCommandsRefuseDamage(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 1)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "backup")
@@ -163,6 +165,7 @@ func TestSnapshotCommandsRefuseDamage(t *testing.T) {
 // gets to the same contents. Each round begins with the same disk, which nobody cleans.
 // FENCEPOST_TEST_INSTALLS sets how many rounds there are.
 func TestP9_P14_KilledWhileItInstallsASnapshot(t *testing.T) {
+	t.Parallel()
 	rounds := 4
 	if s := os.Getenv("FENCEPOST_TEST_INSTALLS"); s != "" {
 		n, err := strconv.Atoi(s)
@@ -193,7 +196,7 @@ func TestP9_P14_KilledWhileItInstallsASnapshot(t *testing.T) {
 	}
 	l := c.leader()
 	for i := range 1000 {
-		c.do(l, "PUT", fmt.Sprint("/v1/kv/small/", i%50), "v", "Fencing-Token", fmt.Sprint(token))
+		expect(t, "write", c.put(fmt.Sprint("small/", i%50), token, "v"), 200, "", "")
 	}
 	eventually(t, "the leader has compacted its log", func() bool {
 		all, _ := filepath.Glob(filepath.Join(l.dir, "snapshots", "*-*-*"))

@@ -43,6 +43,7 @@ func startSteadyLoad(t *testing.T, c *processes, workers int) *steadyLoad {
 			for i := 0; ctx.Err() == nil && !t.Failed(); i++ {
 				l.round(cl, w, i)
 				l.rounds[w].Add(1)
+				time.Sleep(10 * time.Millisecond) // the pace of a client
 			}
 		})
 	}
@@ -101,7 +102,7 @@ func (l *steadyLoad) round(cl *client.Client, w, i int) {
 
 // hold keeps one lease for as long as the load goes on.
 func (l *steadyLoad) hold(ctx context.Context, cl *client.Client) {
-	lease, err := cl.Acquire(ctx, "steady-held", client.TTL(3*time.Second))
+	lease, err := cl.Acquire(ctx, "steady-held", client.TTL(6*time.Second))
 	if err != nil {
 		if ctx.Err() == nil {
 			l.t.Errorf("acquire to hold: %v", err)

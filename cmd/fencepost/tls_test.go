@@ -73,6 +73,7 @@ func pool(t *testing.T, file string) *x509.CertPool {
 // node, who has no certificate gets a reason, and certificates are replaced under a
 // holder that renews.
 func TestP7_TLSOnRealProcesses(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	documentedCertificates(t, dir)
 	file := func(name string) string { return filepath.Join(dir, name) }
@@ -129,7 +130,7 @@ func rotatedUnderAHolder(t *testing.T, c *processes, dir string, conf *tls.Confi
 	file := func(name string) string { return filepath.Join(dir, name) }
 	follower := c.follower()
 	goOn := file("go")
-	l := startLock(t, c.bin, env, "jobs/held", "--ttl", "3s", "--", "sh", "-c",
+	l := startLock(t, c.bin, env, "jobs/held", "--ttl", "6s", "--", "sh", "-c",
 		`while [ ! -e "$1" ]; do sleep 0.1; done; exec "$2" kv put held done --guard held`, "sh", goOn, c.bin)
 	held := func() answer { return c.mustDo("GET", "/v1/leases/jobs/held", "") }
 	eventually(t, "the lease is held", func() bool { return held().body["held"] == true })
@@ -278,10 +279,11 @@ func TestLockHandsOnWholePathsOfCertificates(t *testing.T) {
 }
 
 func TestHTTPSToAServerWithoutTLSSaysSo(t *testing.T) {
+	t.Parallel()
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
 	eventually(t, "the reason is told", func() bool { // what ends the call may be its time
-		code, _, errs := command(t, "", "leases", "--endpoints", strings.Replace(plain.URL, "http:", "https:", 1), "--timeout", "1s")
+		code, _, errs := command(t, "", "leases", "--endpoints", strings.Replace(plain.URL, "http:", "https:", 1), "--timeout", "3s")
 		return code == exitUnavailable && strings.Contains(errs, "should begin with http://")
 	})
 }

@@ -44,8 +44,9 @@ func (c *processes) untilQueued(name string, length uint64) {
 // granted the lease in the order in which they came, none is told of an error,
 // and each hand-off is the entry of the release.
 func TestP12_EightWaitersOverTwoKills(t *testing.T) {
+	t.Parallel()
 	const waiters = 8
-	c := startProcesses(t, 3)
+	c := startStable(t)
 	holder := c.mustAcquire("db", time.Hour)
 	type grant struct {
 		i     int
@@ -109,6 +110,7 @@ func (c *processes) metric(n *process, name string) int {
 // Thousands of clients that wait, through all nodes, and go away without a word
 // leave nothing behind.
 func TestAbandonedRequestsLeaveNothing(t *testing.T) {
+	t.Parallel()
 	// They come in groups: a node at work turns away some of very many that come at once.
 	const abandoned, group = 2000, 250
 	// Nobody else is to lead meanwhile, on a busy machine either: that would end the waits.
@@ -164,7 +166,8 @@ func TestAbandonedRequestsLeaveNothing(t *testing.T) {
 // A client waits through a follower that stalls, and leaves. The lease isn't given to it for
 // a whole TTL: the queue moves on.
 func TestP12_AGrantThatAStalledNodeCannotDeliver(t *testing.T) {
-	c := startProcesses(t, 3)
+	t.Parallel()
+	c := startStable(t)
 	holder := c.mustAcquire("db", time.Hour)
 	leader, follower := c.leader(), c.follower()
 	conn, err := net.Dial("tcp", follower.http)
@@ -188,6 +191,7 @@ func TestP12_AGrantThatAStalledNodeCannotDeliver(t *testing.T) {
 
 // Ctrl-C while 'acquire' waits: it leaves the queue at once, and gets nothing later.
 func TestP12_AnInterruptedAcquireLeavesTheQueue(t *testing.T) {
+	t.Parallel()
 	c := startProcesses(t, 1)
 	c.mustAcquire("db", time.Hour)
 	ctx, interrupt := context.WithCancel(t.Context())

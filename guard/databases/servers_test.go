@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"os/user"
@@ -65,12 +64,12 @@ func open(t *testing.T, d guard.Dialect) *server {
 	switch d {
 	case guard.Postgres:
 		bin := filepath.Dir(installed(t, "PostgreSQL", "/usr/lib/postgresql/*/bin/postgres"))
-		s.port = freePort(t)
+		s.port = testtools.Ports(t, 1)[0]
 		s.must(s.as("postgres", filepath.Join(bin, "initdb"), "-D", dir+"/data", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--no-sync"))
 		s.start = []string{filepath.Join(bin, "postgres"), "-D", dir + "/data", "-p", strconv.Itoa(s.port), "-k", dir, "-c", "listen_addresses=127.0.0.1", "-c", "fsync=off", "-c", "idle_in_transaction_session_timeout=500"}
 	case guard.MariaDB:
 		program := installed(t, "MariaDB", "/usr/sbin/mariadbd")
-		s.port = freePort(t)
+		s.port = testtools.Ports(t, 1)[0]
 		s.must(s.as("mysql", "/usr/bin/mariadb-install-db", "--no-defaults", "--datadir="+dir+"/data", "--auth-root-authentication-method=normal", "--skip-test-db"))
 		s.start = []string{program, "--no-defaults", "--datadir=" + dir + "/data", "--port=" + strconv.Itoa(s.port), "--socket=" + dir + "/sql", "--bind-address=127.0.0.1", "--innodb-flush-log-at-trx-commit=2", "--idle-transaction-timeout=1"}
 	case guard.SQLite:
@@ -212,16 +211,6 @@ func (s *server) client(text, database string) string {
 		s.t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}
 	return string(out)
-}
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
 }
 
 // each runs a test with every database.

@@ -1,6 +1,7 @@
 package testtools
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"syscall"
@@ -19,6 +20,13 @@ func Ports(t testing.TB, count int) (ports []int) {
 		ports = append(ports, BasePort(t, 0))
 	}
 	return ports
+}
+
+// DeadURL is a URL at which nothing listens. The port of a closed httptest.Server won't do:
+// the kernel may give it to another test.
+func DeadURL(t testing.TB) string {
+	t.Helper()
+	return fmt.Sprint("http://127.0.0.1:", BasePort(t, 0))
 }
 
 // BasePort is like Ports for ports at fixed distances: it reserves base+offset for each offset.

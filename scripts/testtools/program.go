@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -17,6 +19,12 @@ var program func() (string, error)
 // Main is the TestMain of a package whose tests call Program. It fails the run
 // if the race detector reported a race in any process that the tests started.
 func Main(m *testing.M) {
+	// A background job or nohup starts with these ignored. Children inherit that, but not a handler.
+	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
+		if signal.Ignored(s) {
+			signal.Notify(make(chan os.Signal, 1), s)
+		}
+	}
 	if err := runTests(m); err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)
 		os.Exit(1)
