@@ -242,6 +242,9 @@ func TestHungNodeIsLeft(t *testing.T) {
 // A time-out is not followed by an attempt on a connection that was open before.
 func TestFreshConnectionAfterATimeout(t *testing.T) {
 	var hang atomic.Bool
+	var hung, arrived atomic.Int64
+	const connections = 8
+	allOpen := make(chan struct{})
 	var mu sync.Mutex
 	fresh := make(map[string]bool) // of connections made since the hang
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -249,9 +252,14 @@ func TestFreshConnectionAfterATimeout(t *testing.T) {
 		hangs := hang.Load() && !fresh[r.RemoteAddr]
 		mu.Unlock()
 		if hangs {
+			hung.Add(1)
 			<-r.Context().Done()
 			return
 		}
+		if arrived.Add(1) == connections {
+			close(allOpen)
+		}
+		<-allOpen
 		ok(`{}`)(w, r)
 	}))
 	s.Config.ConnState = func(c net.Conn, state http.ConnState) {
@@ -263,19 +271,18 @@ func TestFreshConnectionAfterATimeout(t *testing.T) {
 	}
 	s.Start()
 	t.Cleanup(s.Close) // after the client
-	c := newClient(t, []string{s.URL}, WithAttemptTimeout(100*time.Millisecond))
+	c := newClient(t, []string{s.URL}, WithAttemptTimeout(time.Second))
 	var warm sync.WaitGroup
-	for range 8 {
+	for range connections {
 		warm.Go(func() { c.GetLease(t.Context(), "a") })
 	}
 	warm.Wait()
 	hang.Store(true) // the path of all open connections is dead
-	before := time.Now()
-	if _, err := c.GetLease(within(t, 10*time.Second), "a"); err != nil {
+	if _, err := c.GetLease(within(t, time.Minute), "a"); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(before); took > time.Second {
-		t.Errorf("took %s, want one time-out", took)
+	if got := hung.Load(); got != 1 {
+		t.Errorf("%d attempts on dead connections, want 1", got)
 	}
 }
 

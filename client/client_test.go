@@ -51,6 +51,18 @@ func (n *node) requests() []*http.Request {
 	return append([]*http.Request(nil), n.asked...)
 }
 
+// afterRequests is a context that ends soon after the node has received so many requests.
+func (n *node) afterRequests(t *testing.T, count int) context.Context {
+	ctx, cancel := context.WithCancel(within(t, time.Minute))
+	go func() {
+		defer cancel()
+		for arrived := false; !arrived && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			arrived = len(n.requests()) >= count
+		}
+	}()
+	return ctx
+}
+
 func ok(body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -188,7 +200,7 @@ func TestP10_WhatTheContextEnds(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			n := newNode(t, tt.answers...)
 			c := newClient(t, []string{n.URL})
-			_, err := c.Grant(within(t, 300*time.Millisecond), "a", Holder("me"))
+			_, err := c.Grant(n.afterRequests(t, len(tt.answers)), "a", Holder("me"))
 			checkOutcome(t, err, tt.want)
 		})
 	}
@@ -201,7 +213,7 @@ func TestP10_WhatTheContextEnds(t *testing.T) {
 	})
 	t.Run("a read changes nothing", func(t *testing.T) {
 		n := newNode(t, unknown, silent)
-		_, err := newClient(t, []string{n.URL}).GetLease(within(t, 200*time.Millisecond), "a")
+		_, err := newClient(t, []string{n.URL}).GetLease(n.afterRequests(t, 2), "a")
 		checkOutcome(t, err, ErrUnavailable)
 		if n.requests()[0].Header.Get("Idempotency-Key") != "" {
 			t.Error("a read with a key")

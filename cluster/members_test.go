@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"fencepost/fsm"
@@ -129,13 +130,14 @@ func TestJoinOfAWipedNode(t *testing.T) {
 		}
 		joined(record("n11", "id11", "n11"), "unrecorded")
 
-		before := l.Status().Index
+		synctest.Wait() // the last join has committed, but may not be applied yet
+		before := l.member.Load().raft.LastIndex()
 		for _, n := range []*fsmpb.Node{record(l.cfg.Name, "id8", "n8"), record("n8", "id8", l.cfg.RaftAddr)} {
 			if err := l.Join(t.Context(), n); err != ErrNameInUse {
 				t.Errorf("join of %v: %v", n, err)
 			}
 		}
-		if l.Status().Index != before {
+		if synctest.Wait(); l.member.Load().raft.LastIndex() != before {
 			t.Error("a refused join left an entry")
 		}
 	})

@@ -27,6 +27,7 @@ import (
 func onSmallDisk(t *testing.T, mib int, run func(t *testing.T, dir string)) {
 	const inside = "FENCEPOST_TEST_SMALL_DISK"
 	if os.Getenv(inside) == "" {
+		t.Parallel()
 		cmd := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v", "-test.timeout", "3m")
 		cmd.Env = append(os.Environ(), inside+"=1")
 		cmd.SysProcAttr = &syscall.SysProcAttr{

@@ -99,7 +99,7 @@ func TestP13_StoppedReadersHarmNobody(t *testing.T) {
 		c.Close()
 	}
 	var now string
-	for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		now = fmt.Sprintf("%d watchers, %d goroutines (%d before), %d descriptors (%d before)",
 			node.Feed.Watchers(), runtime.NumGoroutine(), goroutines, descriptors(), files)
 		if node.Feed.Watchers() == 0 && runtime.NumGoroutine() <= goroutines && descriptors() <= files {

@@ -93,11 +93,11 @@ func TestP9_AnyFlippedBitOfAnEntry(t *testing.T) {
 	for at := p.at; at < p.at+p.bytes; at++ {
 		for bit := range 8 {
 			b.ended = ""
-			b.files.files[0].pending[at] ^= 1 << bit
+			b.files.files[p.id].pending[at] ^= 1 << bit
 			if err := b.j.GetLog(1, new(raft.Log)); err == nil || !strings.Contains(b.ended, "differs from its checksum") {
 				t.Errorf("with bit %d of byte %d flipped: %v, ended %q", bit, at, err, b.ended)
 			}
-			b.files.files[0].pending[at] ^= 1 << bit
+			b.files.files[p.id].pending[at] ^= 1 << bit
 		}
 	}
 }

@@ -191,8 +191,6 @@ type journalBench struct {
 	files *cutFiles
 	ended string // why the process has ended
 	j     *journal
-
-	inOrder bool // nothing runs in the background
 }
 
 func newJournalBench(t interface{ Fatal(...any) }) *journalBench {
@@ -209,11 +207,12 @@ func (b *journalBench) open() (err error) {
 	if b.j, err = readJournal(b.files, benchPages*journalPage); err != nil {
 		return err
 	}
-	if b.inOrder {
-		b.j.background = func(do func()) { do() }
-	}
+	b.j.background = func(do func()) { do() } // or the scheduler would decide which file gets which entries
 	return b.j.begin(b.files.disk)
 }
+
+// inBackground has the next file made concurrently with appends, as a node does.
+func (b *journalBench) inBackground() { b.j.background = b.j.making.Go }
 
 // crash opens the journal again after a loss of power. Of what was not flushed, nothing is left.
 func (b *journalBench) crash() error {
@@ -280,7 +279,6 @@ func TestP9_JournalAgainstACutOfPower(t *testing.T) {
 	cuts := 0
 	rapid.Check(t, func(t *rapid.T) {
 		b := newJournalBench(t)
-		b.inOrder, b.j.background = true, func(do func()) { do() }
 		var live, stored logModel // what the log is, and what it would be after a cut
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			if rapid.IntRange(0, 3).Draw(t, "cut") == 0 {

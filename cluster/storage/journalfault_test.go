@@ -57,10 +57,11 @@ func TestP9_ADamagedJournalIsRefused(t *testing.T) {
 func TestP9_AFileThatLostItsEndIsRefused(t *testing.T) {
 	b := newJournalBench(t)
 	b.put(t, logEntries(1, []int{5 * journalPage, 2 * journalPage, 5 * journalPage}, 'a')...)
-	if b.j.making.Wait(); b.j.active.id == 0 {
+	first := b.j.places[0].id
+	if b.j.active.id == first {
 		t.Fatal("all of it is in one file")
 	}
-	clear(b.files.files[0].pending[7*journalPage:])
+	clear(b.files.files[first].pending[7*journalPage:])
 	if err := b.open(); !errors.Is(err, errDamaged) || !strings.Contains(err.Error(), "entry 3 follows entry 1") {
 		t.Errorf("got %v", err)
 	}
@@ -79,7 +80,7 @@ func TestP9_WhatAFailedFlushLeftIsWrittenAgain(t *testing.T) {
 		t.Error("a disk that failed was used again")
 	}
 	b.power.cut(-1)
-	clear(b.files.files[0].dirty) // the kernel believes that it has written all
+	clear(b.files.files[b.j.active.id].dirty) // the kernel believes that it has written all
 	if err := b.open(); err != nil {
 		t.Fatal(err)
 	}
@@ -221,6 +222,7 @@ func TestP9_ACompactionThatComesTooLate(t *testing.T) {
 // Files are used again once their entries were deleted, while others read.
 func TestJournalFilesAreUsedAgain(t *testing.T) {
 	b := newJournalBench(t)
+	b.inBackground()
 	const entries, trailing = 3000, 10
 	var made atomic.Int64
 	b.files.failing = func() error { made.Add(1); return nil }
@@ -440,14 +442,15 @@ func (f *hungFlush) Sync() error {
 // sending heartbeats: the watchdog ends the process.
 func TestP9_AFileThatHangsEndsTheLeader(t *testing.T) {
 	b := newJournalBench(t)
-	b.j.making.Wait()
 	began, resume := make(chan struct{}), make(chan struct{})
 	first := sync.OnceFunc(func() { close(began) })
 	b.files.wrap = func(f *cutFile) blockFile { return &hungFlush{f, first, resume} }
 	large := func(i uint64) *raft.Log {
 		return &raft.Log{Index: i, Term: ledTerm, Type: raft.LogCommand, Data: make([]byte, 8*journalPage)}
 	}
-	b.put(t, large(1), large(2)) // the second one is in the last file that there is
+	b.put(t, large(1))
+	b.inBackground()
+	b.put(t, large(2)) // the second one is in the last file that there is
 	<-began
 	ctx, cancel := context.WithCancel(t.Context())
 	var ends sync.WaitGroup

@@ -20,12 +20,13 @@ func (nullFSM) Restore(io.ReadCloser) error         { return nil }
 
 type lateVote struct {
 	Network
-	hold chan struct{} // F's granted vote is delivered after this; nil: at once
+	hold chan struct{} // a send returns once a granted vote is held, and closing delivers the votes; nil: none is held
 }
 
 func (l lateVote) RequestVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
 	err := l.Network.RequestVote(id, to, a, r)
-	if l.hold != nil {
+	if l.hold != nil && r.Granted {
+		<-l.hold
 		<-l.hold
 	}
 	return err
@@ -34,7 +35,7 @@ func (l lateVote) RequestVote(id raft.ServerID, to raft.ServerAddress, a *raft.R
 // attacked makes one real Raft on a real NetworkTransport; N and F are scripted.
 func attacked(t *testing.T, hold chan struct{}) (r *raft.Raft, o *storage.Store, n *raft.NetworkTransport, lAddr raft.ServerAddress) {
 	mk := func() *raft.NetworkTransport {
-		tr, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{MaxPool: 3, Timeout: time.Second, MaxRPCsInFlight: 1, Logger: hclog.NewNullLogger()})
+		tr, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{MaxPool: 3, Timeout: time.Minute, MaxRPCsInFlight: 1, Logger: hclog.NewNullLogger()})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,7 +109,7 @@ func TestP9_AHeartbeatDoesNotRaiseTheTermUnderALeader(t *testing.T) {
 	o.GetLog(base, &prev)
 	var resp raft.AppendEntriesResponse
 	if err := n.AppendEntries("L", l, &raft.AppendEntriesRequest{RPCHeader: header(n), Term: old + 1}, &resp); err != nil {
-		t.Logf("the heartbeat is refused: %v", err)
+		t.Fatalf("the heartbeat did not arrive: %v", err)
 	}
 	f := r.Apply([]byte("never committed"), time.Second)
 	await10(t, "the command is dispatched, or refused", func() bool { return r.LastIndex() > base || f.Error() != nil })
@@ -123,7 +124,10 @@ func TestP9_AHeartbeatDoesNotRaiseTheTermUnderALeader(t *testing.T) {
 	}
 	got = raft.Log{}
 	o.GetLog(base+1, &got)
-	if resp.Success && string(got.Data) != "answered by N" {
+	if !resp.Success {
+		t.Fatalf("L refused N's entry: %+v", resp)
+	}
+	if string(got.Data) != "answered by N" {
 		t.Errorf("DIVERGED: L acknowledged N's entry %d of term %d, and has and applies %q instead", base+1, old+1, got.Data)
 	}
 }
@@ -132,18 +136,24 @@ func TestP9_AHeartbeatDoesNotRaiseTheTermUnderALeader(t *testing.T) {
 // term leads in a term in which nobody voted for it.
 func TestP1_ALateVoteMakesNoSecondLeaderOfATerm(t *testing.T) {
 	hold := make(chan struct{})
-	r, _, n, l := attacked(t, hold)
-	await10(t, "L is a candidate past its pre-vote", func() bool { return r.State() == raft.Candidate && r.CurrentTerm() >= 2 })
-	asked := r.CurrentTerm()
-	time.Sleep(100 * time.Millisecond)
+	r, o, n, l := attacked(t, hold)
+	base := r.LastIndex()
+	select {
+	case hold <- struct{}{}:
+	case <-time.After(time.Minute):
+		t.Fatal("L was never granted a vote")
+	}
+	termOfN := r.CurrentTerm() + 100 // beyond any election that L starts meanwhile
 	var resp raft.AppendEntriesResponse
-	if err := n.AppendEntries("L", l, &raft.AppendEntriesRequest{RPCHeader: header(n), Term: asked + 1}, &resp); err != nil {
-		t.Logf("the heartbeat is refused: %v", err)
-	}
+	err := n.AppendEntries("L", l, &raft.AppendEntriesRequest{RPCHeader: header(n), Term: termOfN}, &resp)
 	close(hold)
-	time.Sleep(200 * time.Millisecond)
-	if r.State() == raft.Leader && r.CurrentTerm() == asked+1 {
-		t.Errorf("TWO LEADERS: L stood in term %d and leads term %d, which is N's", asked, asked+1)
+	if err != nil || !resp.Success || resp.Term != termOfN {
+		t.Fatalf("the heartbeat did not raise the term to %d: %+v, %v", termOfN, resp, err)
 	}
-	t.Logf("L stood in %d; now %v in %d", asked, r.State(), r.CurrentTerm())
+	// N stays silent, so L leads sooner or later. Its first entry tells in which term.
+	var first raft.Log
+	await10(t, "L leads", func() bool { return o.GetLog(base+1, &first) == nil })
+	if first.Term <= termOfN {
+		t.Errorf("TWO LEADERS: L leads term %d, and N term %d", first.Term, termOfN)
+	}
 }
