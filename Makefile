@@ -7,7 +7,7 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 TOOL_TESTS := ^Test(Terraform|P4_TerraformWhileLeadersAreKilled|WebPage.*|DebianPackage|ReleaseIsReproducible)$$
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 
-.PHONY: help build run cluster kill-leaders test race lint fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations
+.PHONY: help build run cluster kill-leaders test test-long race lint fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -25,10 +25,11 @@ cluster: build ## start three processes on the same ports (NODES=5; stop: script
 kill-leaders: build ## kill one leader after the other for a minute, and see what clients notice
 	@$(GO) run ./scripts/killleaders
 
-test: ## the tests, with the race detector (about ten minutes)
-	$(GO) test -race -timeout 20m -skip '$(TOOL_TESTS)' ./...
-	cd guard/databases && FENCEPOST_TEST_TOOLS= $(GO) test -timeout 20m
-	cd deploy/schemas && $(GO) test -count 1
+test: ## the tests, except the long ones (about three minutes; TESTFLAGS=-shuffle=on)
+	GO=$(GO) scripts/test.sh short -skip '$(TOOL_TESTS)' $(TESTFLAGS)
+
+test-long: ## the long tests, and the race detector on whole nodes and real servers
+	GO=$(GO) scripts/test.sh long -skip '$(TOOL_TESTS)' $(TESTFLAGS)
 
 databases: ## the guard with PostgreSQL, MariaDB and SQLite: 10,000 transactions each, with workers and servers killed
 	cd guard/databases && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_TRANSACTIONS=$${TRANSACTIONS:-10000} FENCEPOST_TEST_FAULTS=$${FAULTS:-100} $(GO) test -v -timeout 60m
@@ -38,7 +39,8 @@ integrations: build ## the Python client, Kubernetes controllers, gocron, goose,
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
 	FENCEPOST_TEST_TOOLS=all $(GO) test -count 1 -timeout 20m -run '$(TOOL_TESTS)' ./cmd/fencepost ./scripts
 
-race: test ## the same: tests always run with the race detector
+race: ## all tests at full size, with the race detector wherever there is concurrency (slow)
+	GO=$(GO) scripts/test.sh race -skip '$(TOOL_TESTS)' $(TESTFLAGS)
 
 lint: ## gofmt, go vet, staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go' | grep -v '\.pb\.go$$')); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi

@@ -252,7 +252,9 @@ func TestFreshConnectionAfterATimeout(t *testing.T) {
 		hangs := hang.Load() && !fresh[r.RemoteAddr]
 		mu.Unlock()
 		if hangs {
-			hung.Add(1)
+			if r.URL.Path == "/v1/leases/a" { // not the discovery of other nodes
+				hung.Add(1)
+			}
 			<-r.Context().Done()
 			return
 		}

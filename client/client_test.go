@@ -16,6 +16,7 @@ import (
 
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/bubble"
+	"fencepost/scripts/testtools"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -165,10 +166,9 @@ func TestEveryCallHasItsOwnKey(t *testing.T) {
 }
 
 func TestDeadEndpointIsPassedAtOnce(t *testing.T) {
-	dead := httptest.NewServer(http.NotFoundHandler())
-	dead.Close()
+	dead := testtools.DeadURL(t)
 	live := newNode(t, ok(granted))
-	c := newClient(t, []string{dead.URL, live.URL})
+	c := newClient(t, []string{dead, live.URL})
 	if _, err := c.Grant(within(t, 10*time.Second), "a", Holder("me")); err != nil {
 		t.Fatal(err)
 	}
@@ -181,8 +181,7 @@ func TestDeadEndpointIsPassedAtOnce(t *testing.T) {
 }
 
 func TestP10_WhatTheContextEnds(t *testing.T) {
-	dead := httptest.NewServer(http.NotFoundHandler())
-	dead.Close()
+	dead := testtools.DeadURL(t)
 	full := refuse(429, `{"status":429,"code":"quota_reached"}`)
 	for _, tt := range []struct {
 		name    string
@@ -205,7 +204,7 @@ func TestP10_WhatTheContextEnds(t *testing.T) {
 		})
 	}
 	t.Run("nobody there", func(t *testing.T) {
-		_, err := newClient(t, []string{dead.URL}).Put(within(t, 200*time.Millisecond), "k", nil, Write{Token: 1})
+		_, err := newClient(t, []string{dead}).Put(within(t, 200*time.Millisecond), "k", nil, Write{Token: 1})
 		checkOutcome(t, err, ErrUnavailable)
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%v is not DeadlineExceeded", err)
@@ -223,9 +222,8 @@ func TestP10_WhatTheContextEnds(t *testing.T) {
 
 // A key that the caller gave may have been used before, by a call that was applied.
 func TestP10_ACallBeforeThisOneMayHaveBeenApplied(t *testing.T) {
-	dead := httptest.NewServer(http.NotFoundHandler())
-	dead.Close()
-	c := newClient(t, []string{dead.URL}, WithoutRetry())
+	dead := testtools.DeadURL(t)
+	c := newClient(t, []string{dead}, WithoutRetry())
 	ctx := WithIdempotencyKey(t.Context(), "mine")
 	_, deleted := c.Delete(ctx, "k", Write{Token: 1})
 	_, restored := c.Restore(ctx, 0, func() (io.ReadCloser, error) { return http.NoBody, nil }, RestoreOptions{})
@@ -452,9 +450,8 @@ func TestAnEndpointNeedsNoScheme(t *testing.T) {
 
 // Without the option the call would last as long as the test.
 func TestP10_ACallGivesUpWhereNobodyListens(t *testing.T) {
-	gone := newNode(t, ok(granted))
-	gone.Close()
-	c := newClient(t, []string{gone.URL, "http://127.0.0.1:1"}, WithConnectTimeout(time.Millisecond))
+	gone := testtools.DeadURL(t)
+	c := newClient(t, []string{gone, "http://127.0.0.1:1"}, WithConnectTimeout(time.Millisecond))
 	_, err := c.Grant(t.Context(), "a", Holder("me"))
 	var o *OutcomeError
 	if !errors.Is(err, ErrUnavailable) || !errors.As(err, &o) || o.Attempts < 2 {

@@ -80,6 +80,9 @@ func alone(t *testing.T, run func(t *testing.T, n *simNode)) {
 // After the first, or the first two of a week (FENCEPOST_TEST_DAYS=7), nothing is larger
 // than it had been until then.
 func TestDaysOfSteadyLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: simulates many hours")
+	}
 	days := testDays(t)
 	alone(t, func(t *testing.T, n *simNode) {
 		const holders = 10
@@ -189,6 +192,9 @@ func greater(a, b size) size {
 // Days in which nothing happens: an entry every ten seconds, and no more of them in
 // the log than stay behind a snapshot, and come in an hour.
 func TestQuietDays(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: simulates days")
+	}
 	alone(t, func(t *testing.T, n *simNode) {
 		n.mustAcquire("short", time.Second)
 		days := testDays(t)
@@ -211,6 +217,9 @@ func TestQuietDays(t *testing.T) {
 // 50 leases that are renewed each second, also with one node down: the log has a
 // ceiling in entries, and in bytes.
 func TestRenewalsDoNotFillTheLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: commits many thousands of entries")
+	}
 	for what, set := range map[string]func(*Config){
 		"entries": func(c *Config) { c.SnapshotEntries, c.TrailingEntries = 300, 100 },
 		"bytes":   func(c *Config) { c.SnapshotBytes, c.TrailingBytes, c.TrailingEntries = 60<<10, 1, 100 },

@@ -341,6 +341,9 @@ func TestALeaderWhoseAPICertificateRunsOutGivesWay(t *testing.T) {
 // Nobody's certificate is valid any more: nothing works, nothing is lost, the logs say
 // why, and new files are enough to go on.
 func TestNobodysCertificateIsValid(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: simulates minutes of failing handshakes")
+	}
 	c := &tlsSim{t: t}
 	inSimOn(t, func(s *sim) { c.setUp(s, 2*time.Minute) }, func(t *testing.T, s *sim) {
 		held := s.leader().mustAcquire("held", time.Hour)

@@ -49,6 +49,9 @@ func (s *sim) led(during time.Duration) map[string]int {
 // With the certificates of two of three APIs over, the third leads, whichever it is, and
 // whether or not a leader whose own is over can ask the others.
 func TestTheOneWithACertificateLeads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: simulates minutes of failing handshakes")
+	}
 	for _, answer := range []string{"all answer", "clients show theirs", "nobody answers"} {
 		for _, fit := range []string{"n1", "n2", "n3"} {
 			t.Run(answer+", "+fit, func(t *testing.T) {

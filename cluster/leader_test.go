@@ -351,6 +351,9 @@ func TestOldRecordsLeaveAsFastAsTheyCame(t *testing.T) {
 // The watermarks of deleted keys can all go at one moment, and what else is due then does
 // not wait behind them.
 func TestManyDeletedKeysLeaveWithinSeconds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: writes and deletes many keys")
+	}
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		token := l.mustAcquire("db", time.Hour).Token

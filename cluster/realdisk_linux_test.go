@@ -119,6 +119,9 @@ func TestP9_ARealDiskIsFull(t *testing.T) {
 // A snapshot that finds no room leaves nothing, and gives its room back; the next
 // one, with room, is taken.
 func TestASnapshotWithoutRoomLeavesNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: fills a disk")
+	}
 	onSmallDisk(t, 96, func(t *testing.T, dir string) {
 		s, err := openStore(t, dir)
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testtools"
 )
 
 // fakeNode answers by method and path, with what the API would say; it keeps the
@@ -215,8 +216,7 @@ func TestExitCodes(t *testing.T) {
 		"PUT /v1/kv/expired":           problemAnswer(wire.Problem{Code: wire.CodeKeyExpired}),
 		"PUT /v1/kv/perhaps":           problemAnswer(wire.Problem{Code: wire.CodeOutcomeUnknown}),
 	})
-	gone := httptest.NewServer(http.NotFoundHandler())
-	gone.Close()
+	gone := testtools.DeadURL(t)
 	put := func(key string, more ...string) []string {
 		return append([]string{"kv", "put", key, "v", "--token", "5"}, more...)
 	}
@@ -239,9 +239,9 @@ func TestExitCodes(t *testing.T) {
 		{"expired key", put("expired"), exitUnknown, "Check whether it has happened"},
 		{"no such key", []string{"kv", "get", "nope"}, exitRefused, "not_found"},
 		{"no such file", []string{"kv", "put", "k", "--file", "/does/not/exist", "--token", "5"}, exitRefused, "read the value"},
-		{"unavailable", put("later", "--endpoints", gone.URL, "--timeout", "200ms"), exitUnavailable, "nothing was changed"},
-		{"nobody there", []string{"leases", "--endpoints", gone.URL, "--timeout", "200ms"}, exitUnavailable, "--endpoints"},
-		{"a repetition that nobody answers", put("k", "--endpoints", gone.URL, "--timeout", "200ms", "--idempotency-key", "mine"), exitUnknown, "an earlier one"},
+		{"unavailable", put("later", "--endpoints", gone, "--timeout", "200ms"), exitUnavailable, "nothing was changed"},
+		{"nobody there", []string{"leases", "--endpoints", gone, "--timeout", "200ms"}, exitUnavailable, "--endpoints"},
+		{"a repetition that nobody answers", put("k", "--endpoints", gone, "--timeout", "200ms", "--idempotency-key", "mine"), exitUnknown, "an earlier one"},
 		{"unknown", put("perhaps", "--timeout", "2s", "--idempotency-key", "mine"), exitUnknown, "--idempotency-key mine"},
 		{"no command", []string{"frobnicate"}, exitUsage, "unknown command"},
 		{"no subcommand", []string{"kv"}, exitUsage, "get, list, move, put"},
@@ -294,12 +294,11 @@ func TestExitCodes(t *testing.T) {
 // A refused connection is reported at once. With the timeout of ten minutes alone this
 // test would run into its own.
 func TestACommandEndsAtOnceWhereNobodyListens(t *testing.T) {
-	gone := httptest.NewServer(http.NotFoundHandler())
-	gone.Close()
+	gone := testtools.DeadURL(t)
 	env := &environment{stdin: strings.NewReader(""), stdout: io.Discard, stderr: io.Discard, timeout: 10 * time.Minute}
 	var stderr bytes.Buffer
 	env.stderr = &stderr
-	if code := env.run(t.Context(), []string{"cluster", "status", "--endpoints", strings.TrimPrefix(gone.URL, "http://")}); code != exitUnavailable {
+	if code := env.run(t.Context(), []string{"cluster", "status", "--endpoints", strings.TrimPrefix(gone, "http://")}); code != exitUnavailable {
 		t.Fatalf("exit %d: %s", code, &stderr)
 	}
 	for _, bad := range []string{"cluster status'", "try again"} {

@@ -165,6 +165,9 @@ func TestSnapshotCommandsRefuseDamage(t *testing.T) {
 // gets to the same contents. Each round begins with the same disk, which nobody cleans.
 // FENCEPOST_TEST_INSTALLS sets how many rounds there are.
 func TestP9_P14_KilledWhileItInstallsASnapshot(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: sends a large snapshot many times")
+	}
 	t.Parallel()
 	rounds := 4
 	if s := os.Getenv("FENCEPOST_TEST_INSTALLS"); s != "" {

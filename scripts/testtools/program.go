@@ -25,13 +25,13 @@ func Main(m *testing.M) {
 			signal.Notify(make(chan os.Signal, 1), s)
 		}
 	}
-	if err := runTests(m); err != nil {
+	if err := runTests(m.Run); err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)
 		os.Exit(1)
 	}
 }
 
-func runTests(m interface{ Run() int }) error {
+func runTests(run func() int) error {
 	dir, err := os.MkdirTemp("", "fencepost-test")
 	if err != nil {
 		return err
@@ -43,7 +43,7 @@ func runTests(m interface{ Run() int }) error {
 	if err := os.Setenv("GORACE", fmt.Sprintf("%s atexit_sleep_ms=0 log_path=%q", os.Getenv("GORACE"), reports)); err != nil {
 		return err
 	}
-	m.Run() // the testing package exits with its result
+	run() // the testing package exits with its result
 	files, err := filepath.Glob(reports + ".*")
 	if err != nil || len(files) == 0 {
 		return err

@@ -1,0 +1,77 @@
+#!/usr/bin/env bash
+# Runs the Go tests, for 'make test', 'make test-long' and 'make race'.
+#
+#   test.sh short [FLAG...]   all packages with -short; the race detector where it is cheap
+#   test.sh long [FLAG...]    what -short skips or shrinks; the race detector where it is costly
+#   test.sh race [FLAG...]    everything at full size; the race detector wherever there is concurrency
+#
+# The flags go to 'go test'. Servers that a test starts have the race detector if the test has it.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+go=${GO:-go}
+mode=${1:-}
+# Most parallel tests wait for other processes, so more of them run than there are cores.
+flags=(-count 1 -vet=off -ldflags=-w -timeout 30m -parallel 8 "${@:2}")
+
+# A package that is not named here gets the race detector in every mode.
+sequential=() cheap=() costly=()
+module=$("$go" list -m)
+packages=$("$go" list ./...)
+for package in $packages; do
+  dir=.${package#"$module"}
+  case $dir in
+  ./fsm* | ./scripts/check* | ./docs | ./scripts | ./scripts/internal/longtests) sequential+=("$dir") ;;
+  ./cmd/fencepost | ./cluster | ./scripts/sim | ./scripts/killleaders) costly+=("$dir") ;;
+  *) cheap+=("$dir") ;;
+  esac
+done
+
+failed=0
+run() { "$go" test "${flags[@]}" "$@" || failed=1; }
+
+# run_long RACE DIR... runs the tests of these packages that depend on -short.
+run_long() {
+  local found dir pattern dirs=() patterns=
+  found=$("$go" run ./scripts/internal/longtests "${@:2}")
+  [[ -n $found ]] || return 0
+  while read -r dir pattern; do
+    dirs+=("$dir") patterns+="|$pattern"
+  done <<<"$found"
+  run "$1" -p 3 -run "${patterns#|}" "${dirs[@]}"
+}
+
+# These never get -short. 'make databases' adds the databases that need a server.
+run_modules() {
+  FENCEPOST_TEST_TOOLS='' "$go" test -C guard/databases "${flags[@]}" || failed=1
+  "$go" test -C deploy/schemas "${flags[@]}" || failed=1
+}
+
+without_detector() {
+  case $mode in
+  short) run -short -p 3 "${costly[@]}" "${sequential[@]}" ;;
+  long) run_long -race=false "${costly[@]}" "${sequential[@]}" ;;
+  race) run "${sequential[@]}" ;;
+  esac
+  [[ $mode == long ]] || run_modules
+  return "$failed"
+}
+
+with_detector() {
+  case $mode in
+  short) run -race -short "${cheap[@]}" ;;
+  long)
+    run -race -short "${costly[@]}"
+    run_long -race "${cheap[@]}"
+    ;;
+  race) run -race "${costly[@]}" "${cheap[@]}" ;;
+  esac
+  return "$failed"
+}
+
+if [[ ! $mode =~ ^(short|long|race)$ ]]; then
+  echo "usage: scripts/test.sh short|long|race [FLAG...]" >&2
+  exit 2
+fi
+# The pipe carries nothing. It runs both halves at once, in the foreground, where Ctrl-C reaches them.
+exec 3>&1
+{ without_detector >&3; } | with_detector
