@@ -31,5 +31,5 @@ func mayBeEmpty(cmd *cobra.Command, flag string) bool {
 	case "auth-token", "tls-ca", "tls-cert", "tls-key", "config": // none, whatever the environment says
 		return true
 	}
-	return cmd.Name() == "server" // likewise: it turns off a setting of the environment or the file
+	return cmd.Name() == "server" || cmd.Name() == "dev" // likewise: it turns off a setting of the environment or the file
 }

@@ -123,7 +123,6 @@ func (r *flagReview) values() {
 	case "watch":
 		kinds, _ := r.GetStringSlice("kind")
 		r.note("renewals", r.text("renewals") == "true" && len(kinds) > 0 && !slices.Contains(kinds, wire.WatchLease), "is ignored: --kind does not include lease")
-		r.note("from", r.number("from") == 0, "0 means from now on; the first index is 1")
 	}
 }
 

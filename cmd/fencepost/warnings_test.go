@@ -52,7 +52,7 @@ func TestASettingThatIsNotUsedAsGivenSaysSo(t *testing.T) {
 		{line: "kv move k --open --to-token 4", want: "--to-token is ignored"},
 		{line: "kv move k --force --from a", want: "--from is ignored"},
 		{line: "watch --kind kv --renewals", want: "--renewals is ignored"},
-		{line: "watch --from 0", want: "from now on"},
+		{line: "dev --data-dir=", want: "--data-dir is empty"},
 
 		{line: "server --trailing-entries 256 --max-waiters 4", env: "FENCEPOST_SERVICE_HOST=a", file: "endpoints: [a]\n---\n"},
 		{line: "lock a --wait forever -- true", env: "FENCEPOST_TO_TOKEN=4"},
