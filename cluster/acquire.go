@@ -27,6 +27,9 @@ func (q *requests) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acq
 	if err == nil && reply.Outcome.Code == fsmpb.Code_CODE_QUEUED {
 		Queued(ctx)
 		reply, err = q.awaitGrant(ctx, ended, w, reply.Index, received)
+		if gone, ok := ctx.Value(goneKey{}).(func() bool); ok && howLeft(ctx, reply.Outcome, err) == answered && gone() {
+			reply, err = Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: the client has disconnected", ErrOutcomeUnknown)
+		}
 	}
 	how := howLeft(ctx, reply.Outcome, err)
 	if how == answered && ctx.Value(forwarded{}) != nil {
@@ -41,6 +44,14 @@ func (q *requests) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acq
 		return Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
 	}
 	return reply, err
+}
+
+type goneKey struct{}
+
+// WithDisconnectCheck makes a context for Acquire, which calls gone just before it answers a waiter
+// with the lease. If gone returns true, Acquire acts as if ctx had ended.
+func WithDisconnectCheck(ctx context.Context, gone func() bool) context.Context {
+	return context.WithValue(ctx, goneKey{}, gone)
 }
 
 type queuedKey struct{}

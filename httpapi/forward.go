@@ -170,15 +170,19 @@ func (x *exchange) passWhole(resp *http.Response) {
 // claimed tells the leader, if it wants to know, that the client is there and will be
 // answered with the lease. False: the leader may cancel it.
 func (x *exchange) claimed(attempt []string) bool {
-	here := func() bool { return x.r.Context().Err() == nil }
-	if len(attempt) == 0 || !here() {
+	if len(attempt) == 0 || x.clientGone() {
 		return len(attempt) == 0
 	}
-	if x.tellLeader(wire.HeaderClaim, attempt) && here() {
+	if x.tellLeader(wire.HeaderClaim, attempt) && !x.clientGone() {
 		return true
 	}
 	x.tellLeader(wire.HeaderUnclaim, attempt) // if that fails, the lease lives for its TTL
 	return false
+}
+
+// clientGone reports whether the client has disconnected.
+func (x *exchange) clientGone() bool {
+	return x.r.Context().Err() != nil || hungUp(connectionOf(x.r.Context()))
 }
 
 // tellLeader repeats a request with one more header, whether or not the client is still here.

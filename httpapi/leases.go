@@ -49,6 +49,9 @@ func (x *exchange) acquire() {
 	}
 	c.Name, c.Principal, c.Request = x.name, x.caller, x.request(acquirePath(x.name), func(d *digest) { d.acquire(c) })
 	ctx := cluster.WhenQueued(x.r.Context(), x.leave)
+	if c.WaitMs > 0 {
+		ctx = cluster.WithDisconnectCheck(ctx, x.clientGone)
+	}
 	if x.forwarded() {
 		if x.claims() {
 			x.claim(c)
