@@ -270,8 +270,10 @@ func (l *leadership) Ready() error {
 		return errors.New("the cluster clock stands still: nothing commits")
 	case !s.IsLeader && s.LastContact > 3*l.cfg.Heartbeat:
 		return fmt.Errorf("the leader was last heard of %s ago", s.LastContact.Round(time.Millisecond))
+	case !l.caughtUp():
+		return ErrCatchingUp
 	}
-	if behind := mb.raft.CommitIndex() - min(mb.raft.CommitIndex(), mb.raft.AppliedIndex()); behind > 10_000 {
+	if behind := mb.entriesBehind(); behind > 10_000 {
 		return fmt.Errorf("%d entries behind", behind)
 	}
 	return nil

@@ -27,8 +27,12 @@ func (q *requests) Read(ctx context.Context, stale bool, see func(*fsm.State)) (
 		return ReadInfo{}, errRemovedSelf
 	}
 	if stale {
+		caughtUp := q.caughtUp()
 		info := q.look(see)
 		info.Lag = q.Status().LastContact
+		if !caughtUp {
+			info.Lag = time.Since(q.started) // contact with the leader says nothing of this state yet
+		}
 		return info, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, readBound)

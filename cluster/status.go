@@ -29,6 +29,8 @@ type self struct {
 	closing atomic.Bool            // no new work
 	closed  context.Context
 
+	replayed atomic.Bool // see caughtUp
+
 	dir  *datadir.Dir // nil in simulations
 	idMu sync.Mutex   // guards id
 	id   datadir.Identity

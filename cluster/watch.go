@@ -20,10 +20,11 @@ const (
 )
 
 // Watch opens a watch of this node's events from a public index on, inclusive; 0:
-// from now on. The error is ErrNoLeader, ErrShuttingDown, ErrTooManyWatchers or
+// from now on. The error is ErrNoLeader, ErrShuttingDown, ErrCatchingUp, ErrTooManyWatchers or
 // a *CompactedError. A node that has lost the leader, or shuts down, ends its
 // watches with these errors as well: another node may know more (P13).
 func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
+	replaying := from == 0 && !n.caughtUp() // old events would come as new ones
 	w, err := n.machine.feed.Watch(from, renewals)
 	if err != nil {
 		return nil, err
@@ -34,6 +35,8 @@ func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
 		err = ErrShuttingDown
 	case !n.knowsLeader():
 		err = ErrNoLeader
+	case replaying:
+		err = ErrCatchingUp
 	default:
 		return w, nil
 	}

@@ -74,7 +74,7 @@ var parameters = []struct{ name, in, users, schema, description string }{
 	{"kind", "query", "", `{"type":"array","items":{"type":"string","enum":["lease","kv","refused","refusal"]}}`, "Only these events; repeated or separated by commas. refusal is a deprecated alias of refused."},
 	{"from", "query", "", anyNumber, "First index wanted; one that has not been reached is waited for. Without it and without Last-Event-ID: from now on."},
 	{"renewals", "query", "", aFlag, "With renewals, which are many."},
-	{"follow", "query", "", `{"type":"boolean","default":true}`, "false: the stream ends once you have had everything up to now."},
+	{"follow", "query", "", `{"type":"boolean","default":true}`, "false: the stream ends once you have had everything that was acknowledged before the request. A node that cannot catch up with the leader in 3 s answers 503."},
 	{"force", "query", "", aFlag, "For operators: see the description of the call."},
 	{"above", "query", "", `{"type":"integer","format":"int64","minimum":0,"maximum":8444249301319679}`, "No token afterwards is at or below this number."},
 	{"confirm_jump", "query", "", aFlag, "Also if the restore uses up more than half of all tokens, because of above or the leader's clock. Without it that is refused, and nothing has changed."},

@@ -224,7 +224,7 @@ func operations() []operation {
 			method: http.MethodGet, path: "/v1/snapshot", query: readQuery, need: admin, run: (*exchange).backup,
 			id: "backup", tag: "Operations", summary: "Take a backup",
 			description: "A consistent backup of the guarded keys and their watermarks at one index, by the node asked. Its header has the cluster's id, the index and the time, and its end a checksum, " +
-				"so a backup that was cut off is not taken for a whole one. A node that may be far behind the leader refuses, unless consistency=stale. Leases are not in it.",
+				"so a backup that was cut off is not taken for a whole one. It has every write that was acknowledged before the request: a node that cannot catch up with the leader refuses, unless consistency=stale. Leases are not in it.",
 			answer: wire.ContentTypeBackup,
 		},
 		{

@@ -83,6 +83,8 @@ func (x *exchange) failed(err error, mutation bool) {
 		x.refuse(wire.CodeShuttingDown, "")
 	case errors.Is(err, cluster.ErrOverloaded):
 		x.refuse(wire.CodeOverloaded, "")
+	case errors.Is(err, cluster.ErrCatchingUp):
+		x.refuse(wire.CodeNotReady, err.Error()+": try again, or ask another node")
 	case errors.As(err, &older):
 		x.refuse(wire.CodeNotReady, older.Error())
 	case errors.As(err, &quota):

@@ -23,10 +23,13 @@ const restorePatience = time.Hour
 const uploadsAtOnce = 4
 
 // backup answers GET /v1/snapshot with what this node has applied. Unless a stale
-// one is asked for, the node must be close to the leader.
+// one is asked for, that includes every write that was acknowledged before.
 func (x *exchange) backup() {
 	if err := x.h.node.Ready(); err != nil && !x.query.stale {
 		x.refuse(wire.CodeNoLeader, "this node may be far behind ("+err.Error()+"): ask another one, or with consistency=stale")
+		return
+	}
+	if !x.query.stale && !x.catchUp() {
 		return
 	}
 	b, err := x.h.node.Backup()

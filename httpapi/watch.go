@@ -99,6 +99,9 @@ func (x *exchange) watch() {
 	}
 	defer end()
 	q := x.query.watch
+	if !q.follow && !x.catchUp() {
+		return
+	}
 	w, err := x.h.node.Watch(q.from, q.renewals && (q.kinds == 0 || q.kinds&leaseEvents != 0))
 	if err != nil {
 		x.failed(err, false)
@@ -123,6 +126,9 @@ func (x *exchange) watch() {
 	s := &stream{x: x, watcher: w, control: http.NewResponseController(&x.w)}
 	if err := s.run(x.r.Context()); err != nil {
 		x.h.log.Debug("a watch has ended", "request_id", x.id, "reached", w.Reached(), "error", err)
+		if _, told := errors.AsType[*feed.CompactedError](err); !q.follow && !told {
+			panic(http.ErrAbortHandler) // so that a part of the past does not look like all of it
+		}
 	}
 }
 

@@ -17,10 +17,12 @@ type heartbeatFilter struct {
 	closed chan struct{}
 	once   *sync.Once
 	node   Node
+
+	commits *leaderCommits
 }
 
 func newHeartbeatFilter(t termLimiter, n Node) heartbeatFilter {
-	f := heartbeatFilter{t, make(chan raft.RPC), make(chan struct{}), new(sync.Once), n}
+	f := heartbeatFilter{t, make(chan raft.RPC), make(chan struct{}), new(sync.Once), n, new(leaderCommits)}
 	go func() {
 		for {
 			select {
@@ -40,6 +42,7 @@ func (f heartbeatFilter) pass(rpc raft.RPC) {
 		rpc.Respond(nil, err)
 		return
 	}
+	f.commits.note(rpc.Command)
 	if rpc.Reader != nil && f.node.SnapshotIdle > 0 {
 		rpc = withIdleTimeout(rpc, f.node.SnapshotIdle, f.closed)
 	}

@@ -61,6 +61,7 @@ type Transport struct {
 	ctx       context.Context
 	node      Node
 	followers followers
+	commits   *leaderCommits
 	resigned  atomic.Pointer[resignation]
 }
 
@@ -72,7 +73,7 @@ type resignation struct {
 // New makes the transport of a node. Its work ends with ctx.
 func New(ctx context.Context, network Network, n Node) *Transport {
 	checked := newHeartbeatFilter(termLimiter{network, n.Now}, n)
-	t := &Transport{Network: commitLimiter{checked, n.CommitLimit}, ctx: ctx, node: n}
+	t := &Transport{Network: commitLimiter{checked, n.CommitLimit}, ctx: ctx, node: n, commits: checked.commits}
 	t.resigned.Store(new(resignation))
 	return t
 }
