@@ -203,8 +203,8 @@ func (f *follower) query() url.Values {
 	if f.w.Prefix != "" {
 		v.Set("prefix", f.w.Prefix)
 	}
-	if len(f.w.Kinds) > 0 {
-		v["kind"] = slices.Clone(f.w.Kinds)
+	for _, kind := range f.w.Kinds {
+		v.Add("kind", wire.CanonicalWatchKind(kind))
 	}
 	if f.w.Renewals {
 		v.Set("renewals", "true")

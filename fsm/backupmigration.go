@@ -20,10 +20,7 @@ type Migration struct {
 
 // A Rename gives a key a valid name. A space at either end becomes "_". If that name is
 // taken, "_" is appended until it is free.
-type Rename struct {
-	From string `json:"from"`
-	To   string `json:"to"`
-}
+type Rename struct{ From, To string }
 
 // ownerlessDigest is Key.digest as it was before keys had owners.
 func (k *Key) ownerlessDigest() uint64 {

@@ -98,6 +98,7 @@ func newSnapshotInspectCommand(env *environment) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			reportMigration(env.stderr, b.Migration)
 			info := backupInfoOf(args[0], b)
 			return info.print(env, "a backup")
 		},
@@ -142,6 +143,7 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 				return err
 			}
 			defer file.Close()
+			reportMigration(env.stderr, b.Migration)
 			if !yes && !restoreConfirmed(cmd.Context(), env, backupInfoOf(args[0], b)) {
 				return errors.New("not restored, and nothing was changed: the answer was not yes")
 			}
