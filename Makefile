@@ -7,7 +7,7 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 TOOL_TESTS := ^Test(Terraform|P4_TerraformWhileLeadersAreKilled|WebPage.*|DebianPackage|ReleaseIsReproducible)$$
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 
-.PHONY: help build run cluster kill-leaders test test-long race lint fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations
+.PHONY: help build run cluster kill-leaders test test-long race lint fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations compat
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -44,10 +44,10 @@ race: ## all tests at full size, with the race detector wherever there is concur
 
 lint: ## gofmt, go vet, staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go' | grep -v '\.pb\.go$$')); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
-	$(GO) vet ./...
+	$(GO) vet -tags compat ./...
 	cd guard/databases && $(GO) vet
 	cd deploy/schemas && $(GO) vet
-	$(GO) run $(STATICCHECK) ./...
+	$(GO) run $(STATICCHECK) -tags compat ./...
 
 fuzz: ## fuzz the parsers of untrusted input, a minute for each target (FUZZTIME=10m)
 	scripts/fuzz.sh $(FUZZTIME)
@@ -68,6 +68,9 @@ sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000; a few minut
 
 planted: ## put known bugs into a copy of the sources: each must be found (a few minutes)
 	scripts/planted.sh
+
+compat: ## check upgrades, stored data, clients and names against the released commits (needs the git history)
+	$(GO) test -tags compat -count 1 -v -parallel 4 -timeout 30m ./scripts/compat
 
 cuts: ## 50 times: a host under 'fencepost lock' is cut off, and the next takes over
 	FENCEPOST_TEST_CUTS=50 $(GO) test -count 1 -v -run 'P7_CutOff' ./cmd/fencepost
