@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"fencepost/httpapi/wire"
 	"fencepost/scripts/check"
 )
 
@@ -35,9 +36,10 @@ func newOperators(r *rand.Rand) *operators {
 
 // A scene is one hit of N30.
 type scene struct {
+	leader  *node
 	victims []*node // of the fault: a minority
 	joiner  *node   // is wiped and not running yet; nil: none is
-	removal bool    // main removes a member
+	leaver  *node   // is to be removed; nil: none is
 	main    command
 	finish  func(context.Context) error // after the heal: completes what the command began
 }
@@ -59,7 +61,7 @@ func (a *operators) land(ctx context.Context, c *cluster) (*landing, error) {
 	if a.r.IntN(2) == 0 {
 		order[0] = l.node
 	}
-	s := &scene{victims: order[:1+a.r.IntN(len(c.nodes)/2)], finish: func(context.Context) error { return nil }}
+	s := &scene{leader: l.node, victims: order[:1+a.r.IntN(len(c.nodes)/2)], finish: func(context.Context) error { return nil }}
 	if err := kinds[turn-1](ctx, s); err != nil {
 		return nil, err
 	}
@@ -99,11 +101,9 @@ func (a *operators) transferring(_ context.Context, s *scene) error {
 }
 
 func (a *operators) removing(_ context.Context, s *scene) error {
-	n := a.target(s)
-	back := a.c.faults.impairNodes(n)
-	s.removal, s.main = true, a.remove(n)
+	n := pick(a.r, []*node{a.target(s), s.leader}) // removing the leader starts a transfer
+	s.leaver, s.main = n, a.remove(n)
 	s.finish = func(ctx context.Context) error {
-		defer back()
 		if err := a.retire(ctx, n); err != nil {
 			return err
 		}
@@ -178,6 +178,9 @@ func (a *operators) play(ctx context.Context, s *scene) (*landing, error) {
 		at: at, what: fmt.Sprintf("%s around: %s (%s led in term %d)", s.main.what, land.what, l.node.name, l.term),
 		hold: commandsAfter + between(a.r, time.Second, 3*time.Second),
 		heal: func(ctx context.Context) (string, error) {
+			if s.leaver != nil {
+				defer a.excuseLeaver(ctx, s, at)()
+			}
 			evidence, errHeal := land.heal(ctx)
 			evidence += "; " + wait()
 			err := s.finish(ctx)
@@ -187,13 +190,28 @@ func (a *operators) play(ctx context.Context, s *scene) (*landing, error) {
 			if err != nil {
 				return "", fmt.Errorf("%s: %w", evidence, err)
 			}
-			if s.removal && errors.Is(errHeal, errMissed) {
+			if s.leaver != nil && errors.Is(errHeal, errMissed) {
 				a.n-- // the victim left before it was cut off: this is no hit, and is played again
 				return "", errBusy
 			}
 			return evidence, errHeal
 		},
 	}, nil
+}
+
+// excuseLeaver counts the node to be removed as no member from now on, or since the first command
+// if the nodes that the fault spared have dropped it. A refused removal excuses no stall.
+func (a *operators) excuseLeaver(ctx context.Context, s *scene, began int64) (end func()) {
+	from := a.c.recorder.Now()
+	voting := func(m wire.Node) bool { return m.Name == s.leaver.name && m.Role == wire.RoleVoter }
+	for _, n := range a.c.others(s.victims...) {
+		if told := status(ctx, n); told != nil && !slices.ContainsFunc(told.Nodes, voting) {
+			from = began
+			break
+		}
+	}
+	endAt := a.c.faults.add(impairment{from: from, nodes: []*node{s.leaver}})
+	return func() { endAt(a.c.recorder.Now()) }
 }
 
 // fault cuts the victims off, or takes them down. Its heal does not wait for them, since one

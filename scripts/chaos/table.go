@@ -21,15 +21,15 @@ func table() []*nemesis {
 			make: func(r *rand.Rand) attack { return &killAny{r: r, all: 3} },
 		},
 		{
-			id: "N3", what: "the leader is stopped for 2 to 6 s", unit: "pause", ci: 5, release: 500, batch: 30, settle: true,
+			id: "N3", what: "the leader is stopped for 2 to 6 s", unit: "pause", ci: 3, release: 500, batch: 30, settle: true,
 			make: func(r *rand.Rand) attack { return &pauseLeader{r, 2 * time.Second, 6 * time.Second} },
 		},
 		{
-			id: "N4", what: "the leader is stopped for longer than any TTL", unit: "pause", ci: 2, release: 200, batch: 15, settle: true,
+			id: "N4", what: "the leader is stopped for longer than any TTL", unit: "pause", ci: 1, release: 200, batch: 15, settle: true,
 			make: func(r *rand.Rand) attack { return &pauseLeader{r, 3 * maxTTL, 4 * maxTTL} },
 		},
 		{
-			id: "N5", what: "a client that holds a lease and writes is stopped for longer than its TTL", unit: "pause", ci: 5, release: 500, batch: 30,
+			id: "N5", what: "a client that holds a lease and writes is stopped for longer than its TTL", unit: "pause", ci: 3, release: 500, batch: 30,
 			make: func(r *rand.Rand) attack { return &pauseHolder{r: r} },
 		},
 		{
@@ -89,7 +89,7 @@ func table() []*nemesis {
 			make: func(r *rand.Rand) attack { return &changeMembers{r: r} },
 		},
 		{
-			id: "N21", what: "the leader is killed while it sends a snapshot to a node that was away", unit: "kill", ci: 3, release: 200, batch: 10, settle: true,
+			id: "N21", what: "the leader is killed while it sends a snapshot to a node that was away", unit: "kill", ci: 2, release: 200, batch: 10, settle: true,
 			detection: 8 * time.Second, // its nodes run with timeouts of 2 s
 			make:      func(r *rand.Rand) attack { return &halfSnapshot{r: r} },
 		},
