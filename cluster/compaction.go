@@ -48,6 +48,9 @@ func (n *Node) compact(ctx context.Context, mb *member) {
 		old := time.Since(last) >= n.cfg.SnapshotEvery
 		due := float64(entries)*early >= float64(n.cfg.SnapshotEntries) || float64(bytes)*early >= float64(max(n.cfg.SnapshotBytes, 3*state))
 		full := mb.store.Full() != nil
+		if !full && missed.count == 0 {
+			missed.next = time.Time{} // the pause after a snapshot on a full disk
+		}
 		if entries == 0 || !due && !old && !full {
 			continue
 		}

@@ -176,3 +176,23 @@ func TestAFullDiskMakesTheLogShort(t *testing.T) {
 		}
 	})
 }
+
+func TestSnapshotsResumeAsSoonAsTheDiskHasRoom(t *testing.T) {
+	inSimOn(t, func(s *sim) { s.change = func(c *Config) { c.SnapshotEntries = 100 } }, func(t *testing.T, s *sim) {
+		l := s.leader()
+		f := s.followers(l)[0]
+		s.sameEverywhere()
+		f.store.fails(pathError("write", syscall.ENOSPC))
+		l.mustAcquire("db", time.Minute)
+		time.Sleep(2 * compactLook)
+		whileFull, _ := f.snaps.List()
+		f.store.fails(nil)
+		if err := l.appendTicks(200).Error(); err != nil || len(whileFull) == 0 {
+			t.Fatalf("%d snapshots on the full disk; %v", len(whileFull), err)
+		}
+		time.Sleep(2 * compactLook)
+		if now, _ := f.snaps.List(); now[0].Index == whileFull[0].Index {
+			t.Error("no snapshot since the disk has room")
+		}
+	})
+}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -187,7 +186,7 @@ func TestALeaderWaitsForFullFollowersAndGoesOnAtOnce(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		term := l.Status().Term
-		full := &os.PathError{Op: "write", Path: "journal", Err: syscall.ENOSPC}
+		full := pathError("write", syscall.ENOSPC)
 		for _, f := range s.followers(l) {
 			f.store.fails(full)
 		}
