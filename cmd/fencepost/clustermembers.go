@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -32,7 +31,7 @@ with SIGTERM hands over by itself.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				if to = args[0]; to == "" {
-					return usageError(errors.New("NAME is empty: name a member, or leave it out"))
+					env.warn("NAME is empty, and counts as left out")
 				}
 			} else if to != "" {
 				fmt.Fprintln(env.stderr, "--to is deprecated: give the node's name as an argument")

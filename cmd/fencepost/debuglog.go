@@ -55,7 +55,7 @@ numbers in it are strings, and bytes are base64:
 	f := c.Flags()
 	f.StringVar(&dir, "data-dir", "", "directory of the node")
 	numberFlag(f, &from, "from", 0, wire.MaxNumber, "first index (default: the first there is)")
-	numberFlag(f, &to, "to", 1, wire.MaxNumber, "last index (default: the last there is)")
+	numberFlag(f, &to, "to", 0, wire.MaxNumber, "last index (default: the last there is)")
 	return c
 }
 

@@ -77,9 +77,6 @@ environment overrides the file:
 		Args:          isCommand,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := refuseEmptyFlags(cmd); err != nil {
-				return err
-			}
 			if err := configure(env, cmd); err != nil {
 				return err
 			}

@@ -93,7 +93,8 @@ func (r *flagReview) globalFlags() {
 // values looks at the settings from all sources.
 func (r *flagReview) values() {
 	r.Visit(func(f *pflag.Flag) { // often a shell variable that was not set
-		r.note(f.Name, f.Value.String() == "" && f.DefValue == "" && f.Name != "prefix" && f.Name != "auth-file", "is empty, and counts as left out")
+		empty := f.Value.String() == "" || f.Value.Type() == "stringSlice" && f.Value.String() == "[]"
+		r.note(f.Name, empty && f.DefValue == f.Value.String() && f.Name != "prefix" && f.Name != "auth-file", "is empty, and counts as left out")
 	})
 	for _, flag := range []string{"ttl", "grace", "wait"} {
 		d := r.duration(flag)
@@ -120,7 +121,10 @@ func (r *flagReview) values() {
 	case "kv move":
 		r.note("to-token", r.text("open") == "true", "is ignored with --open")
 		r.note("from", r.text("force") == "true", "is ignored with --force: the key is taken from whichever lease has it")
+	case "debug log":
+		r.note("to", r.number("to") == 0, "0 counts as left out: printing up to the last entry")
 	case "watch":
+		r.note("from", r.number("from") == 0, "0 counts as left out: watching from now on. The first index is 1")
 		kinds, _ := r.GetStringSlice("kind")
 		r.note("renewals", r.text("renewals") == "true" && len(kinds) > 0 && !slices.Contains(kinds, wire.WatchLease), "is ignored: --kind does not include lease")
 	}

@@ -40,9 +40,6 @@ The first column is when it happened, by the clock of the node that led then.`,
 				return err
 			}
 			defer c.Close()
-			if cmd.Flags().Changed("from") {
-				w.From = max(w.From, 1) // the client takes 0 for "from now on"
-			}
 			w.Patience = env.timeout
 			w.Begun = func() { fmt.Fprintln(env.stderr, "watching; Ctrl-C ends it") }
 			for e, err := range c.Watch(cmd.Context(), w) {
