@@ -32,6 +32,8 @@ type Config struct {
 	SignRequest func(*http.Request)
 	// Permissions is short, and equal on all nodes that use the same permissions; "": there are none.
 	Permissions func() string
+	// PermissionsRejected says why the permissions file on disk is not in use. It is nil without such a file.
+	PermissionsRejected func() error
 	// RaftSecret has to be the same on all nodes. Others are turned away from the Raft port; "":
 	// whoever knows the cluster's id is let in.
 	RaftSecret string
@@ -45,6 +47,8 @@ type Config struct {
 
 	// MemoryUse is how much memory data takes, and how much it may take; limit 0: any.
 	MemoryUse func() (used, limit uint64)
+	// MeasureMemory brings MemoryUse up to date, which is expensive; nil: it always is.
+	MeasureMemory func()
 
 	MaxInFlightBytes int64 // commands that the leader has handed to Raft and not seen end
 	MaxLeases        int   // live and ended

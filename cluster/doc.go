@@ -44,11 +44,12 @@
 // Requests:
 //
 //	propose.go     a command on its way through the log; gate.go which of them go first
-//	quota.go       what the leader refuses because the cluster is full
+//	quota.go       what the leader refuses because the cluster is full; memory.go how it counts memory
+//	limits.go      each limit, its use and its way out; condition.go what a node reports of limits and files
 //	shared.go      many requests in one entry: renewals.go, writes.go
 //	acquire.go     an acquisition; waits.go those that wait, and clients that have gone
 //	reads.go       linearizable and stale reads
 //	leadership.go  whether this node leads; leader.go what it does then; clock.go the cluster clock
 //	watch.go       watchers of events (package feed)
-//	restore.go     taking a backup, and putting one in the place of what is served
+//	restore.go     taking a backup, and putting one in the place of what is served; restoreroom.go whether it fits
 package cluster

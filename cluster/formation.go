@@ -38,6 +38,8 @@ type PeerStatus struct {
 	Removed bool `json:"removed,omitempty"`
 	// Permissions is as in Config.
 	Permissions string `json:"permissions,omitempty"`
+	// Condition is nil from a node of version 0.1.0.
+	Condition *Condition `json:"condition,omitempty"`
 }
 
 const (
@@ -57,7 +59,7 @@ func (ms *membership) PeerStatus() PeerStatus {
 	f := PeerStatus{
 		Name: id.Name, ID: id.ID, RaftAddr: ms.cfg.advertiseRaft(), HTTPAddr: ms.cfg.HTTPAddr,
 		ClusterID: id.ClusterID, Index: s.Index, LastContactMS: s.LastContact.Milliseconds(),
-		Unfit: ms.unfitness() != "", Removed: s.Removed, Permissions: ms.cfg.Permissions(),
+		Unfit: ms.unfitness() != "", Removed: s.Removed, Permissions: ms.cfg.Permissions(), Condition: ms.condition(),
 	}
 	if s.Removed {
 		return f

@@ -5,27 +5,26 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"fencepost/cluster/backup"
-	"fencepost/fsm"
 )
 
 // gauges tell, at the time of a scrape, how many more nodes may fail and how full this one is.
 type gauges struct {
-	node                  *Node
-	spare, used, diskFree *prometheus.Desc
+	node                      *Node
+	spare, rejected, diskFree *prometheus.Desc
 }
 
 func newGauges(n *Node) *gauges {
 	return &gauges{
 		node:     n,
 		spare:    prometheus.NewDesc("fencepost_spare_voters", "How many more voters may fail before the cluster stops. Only the leader tells it.", nil, nil),
-		used:     prometheus.NewDesc("fencepost_limit_used_ratio", "How much of a limit is used, from 0 to 1. The label is the flag that sets the limit.", []string{"limit"}, nil),
+		rejected: prometheus.NewDesc("fencepost_file_rejected", "1 while this node cannot reload its permissions or TLS files, and keeps the last good version.", []string{"use"}, nil),
 		diskFree: prometheus.NewDesc("fencepost_disk_free_bytes", "Room on the file system of this node's data directory.", nil, nil),
 	}
 }
 
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
 	ch <- g.spare
-	ch <- g.used
+	ch <- g.rejected
 	ch <- g.diskFree
 }
 
@@ -40,22 +39,32 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	if free, known := backup.DiskFree(n.cfg.DataDir); known {
 		gauge(g.diskFree, float64(free))
 	}
-	var counts fsm.Counts
-	n.machine.view(func(s *fsm.State) { counts = s.Counts() })
-	memory, memoryLimit := n.cfg.MemoryUse()
-	for _, l := range [...]struct {
-		flag        string
-		used, limit uint64
-	}{
-		{"max-leases", uint64(counts.Leases), uint64(n.cfg.MaxLeases)},
-		{"max-data-bytes", counts.DataBytes, n.cfg.MaxDataBytes},
-		{"max-requests", uint64(counts.Requests), uint64(n.cfg.MaxRequests)},
-		{"max-waiters", uint64(counts.Waiters), uint64(n.cfg.MaxWaiters)},
-		{"max-watchers", uint64(n.machine.feed.Watchers()), uint64(n.cfg.MaxWatchers)},
-		{"memory-limit", memory, memoryLimit},
-	} {
-		if l.limit > 0 {
-			gauge(g.used, float64(l.used)/float64(l.limit), l.flag)
+	for _, f := range n.reloadedFiles() {
+		rejected := 0.0
+		if f.Rejected != "" {
+			rejected = 1
+		}
+		gauge(g.rejected, rejected, f.Use)
+	}
+}
+
+// UsageCollector reports limits as fencepost_limit_used_ratio.
+func UsageCollector(usages func() []Usage) prometheus.Collector {
+	return &usageGauges{usages, prometheus.NewDesc("fencepost_limit_used_ratio",
+		"How much of a limit is used, from 0 to 1. The label is the flag that sets the limit.", []string{"limit"}, nil)}
+}
+
+type usageGauges struct {
+	usages func() []Usage
+	desc   *prometheus.Desc
+}
+
+func (g *usageGauges) Describe(ch chan<- *prometheus.Desc) { ch <- g.desc }
+
+func (g *usageGauges) Collect(ch chan<- prometheus.Metric) {
+	for _, u := range g.usages() {
+		if u.Max > 0 {
+			ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, float64(u.Used)/float64(u.Max), u.Name)
 		}
 	}
 }

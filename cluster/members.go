@@ -278,7 +278,7 @@ func (ms *membership) Members(ctx context.Context) ([]Member, error) {
 		}
 		if node.Id == status.ID {
 			list[i].Healthy, list[i].AppliedIndex, list[i].LastContact = ms.lead.Ready() == nil, status.Index, status.LastContact
-			list[i].Permissions = ms.cfg.Permissions()
+			list[i].Permissions, list[i].Condition = ms.cfg.Permissions(), ms.condition()
 			continue
 		}
 		wg.Go(func() {
@@ -289,7 +289,7 @@ func (ms *membership) Members(ctx context.Context) ([]Member, error) {
 				return
 			}
 			list[i].AppliedIndex, list[i].LastContact = f.Index, time.Duration(f.LastContactMS)*time.Millisecond
-			list[i].Unfit, list[i].Permissions = f.Unfit, f.Permissions
+			list[i].Unfit, list[i].Permissions, list[i].Condition = f.Unfit, f.Permissions, f.Condition
 			lately := 3 * ms.cfg.Heartbeat
 			list[i].Healthy = s.ID != "" && !f.Unfit && f.LastContactMS <= lately.Milliseconds() &&
 				(!status.IsLeader || mb.transport.IsUpToDate(node.Id, lately)) // else it could not stand in for another

@@ -102,8 +102,9 @@ func newNode(cfg Config) *Node {
 		self: s, leadership: l, requests: q, membership: newMembership(s, l, q), restores: newRestores(s, l, q),
 		unfit: make(chan struct{}, 1),
 	}
+	n.askPeer = func(ctx context.Context, url string) (PeerStatus, error) { return n.peers.ask(ctx, url) }
 	s.metrics.registry.MustRegister(s.expiry()...)
-	s.metrics.registry.MustRegister(newGauges(n))
+	s.metrics.registry.MustRegister(newGauges(n), UsageCollector(s.usages))
 	s.machine = newMachine(q.committed, s.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers))
 	s.closed, n.close = context.WithCancel(context.Background())
 	return n
@@ -121,6 +122,12 @@ func (n *Node) start() {
 	n.wg.Go(func() { n.share(n.closed, n.writes) })
 	n.wg.Go(func() { n.runConfirms(n.closed) })
 	n.wg.Go(func() { n.tendWatches(n.closed) })
+	if n.cfg.MeasureMemory != nil {
+		n.wg.Go(func() { n.watchMemory(n.closed) })
+	}
+	if n.dir != nil {
+		n.wg.Go(func() { n.watchDiskSpace(n.closed) })
+	}
 	if len(n.certificates()) > 0 {
 		n.wg.Go(func() { n.tendCertificates(n.closed) })
 	}

@@ -31,6 +31,7 @@ type requests struct {
 	writes   *shared
 	waits    *waits
 	schema   schema
+	cleanup  cleanupReserve
 }
 
 func newRequests(s *self, l *leadership) *requests {
@@ -205,27 +206,6 @@ var (
 	ErrOverloaded     = errors.New("too much in flight")
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 )
-
-// QuotaError says that something new was refused before the log, because the
-// node that leads has no room for it. Nothing has changed.
-type QuotaError struct {
-	What  string // "leases", "keys", …
-	Limit uint64 // in the unit of What: leases, bytes, requests
-}
-
-func (e *QuotaError) Error() string {
-	return fmt.Sprintf("no room for more %s: the limit is %d", e.What, e.Limit)
-}
-
-// QueueFullError says that a request which would have had to wait was refused
-// before the log, because too many wait already. Nothing has changed.
-type QueueFullError struct {
-	Limit int // of waiters: for one lease, or in all
-}
-
-func (e *QueueFullError) Error() string {
-	return fmt.Sprintf("no room for more waiters: the limit is %d", e.Limit)
-}
 
 // committed is called by the state machine after each entry.
 func (q *requests) committed(term uint64, decided []fsm.Decision) {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"time"
 
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -12,61 +13,94 @@ import (
 // where differing flags would be divergence. What a key has decided already is
 // always answered. What makes room has a reserve of remembered requests to itself.
 //
-// Each new request takes memory, whatever it asks for. So when that runs short, no more are
-// remembered, either. And one principal gets at most half of all leases and requests.
+// When memory runs short, values are refused first and acquisitions later. One principal gets
+// at most half of all leases and requests.
 func (q *requests) checkQuota(c *fsmpb.Command) (refused error) {
 	q.machine.view(func(s *fsm.State) {
-		principal := principalOf(c)
-		counts, use := s.Counts(), s.UseOf(principal)
-		var noRoom error
-		switch used, limit := q.cfg.MemoryUse(); {
-		case limit > 0 && used > limit:
-			noRoom = &QuotaError{"data in memory", limit}
-		case counts.Requests >= q.cfg.MaxRequests:
-			noRoom = &QuotaError{"requests", uint64(q.cfg.MaxRequests)}
-		case use.Requests > q.cfg.MaxRequests/2:
-			noRoom = &QuotaError{"requests of one principal", uint64(q.cfg.MaxRequests / 2)}
-		}
-		full := noRoom != nil
-		reserveFull := q.reserveFull(s, principal)
 		switch op := c.Op.(type) {
 		case *fsmpb.Command_Acquire:
-			a := op.Acquire
-			if _, exists := s.Lease(a.Name); !exists && counts.Leases >= q.cfg.MaxLeases {
-				refused = &QuotaError{"leases", uint64(q.cfg.MaxLeases)}
-			} else if !exists && use.Leases > q.cfg.MaxLeases/2 {
-				refused = &QuotaError{"leases of one principal", uint64(q.cfg.MaxLeases / 2)}
-			} else if err := q.queueFull(s, a, counts.Waiters); err != nil {
-				refused = err
-			} else if full && a.Request != nil {
-				refused = noRoom
-			}
-			if refused != nil && s.Remembers(a.Principal, a.Request) {
-				refused = nil
-			}
+			refused = q.checkAcquire(s, op.Acquire)
 		case *fsmpb.Command_Cancel:
 			// One that overtakes its acquire is remembered.
-			if c := op.Cancel; full && c.Attempt == 0 && !s.Remembers(c.Principal, c.Request) {
-				refused = noRoom
+			if c := op.Cancel; c.Attempt == 0 && !s.Remembers(c.Principal, c.Request) {
+				refused = cmp.Or(q.memoryFull(s), q.requestsFull(s, c.Principal))
 			}
 		case *fsmpb.Command_Write:
-			w := op.Write
-			if overfills(s, w, counts.DataBytes, q.cfg.MaxDataBytes) {
-				refused = &QuotaError{"keys", q.cfg.MaxDataBytes}
-			} else if w.Request != nil && full && (reserveFull || grows(s, w) > 0) {
-				// Without a record it would be applied again when it is repeated (P11).
-				refused = noRoom
-			}
-			if refused != nil && s.Remembers(w.Principal, w.Request) {
-				refused = nil
-			}
+			refused = q.checkWrite(s, op.Write)
 		}
 	})
 	return refused
 }
 
-func principalOf(c *fsmpb.Command) string {
-	return cmp.Or(c.GetAcquire().GetPrincipal(), c.GetCancel().GetPrincipal(), c.GetWrite().GetPrincipal())
+func (q *requests) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
+	refused := cmp.Or(q.leasesFull(s, a), q.queueFull(s, a, s.Counts().Waiters))
+	if refused == nil && a.Request != nil {
+		refused = q.requestsFull(s, a.Principal)
+	}
+	noMemory := q.memoryFull(s)
+	switch {
+	case refused == nil && noMemory == nil, s.Remembers(a.Principal, a.Request):
+		return nil
+	case refused == nil && q.cleanup.admit(s, a.Name):
+		return nil
+	}
+	return cmp.Or(refused, noMemory)
+}
+
+func (q *requests) checkWrite(s *fsm.State, w *fsmpb.Write) error {
+	dataBytes := s.Counts().DataBytes
+	var noRoom *QuotaError
+	if overfills(s, w, dataBytes, q.cfg.MaxDataBytes) {
+		noRoom = &QuotaError{"keys", q.cfg.MaxDataBytes, limitData}
+	} else if used, limit := q.memoryUse(s); limit > 0 && used >= valueMemory(limit) && grows(s, w) > 0 {
+		noRoom = &QuotaError{"values in memory", valueMemory(limit), limitMemory}
+		if used > limit {
+			noRoom = &QuotaError{"data in memory", limit, limitMemory}
+		}
+	}
+	noRecord := q.requestsFull(s, w.Principal)
+	switch {
+	case noRoom == nil && noRecord == nil, s.Remembers(w.Principal, w.Request):
+		return nil
+	case noRoom != nil:
+		q.refusedValue.Store(&refusedValue{noRoom.name, time.Now(), dataBytes})
+		return noRoom
+	case w.Request != nil && (q.reserveFull(s, w.Principal) || grows(s, w) > 0):
+		return noRecord // without a record it would be applied again when it is repeated (P11)
+	}
+	return nil
+}
+
+func (q *requests) memoryFull(s *fsm.State) error {
+	if used, limit := q.memoryUse(s); used > limit {
+		return &QuotaError{"data in memory", limit, limitMemory}
+	}
+	return nil
+}
+
+// principalShare is how much of a limit one principal gets. It is refused once it has more than half.
+func principalShare(limit int) int { return limit/2 + 1 }
+
+func (q *requests) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
+	_, exists := s.Lease(a.Name)
+	switch most := q.cfg.MaxLeases; {
+	case exists:
+	case s.Counts().Leases >= most:
+		return &QuotaError{"leases", uint64(most), limitLeases}
+	case s.UseOf(a.Principal).Leases >= principalShare(most):
+		return &QuotaError{"leases of one principal", uint64(principalShare(most)), limitPrincipalLeases}
+	}
+	return nil
+}
+
+func (q *requests) requestsFull(s *fsm.State, principal string) error {
+	switch most := q.cfg.MaxRequests; {
+	case s.Counts().Requests >= most:
+		return &QuotaError{"requests", uint64(most), limitRequests}
+	case s.UseOf(principal).Requests >= principalShare(most):
+		return &QuotaError{"requests of one principal", uint64(principalShare(most)), limitPrincipalRequests}
+	}
+	return nil
 }
 
 // canRemember says that there is room for the outcome of a release under its key.
@@ -89,10 +123,10 @@ func (q *requests) queueFull(s *fsm.State, a *fsmpb.Acquire, waiters int) error 
 		return nil
 	}
 	if s.QueueLength(a.Name) >= q.cfg.MaxQueue {
-		return &QueueFullError{q.cfg.MaxQueue}
+		return &QueueFullError{q.cfg.MaxQueue, limitQueue}
 	}
 	if waiters >= q.cfg.MaxWaiters {
-		return &QueueFullError{q.cfg.MaxWaiters}
+		return &QueueFullError{q.cfg.MaxWaiters, limitWaiters}
 	}
 	return nil
 }

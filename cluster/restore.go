@@ -66,6 +66,7 @@ type restores struct {
 	backups   chan struct{}    // a place for each backup that is being written
 	diskFree  backup.FreeSpace // nil: what the file system says
 	wall      func() time.Time // the wall clock
+	askPeer   func(ctx context.Context, url string) (PeerStatus, error)
 }
 
 func newRestores(s *self, l *leadership, q *requests) *restores {
@@ -142,13 +143,13 @@ func (rs *restores) mayRestore(ctx context.Context, s *backup.Spool, o *RestoreO
 	if h.ClusterId != rs.identity().ClusterID && !o.Force {
 		return fmt.Errorf("%w, %s, and this is %s", ErrForeignBackup, h.ClusterId, rs.identity().ClusterID)
 	}
-	if h.DataBytes > rs.cfg.MaxDataBytes {
-		return &QuotaError{"keys", rs.cfg.MaxDataBytes}
-	}
 	if o.Request != nil && counts.Requests >= rs.cfg.MaxRequests {
-		return &QuotaError{"requests", uint64(rs.cfg.MaxRequests)}
+		return &QuotaError{"requests", uint64(rs.cfg.MaxRequests), limitRequests}
 	}
-	return tooFar
+	if tooFar != nil {
+		return tooFar
+	}
+	return rs.checkRoom(ctx, mb, s)
 }
 
 // stage brings the keys of a backup into the state, beside those that are served.

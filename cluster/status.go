@@ -23,6 +23,7 @@ type self struct {
 	metrics *metrics
 	machine *machine
 	started time.Time
+	headroom
 
 	member  atomic.Pointer[member] // nil until it is of a cluster
 	removed atomic.Bool            // the cluster does not have it any more, for good
@@ -34,6 +35,13 @@ type self struct {
 	dir  *datadir.Dir // nil in simulations
 	idMu sync.Mutex   // guards id
 	id   datadir.Identity
+}
+
+// headroom is what a node keeps track of to say how full it is.
+type headroom struct {
+	memory        memoryBaseline
+	refusedValue  atomic.Pointer[refusedValue] // nil: none so far
+	diskFreeBytes atomic.Pointer[uint64]       // nil: unknown
 }
 
 // Status is what a node knows of itself and the cluster without asking anybody.
@@ -62,7 +70,8 @@ type Member struct {
 	Unfit                                 bool   // it should not lead, as it says or its certificate shows; not healthy then
 	AppliedIndex                          uint64 // public; 0: unknown
 	LastContact                           time.Duration
-	Permissions                           string // as in Config; "": none, or unknown
+	Permissions                           string     // as in Config; "": none, or unknown
+	Condition                             *Condition // nil: unknown
 }
 
 // Reply is the outcome of a proposal.

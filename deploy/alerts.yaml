@@ -40,6 +40,14 @@ groups:
         annotations:
           summary: The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
           runbook_url: docs/operations/tls.md#expired-certificates
+      - alert: FencepostFileRejected
+        # A certificate and its key are replaced one after the other, so a short mismatch is normal.
+        expr: fencepost_file_rejected == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} can't reload its {{ $labels.use }} files. Revoked credentials may still work, and a restart may fail."
+          runbook_url: docs/operations/runbook.md#a-changed-file-is-rejected
 
       # These can wait until the morning.
       - alert: FencepostNodeDown

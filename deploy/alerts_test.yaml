@@ -40,6 +40,22 @@ tests:
         exp_samples:
           - {labels: '{alertname="FencepostQueueStuck", severity="warning"}', value: 1}
 
+  - name: a permissions file that is rejected and later repaired, beside a certificate that is being replaced
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_file_rejected{job="fencepost", instance="n1", use="permissions"}', values: '0x4 1x9 0x9'}
+      - {series: 'fencepost_file_rejected{job="fencepost", instance="n1", use="raft"}', values: '0x7 1 0x15'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: FencepostFileRejected}
+      - eval_time: 8m
+        alertname: FencepostFileRejected
+        exp_alerts:
+          - exp_labels: {severity: critical, job: fencepost, instance: n1, use: permissions}
+            exp_annotations:
+              summary: n1 can't reload its permissions files. Revoked credentials may still work, and a restart may fail.
+              runbook_url: docs/operations/runbook.md#a-changed-file-is-rejected
+      - {eval_time: 15m, alertname: FencepostFileRejected}
+
   - name: each alert, for its cause
     interval: 1m
     input_series:

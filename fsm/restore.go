@@ -21,12 +21,13 @@ type staging struct {
 	tombstones *btree.BTreeG[due]
 	sum        uint64 // of the hashes of keys
 	dataBytes  uint64
+	owners     owners
 }
 
 func newStaging(id string, backupIndex, ttlMS, deadlineMS uint64) *staging {
 	return &staging{
 		id: id, backupIndex: backupIndex, ttlMS: ttlMS, deadlineMS: deadlineMS,
-		keys: newKeys(), tombstones: newDueTree(),
+		keys: newKeys(), tombstones: newDueTree(), owners: owners{},
 	}
 }
 
@@ -85,6 +86,7 @@ func (g *staging) add(records []*fsmpb.KeyRecord) (field string) {
 // put adds a key that is not there yet.
 func (g *staging) put(k *Key) {
 	g.keys.Set(k.Key, k)
+	g.owners.replace(nil, k)
 	g.sum += k.digest()
 	g.dataBytes += k.bytes()
 	if !k.Present {
@@ -135,6 +137,7 @@ func (s *State) restoreCommit(c *fsmpb.RestoreCommit) *fsmpb.Outcome {
 		return invalid("above")
 	}
 	s.keys, s.tombstones, s.keySum, s.dataBytes = g.keys, g.tombstones, g.sum, g.dataBytes
+	s.owners = g.owners
 	s.staging = nil
 	s.event(Event{Kind: EventRestored})
 	o := &fsmpb.Outcome{}

@@ -82,7 +82,9 @@ type State struct {
 	queues     *btree.Map[string, queue]  // of the names that somebody waits for
 	ready      *btree.BTreeG[due]         // heads that can be granted, by ticket
 	held       int
-	uses       map[string]Use // by principal
+	uses       map[string]Use     // by principal
+	principals *btree.Set[string] // the keys of uses, in order
+	owners     owners
 	dataBytes  uint64
 	sum        uint64 // of the hashes of all records but keys; see digest.go
 	keySum     uint64 // of those
@@ -110,6 +112,8 @@ func New() *State {
 		queues:     btree.NewMap[string, queue](0),
 		ready:      newDueTree(),
 		uses:       map[string]Use{},
+		principals: new(btree.Set[string]),
+		owners:     owners{},
 	}
 }
 
@@ -144,11 +148,15 @@ func (s *State) use(principal string, leases, requests int) {
 	if principal == "" {
 		return
 	}
-	u := s.uses[principal]
+	u, known := s.uses[principal]
+	if !known {
+		s.principals.Insert(principal)
+	}
 	u.Leases += leases
 	u.Requests += requests
 	if s.uses[principal] = u; u == (Use{}) {
 		delete(s.uses, principal)
+		s.principals.Delete(principal)
 	}
 }
 
@@ -347,6 +355,7 @@ func (s *State) setKey(key string, k *Key) {
 // replaceKey is setKey for a caller that has read the old record already; nil: there was none.
 func (s *State) replaceKey(key string, old, k *Key) {
 	s.keys.Set(key, k)
+	s.owners.replace(old, k)
 	if old != nil {
 		s.keySum -= old.digest()
 		s.dataBytes -= old.bytes()

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"strconv"
 	"sync"
+	"time"
 
 	"golang.org/x/time/rate"
 
@@ -18,6 +19,9 @@ type clients struct {
 	mu    sync.Mutex // guards what follows
 	open  map[string]int
 	rates map[string]*rate.Limiter
+
+	throttled   string // the client that last exceeded its rate
+	throttledAt time.Time
 }
 
 func newClients() *clients {
@@ -49,7 +53,14 @@ func (x *exchange) withinRate() bool {
 	if (x.keepsLeases() || l.Tokens() > float64(most)) && l.Allow() {
 		return true
 	}
-	return x.refuse(wire.CodeTooManyRequests, "more than "+strconv.Itoa(most)+" requests a second: see --max-client-rate")
+	x.h.clients.noteThrottled(x.client())
+	return x.refuse(wire.CodeTooManyRequests, "more than "+strconv.Itoa(most)+" requests a second: send fewer, or raise --max-client-rate")
+}
+
+func (c *clients) noteThrottled(client string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.throttled, c.throttledAt = client, time.Now()
 }
 
 // keepsLeases says whether the request renews leases or gives them back.
@@ -83,7 +94,7 @@ func (x *exchange) stay() (end func(), ok bool) {
 	}
 	c, client, most := x.h.clients, x.client(), x.h.limits.ClientOpen
 	if !c.add(client, most) {
-		return nil, x.refuse(wire.CodeTooManyRequests, "this client has "+strconv.Itoa(most)+" watches and waiting requests at this node: see --max-client-open")
+		return nil, x.refuse(wire.CodeTooManyRequests, "this client has "+strconv.Itoa(most)+" watches and waiting requests at this node: close some, use another node, or raise --max-client-open")
 	}
 	return func() { c.remove(client) }, true
 }

@@ -51,6 +51,7 @@ func (x *exchange) cluster() {
 			Healthy: m.Healthy, AppliedIndex: m.AppliedIndex, LastContactMS: milliseconds(m.LastContact), Version: m.Version,
 			Permissions: m.Permissions,
 		})
+		x.addCondition(&c, m)
 	}
 	x.ok(c)
 }
@@ -116,4 +117,8 @@ func checkAddress(field, s string) *invalidField {
 
 // formation answers GET /v1/cluster/formation, for nodes that look for their
 // cluster.
-func (x *exchange) formation() { x.ok(x.h.node.PeerStatus()) }
+func (x *exchange) formation() {
+	s := x.h.node.PeerStatus()
+	s.Condition = x.h.withClientUsages(s.Condition)
+	x.ok(s)
+}

@@ -88,13 +88,13 @@ func (x *exchange) failed(err error, mutation bool) {
 	case errors.As(err, &older):
 		x.refuse(wire.CodeNotReady, older.Error())
 	case errors.As(err, &quota):
-		x.refuse(wire.CodeQuotaReached, quota.Error())
+		x.refuse(wire.CodeQuotaReached, err.Error())
 	case errors.As(err, &queue):
 		x.refuse(wire.CodeQueueFull, queue.Error())
 	case errors.As(err, &compacted):
 		x.problem(&wire.Problem{Code: wire.CodeCompacted, Oldest: compacted.Oldest, Detail: compactedDetail(compacted.Oldest)})
 	case errors.Is(err, feed.ErrTooManyWatchers):
-		x.refuse(wire.CodeTooManyRequests, "this node serves as many watches as it may; another node may have room")
+		x.refuse(wire.CodeTooManyRequests, "this node serves as many watches as it may: close watches, use another node, or raise --max-watchers")
 	case errors.Is(err, cluster.ErrTooManyBackups):
 		x.refuse(wire.CodeTooManyRequests, err.Error()+"; another node may have room")
 	case errors.Is(err, cluster.ErrNameInUse):

@@ -68,7 +68,7 @@ func (x *exchange) restore() {
 		defer func() { <-x.h.uploads }()
 	default:
 		x.w.Header().Set("Connection", "close")
-		x.refuse(wire.CodeTooManyRequests, "this node takes as many uploads as it may")
+		x.refuse(wire.CodeTooManyRequests, "this node takes as many uploads as it may: wait until one of them has ended")
 		return
 	}
 	x.streamed, x.patience = true, restorePatience
@@ -133,10 +133,18 @@ func (x *exchange) notSpooled(err, broken error) {
 		x.failed(err, true)
 	case errors.As(err, &large):
 		x.w.Header().Set("Connection", "close") // the rest of it is not read
-		x.problem(&wire.Problem{Code: wire.CodeTooLarge, Field: "body", LimitBytes: uint64(large.Limit), Detail: "the backup is larger than the data quota allows"})
+		detail := "the backup is larger than --max-data-bytes allows, and nothing was changed"
+		if large.DataBytes > 0 {
+			detail += fmt.Sprintf(". Every node needs --max-data-bytes %d or more", large.DataBytes)
+		}
+		x.problem(&wire.Problem{Code: wire.CodeTooLarge, Field: "body", LimitBytes: uint64(large.Limit), Detail: detail})
 	case errors.Is(err, backup.ErrDiskFull):
 		x.w.Header().Set("Connection", "close")
-		x.refuse(wire.CodeQuotaReached, err.Error()+": nothing was changed")
+		need := fmt.Sprintf("%d MiB", backup.DiskNeeded(uint64(max(x.r.ContentLength, 0)))>>20+1)
+		if x.r.ContentLength < 0 {
+			need += " plus twice the size of the backup"
+		}
+		x.refuse(wire.CodeQuotaReached, fmt.Sprintf("%v: nothing was changed. Node %s needs %s free on the disk of its --data-dir", err, x.status.Name, need))
 	case errors.Is(broken, os.ErrDeadlineExceeded):
 		x.w.Header().Set("Connection", "close")
 		x.invalid("body", "did not arrive at the least rate of 1 KiB/s")

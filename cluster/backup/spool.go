@@ -24,7 +24,10 @@ var ErrDiskFull = errors.New("the data directory's disk is almost full")
 
 // TooLargeError says that a backup is larger than what this node's data quota
 // leaves room for.
-type TooLargeError struct{ Limit int64 }
+type TooLargeError struct {
+	Limit     int64
+	DataBytes uint64 // what its header says that it needs of the quota; 0: unknown
+}
 
 func (e *TooLargeError) Error() string {
 	return fmt.Sprintf("the backup is larger than %d bytes", e.Limit)
@@ -32,8 +35,9 @@ func (e *TooLargeError) Error() string {
 
 // Spool is an uploaded backup on this node's disk, which has been verified whole.
 type Spool struct {
-	Backup *fsm.Backup
-	file   *os.File // nil: see VerifyOnly
+	Backup      *fsm.Backup
+	MemoryBytes uint64   // an estimate of what its keys take in a node; 0 unless Kept
+	file        *os.File // nil: see VerifyOnly
 }
 
 // VerifyOnly reads an upload to its end and keeps nothing of it.
@@ -51,6 +55,12 @@ func (s *Spool) Kept() bool { return s.file != nil }
 // FreeSpace is how many bytes an ordinary process may still write to the file system of a
 // directory; false: not known.
 type FreeSpace func(dir string) (bytes uint64, known bool)
+
+// DiskNeeded is the free space that a node needs to restore a backup of this size: for the log, for
+// the upload or the next snapshot, and a reserve.
+func DiskNeeded(backupBytes uint64) uint64 {
+	return backupBytes + max(backupBytes, spoolStep) + spoolReserve
+}
 
 // NewSpool writes an upload of at most limit bytes to a directory, and verifies it to the last
 // byte. A nil free asks the file system. Errors are a *TooLargeError or ErrDiskFull, or wrap
@@ -71,7 +81,11 @@ func NewSpool(dir string, limit int64, upload io.Reader, free FreeSpace) (*Spool
 	if err := s.fill(upload, limit, room); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	if s.Backup, err = s.read(nil); err != nil {
+	measure := func(k *fsmpb.KeyRecord) error {
+		s.MemoryBytes += fsm.KeyMemoryBytes(k)
+		return nil
+	}
+	if s.Backup, err = s.read(measure); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	// Its entries go into the log, and with the spool gone, into a snapshot.
@@ -90,7 +104,8 @@ func (s *Spool) fill(upload io.Reader, limit int64, room func(bytes int64) bool)
 		}
 		n, err := io.CopyN(s.file, upload, spoolStep)
 		if size += n; size > limit {
-			return &TooLargeError{limit}
+			header, _ := fsm.PeekBackup(io.NewSectionReader(s.file, 0, size)) // nil: it is no backup
+			return &TooLargeError{limit, header.GetDataBytes()}
 		}
 		if err == io.EOF {
 			return nil

@@ -27,6 +27,8 @@ const (
 	lookEvery = 2 * time.Second
 	// lookBound is how long a handshake waits for that: files can be on another machine.
 	lookBound = 500 * time.Millisecond
+	// hungAfter is how long reading the files may take before they count as unreadable.
+	hungAfter = 10 * time.Second
 )
 
 // Files are PEM files.
@@ -53,7 +55,9 @@ type Source struct {
 	Options
 	refused refusals
 
-	current atomic.Pointer[set]
+	current  atomic.Pointer[set]
+	rejected atomic.Pointer[error]     // the result of the last reload; nil: there was none
+	reading  atomic.Pointer[time.Time] // when the running reload began; nil: none runs
 
 	looking sync.Mutex // held while they are looked at, and nobody waits for it; guards what follows
 	looked  time.Time
@@ -104,6 +108,17 @@ func Open(f Files, o Options) (*Source, error) {
 // calls it by itself.
 func (s *Source) Look() { s.look() }
 
+// Rejected says why the files on disk are not the ones in use; nil: they are.
+func (s *Source) Rejected() error {
+	if began := s.reading.Load(); began != nil && s.Now().Sub(*began) > hungAfter {
+		return fmt.Errorf("reading %s, its key or its CA has taken more than %s", s.files.Cert, hungAfter)
+	}
+	if err := s.rejected.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
 func (s *Source) look() *set {
 	have := s.current.Load()
 	if !s.looking.TryLock() {
@@ -115,10 +130,12 @@ func (s *Source) look() *set {
 		return have
 	}
 	s.looked = now
+	s.reading.Store(&now)
 	read := make(chan struct{})
 	go func() {
 		defer close(read)
 		defer s.looking.Unlock()
+		defer s.reading.Store(nil)
 		s.update(have, now)
 	}()
 	late := time.NewTimer(lookBound)
@@ -151,6 +168,7 @@ func (s *Source) update(have *set, now time.Time) {
 // can be used, which it says once.
 func (s *Source) readAnew(have *set, now time.Time) (*set, error) {
 	raw, err := s.files.read()
+	defer func() { s.rejected.Store(&err) }()
 	var next *set
 	if err == nil {
 		if equal(raw, have.raw) {

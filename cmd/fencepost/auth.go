@@ -234,6 +234,7 @@ func usePermissions(ctx context.Context, path string, cfg *cluster.Config, secur
 	}
 	go s.Run(ctx)
 	cfg.SignRequest = func(r *http.Request) { httpapi.SignNode(s, r) }
+	cfg.PermissionsRejected = s.Rejected
 	cfg.RaftSecret = s.Policy().NodeSecret
 	cfg.Permissions = func() string { return s.Policy().Digest() }
 	return s, nil

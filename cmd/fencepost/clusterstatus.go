@@ -25,7 +25,11 @@ func newStatusCommand(env *environment) *cobra.Command {
 The first line says how many more nodes may fail. Only nodes count that are up and
 have caught up with the leader. The command exits with 0 if a majority of the voters
 is ready, and with 3 if not (NO QUORUM, or STARTING before a new cluster has formed),
-so a script can use it as a health check.`,
+so a script can use it as a health check.
+
+It begins with ATTENTION instead of OK if a limit is reached, or if a node has rejected
+its changed permissions or TLS files. The next lines say what to do; the exit code stays 0.
+The last table shows each limit for the node where it is fullest.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, ctx, done, err := env.connect(cmd.Context())
 			if err != nil {
@@ -89,6 +93,9 @@ func (e *environment) stillMembers(ctx context.Context, removed *wire.Cluster) (
 // printStatus begins with the sentence that a person on call looks for.
 func printStatus(env *environment, s *wire.Cluster, health string) error {
 	fmt.Fprintln(env.stdout, health)
+	for _, line := range statusWarnings(s) {
+		fmt.Fprintln(env.stdout, printable(line))
+	}
 	leader := s.Leader
 	if leader == "" {
 		leader = "none"
@@ -111,7 +118,10 @@ func printStatus(env *environment, s *wire.Cluster, health string) error {
 		}
 		rows = append(rows, []string{n.Name, n.Role, nodeState(n), behind, contact, n.HTTPAddr, n.RaftAddr, n.Version})
 	}
-	return env.table(rows...)
+	if err := env.table(rows...); err != nil {
+		return err
+	}
+	return printLimits(env, s)
 }
 
 // otherPermissions names the nodes whose permissions are not the leader's. An old file on one node
@@ -183,6 +193,8 @@ func health(s *wire.Cluster) (text string, quorum bool) {
 		text = fmt.Sprintf("NO QUORUM: %d of %d voters are ready, %d answer", up, voters, answer)
 	case len(down) > 0:
 		text = fmt.Sprintf("DEGRADED: %d of %d voters are up, not %s", up, voters, strings.Join(down, ", "))
+	case needsAttention(s):
+		text = fmt.Sprintf("ATTENTION: %d of %d voters are up", up, voters)
 	}
 	if spare > 0 {
 		text += fmt.Sprintf("; %d more may fail", spare)

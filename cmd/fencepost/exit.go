@@ -210,6 +210,8 @@ func adviceOn(cmd *cobra.Command, e *client.Error) string {
 		return "Nothing was changed. If that is what you want, add --force to replace the keys of this cluster with the other one's."
 	case e.Code == wire.CodeTokenRequired:
 		return "Every write needs --token with the number that 'fencepost acquire NAME -o token' prints."
+	case e.Code == wire.CodeQuotaReached:
+		return "This request changed nothing. Make room or raise the limit, and try again; 'fencepost cluster status' shows what is full."
 	case e.Status == 429:
 		return "This request changed nothing. Wait a little and try again; 'fencepost cluster status' and the metrics show what is full."
 	case e.Status == 401:

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -59,7 +60,7 @@ all of them have started.`,
 			if err != nil {
 				return err
 			}
-			cfg.Logger, cfg.Version, cfg.MemoryUse = log, version, memoryUse
+			cfg.Logger, cfg.Version, cfg.MemoryUse, cfg.MeasureMemory = log, version, memoryUse, runtime.GC
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			listen := cfg.HTTPAddr
@@ -102,7 +103,7 @@ all of them have started.`,
 	numberFlag(f, &cfg.SnapshotEntries, "snapshot-entries", 1, wire.MaxNumber, "compact the log after half to all of this many entries; checked every 5s")
 	numberFlag(f, &cfg.SnapshotBytes, "snapshot-bytes", 1, wire.MaxNumber, "compact the log after this many bytes, or three times the size of the last snapshot if that is more")
 	numberFlag(f, &cfg.TrailingEntries, "trailing-entries", 0, wire.MaxNumber, "entries that a compaction leaves in the log: at least 256, and beyond those at most 32 MiB or the size of the snapshot")
-	numberFlag(f, &cfg.MaxLeases, "max-leases", 1, maxCount, "maximum number of leases")
+	numberFlag(f, &cfg.MaxLeases, "max-leases", 1, maxCount, "maximum number of leases, including those that ended in the last ten minutes")
 	numberFlag(f, &cfg.MaxDataBytes, "max-data-bytes", 1, wire.MaxNumber, "maximum size of all keys and values, in bytes")
 	numberFlag(f, &cfg.MaxRequests, "max-requests", 1, maxCount, "requests remembered for their Idempotency-Key, besides 100,000 deletes and releases")
 	numberFlag(f, &cfg.MaxQueue, "max-queue", 0, maxCount, "maximum number of waiters for one lease")
@@ -112,7 +113,7 @@ all of them have started.`,
 	numberFlag(f, &limits.ClientOpen, "max-client-open", 1, maxCount, "watches and waiting requests at a time of one client: a principal, or else an address")
 	numberFlag(f, &limits.ClientRate, "max-client-rate", 0, maxCount, "requests a second of one client; 0: any number")
 	numberFlag(f, &cfg.WatchHistory, "watch-history", 1, maxCount, "events that are kept to resume a watch, and as many renewals; fewer if they average more than 1 KiB")
-	f.StringVar(&memoryLimit, "memory-limit", "", "try to use no more memory than this, such as 512MiB; without it, 90 % of the control group's limit")
+	f.StringVar(&memoryLimit, "memory-limit", "", "try to use no more memory than this, such as 512MiB: values are refused at 60 % of it, leases at 75 %; without it, 90 % of the control group's limit")
 	f.StringVar(&secure.clientCA, "tls-client-ca", "", "PEM file with CA certificates; every client of the API, other nodes too, then needs a certificate signed by one of these CAs")
 	f.StringVar(&secure.raftCert, "raft-tls-cert", "", "PEM file of this node's certificate for Raft")
 	f.StringVar(&secure.raftKey, "raft-tls-key", "", "PEM file of its key")

@@ -18,6 +18,9 @@ import (
 // reloadEvery is how often a changed file is looked for.
 const reloadEvery = 2 * time.Second
 
+// hungAfter is how long reading the file may take before it counts as unreadable.
+const hungAfter = 10 * time.Second
+
 // Load reads a policy file. All that is wrong with it is in the error.
 func Load(path string) (*Policy, error) {
 	f, err := os.Open(path)
@@ -55,20 +58,24 @@ func New() *Policy {
 
 // A Source is the policy of a file, as it is now. A nil Source is a cluster that is open to all.
 type Source struct {
-	path    string
-	log     hclog.Logger
-	now     atomic.Pointer[Policy]
-	changed time.Time // of the file that is in use
-	told    string    // the last error
+	path     string
+	log      hclog.Logger
+	now      atomic.Pointer[Policy]
+	rejected atomic.Pointer[error]     // the result of the last reload; nil: there was none
+	reading  atomic.Pointer[time.Time] // when the running reload began; nil: none runs
+	secret   string                    // node_secret at the start, which Raft keeps using
+	version  string                    // of the file that is in use
+	told     string                    // the last error
 }
 
 // Open reads the file. Run keeps up with its changes.
 func Open(path string, log hclog.Logger) (*Source, error) {
+	version := versionOf(path) // first, so that a change during Load is noticed later
 	p, err := Load(path)
 	if err != nil {
 		return nil, err
 	}
-	s := &Source{path: path, log: log, changed: changeOf(path)}
+	s := &Source{path: path, log: log, secret: p.NodeSecret, version: version}
 	s.now.Store(p)
 	return s, nil
 }
@@ -91,29 +98,54 @@ func (s *Source) Run(ctx context.Context) {
 	}
 }
 
+// Rejected says why the file on disk is not in use, or not all of it; nil: it is.
+func (s *Source) Rejected() error {
+	if began := s.reading.Load(); began != nil && time.Since(*began) > hungAfter {
+		return fmt.Errorf("reading %s has taken more than %s", s.path, hungAfter)
+	}
+	if err := s.rejected.Load(); err != nil && *err != nil {
+		return *err
+	}
+	if s.Policy().NodeSecret != s.secret {
+		return fmt.Errorf("%s: node_secret has changed, but Raft keeps the old one: change it back, or stop all nodes and start them again. The rest of the file is in use", s.path)
+	}
+	return nil
+}
+
 func (s *Source) reload() {
-	changed := changeOf(s.path)
-	if changed.Equal(s.changed) {
+	s.reading.Store(new(time.Now()))
+	defer s.reading.Store(nil)
+	version := versionOf(s.path)
+	if version != "" && version == s.version && s.told == "" {
 		return
 	}
 	p, err := Load(s.path)
+	defer s.rejected.Store(&err) // last: the warning must not clear while the old policy is in use
 	if err != nil {
 		if s.told != err.Error() {
 			s.log.Error("the changed permissions are not valid, so the old ones stay", "error", err)
 		}
 		s.told = err.Error()
-		return // and try again: what was wrong may be the file's mode
+		return
 	}
-	s.changed, s.told = changed, ""
+	s.version, s.told = version, ""
 	s.now.Store(p)
 	s.log.Info("the permissions were read anew", "principals", len(p.Principals))
+	if p.NodeSecret != s.secret {
+		s.log.Error("node_secret has changed, but Raft keeps the old one until this node is restarted")
+	}
 }
 
-// changeOf is when a file was changed; zero if that is not known.
-func changeOf(path string) time.Time {
+// versionOf identifies the content and mode of a file; "": it can't be read. The modification time
+// would miss chmod, chown and 'cp -p'.
+func versionOf(path string) string {
 	info, err := os.Stat(path)
 	if err != nil {
-		return time.Time{}
+		return ""
 	}
-	return info.ModTime()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return ""
+	}
+	return info.Mode().String() + Hash(string(text))
 }

@@ -18,6 +18,37 @@ type Cluster struct {
 	FloorLease *FloorLease `json:"floor_lease,omitzero"`
 	// The cluster no longer has the node that answers, so nothing else here is current.
 	Removed bool `json:"removed,omitzero"`
+	// Of each node that answers.
+	Limits []Limit `json:"limits,omitzero"`
+	// Absent if all nodes that answer use their files as they are on disk.
+	RejectedFiles []RejectedFile `json:"rejected_files,omitzero"`
+}
+
+// Limit is how much of one limit a node uses.
+type Limit struct {
+	Node string `json:"node"`
+	// The server flag that sets it, such as max-leases. For one principal's share, " per principal" follows.
+	Name string `json:"name"`
+	// What is counted, such as bytes or leases.
+	Unit string `json:"unit"`
+	Used uint64 `json:"used"`
+	// Where refusals begin. For memory-limit, that is 60% of the flag.
+	Max uint64 `json:"max"`
+	// The limit is reached, or has just refused a request.
+	Full bool `json:"full"`
+	// The lease, principal or client that uses this much, if each has the limit. Only for admins.
+	By string `json:"by,omitzero"`
+	// What to do, for people. Present if the limit is full, or 80% of it is used.
+	Remedy string `json:"remedy,omitzero"`
+}
+
+// RejectedFile is a file that a node cannot reload. The node keeps the last good version.
+type RejectedFile struct {
+	Node string `json:"node"`
+	// What the file is for: permissions, or the TLS of http or raft.
+	Use string `json:"use"`
+	// For people. Only for admins.
+	Reason string `json:"reason,omitzero"`
 }
 
 // Caller is the answer to GET /v1/whoami. Names are allowed by what they begin with: "" is all of them.

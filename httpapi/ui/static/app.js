@@ -8,6 +8,7 @@ import { Nodes } from './nodes.js'
 import { count } from './parts.js'
 import { Refusals } from './refusals.js'
 import { away, awayNode, onChange, others, pageOf, restart, run, store } from './store.js'
+import { Warnings } from './warnings.js'
 
 const drawEveryMS = 100 // at the most, however much happens
 const countEveryMS = 500 // for what counts down
@@ -49,6 +50,7 @@ function App() {
 			<div class="who"><${Scope} /><${Connection} /><${Me} /></div>
 		</header>
 		<${Trouble} />
+		<${Warnings} />
 		${store.state === 'signin' ? html`<main><${SignIn} /></main>` : html`<main class=${name === undefined ? '' : 'open'}><${Shown} name=${name} /></main>`}`
 }
 

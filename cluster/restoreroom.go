@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+
+	"fencepost/cluster/backup"
+	"fencepost/fsm/fsmpb"
+)
+
+// roomTries is how often a member that answers heartbeats is asked for its room.
+const roomTries = 4
+
+// A shortage is a QuotaError of a restore that says what is needed.
+type shortage struct {
+	quota QuotaError
+	text  string
+}
+
+func (e *shortage) Error() string { return e.text }
+func (e *shortage) Unwrap() error { return &e.quota }
+
+// checkRoom refuses a backup that does not fit on some member, and lists all that is missing. A member
+// that is down, or too old to report its room, does not prevent a restore.
+func (rs *restores) checkRoom(ctx context.Context, mb *member, s *backup.Spool) error {
+	own := rs.room()
+	own.DiskFree = nil // the spool has checked it, and takes some of it now
+	all := own.shortages(rs.cfg.Name, s)
+	members := rs.machine.members()
+	rooms := make([]*Room, len(members))
+	var wg sync.WaitGroup
+	for i, m := range members {
+		if m.Id != rs.identity().ID {
+			wg.Go(func() { rooms[i] = rs.roomOf(ctx, mb, m) })
+		}
+	}
+	wg.Wait()
+	for i, r := range rooms {
+		if r != nil {
+			all = append(all, r.shortages(members[i].Name, s)...)
+		}
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	texts := []string{"the backup does not fit, and nothing was changed"}
+	for _, e := range all {
+		texts = append(texts, e.text)
+	}
+	return &shortage{all[0].quota, strings.Join(texts, ". ")}
+}
+
+// roomOf asks a member for its room; nil: unknown.
+func (rs *restores) roomOf(ctx context.Context, mb *member, m *fsmpb.Node) *Room {
+	for try := 1; ; try++ {
+		f, err := rs.askPeer(ctx, rs.cfg.url(m.HttpAddr))
+		if err == nil && f.ID == m.Id && f.Condition != nil {
+			return &f.Condition.Room
+		}
+		if err == nil || try == roomTries || !mb.health.healthy(m.Id) {
+			rs.log.Warn("cannot check whether the backup fits on a member: it is down, or runs an older version", "name", m.Name, "error", err)
+			return nil
+		}
+	}
+}
+
+func (r Room) shortages(node string, s *backup.Spool) (list []shortage) {
+	add := func(quota QuotaError, format string, args ...any) {
+		list = append(list, shortage{quota, "Node " + node + " needs " + fmt.Sprintf(format, args...)})
+	}
+	if need := s.Backup.Header.DataBytes; need > r.MaxDataBytes {
+		add(QuotaError{"keys", r.MaxDataBytes, limitData}, "--max-data-bytes %d or more, and has %d", need, r.MaxDataBytes)
+	}
+	memory := s.MemoryBytes + s.MemoryBytes/16 // with the entries in flight
+	tiny := memory <= r.MemoryLimit/64         // always fits, so that a restore can empty a full cluster
+	if peak := r.MemoryUsed + memory; r.MemoryLimit > 0 && peak > r.MemoryLimit && !tiny {
+		// With a quarter more, values are still accepted at the peak, and a changed measurement does no harm.
+		add(QuotaError{"data in memory", r.MemoryLimit, limitMemory},
+			"%d MiB of memory for the backup beside the %d MiB in use, and may fill %d MiB: start it with --memory-limit %dMiB or more",
+			mebibytes(memory), mebibytes(r.MemoryUsed), r.MemoryLimit>>20, mebibytes(memoryFlagFor(peak+peak/4)))
+	}
+	if need := backup.DiskNeeded(uint64(s.Backup.Bytes)); r.DiskFree != nil && need > *r.DiskFree {
+		add(QuotaError{What: "data on disk", Limit: *r.DiskFree}, "%d MiB free on the disk of its --data-dir, and has %d MiB", mebibytes(need), *r.DiskFree>>20)
+	}
+	return list
+}
+
+// mebibytes rounds up.
+func mebibytes(bytes uint64) uint64 { return (bytes + 1<<20 - 1) >> 20 }

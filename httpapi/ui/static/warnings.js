@@ -1,0 +1,27 @@
+// Limits that are reached and files that nodes have rejected. Every view shows them.
+
+import { html } from './preact/htm-preact.js'
+import { store } from './store.js'
+
+const files = {
+	permissions: 'the permissions file, so revoked tokens may still work',
+	http: 'the TLS files of the API, so the old ones stay in use',
+	raft: 'the TLS files of Raft, so the old ones stay in use',
+}
+
+// byText makes one warning of those that differ only in their node.
+function byText(items, textOf) {
+	const nodes = new Map()
+	for (const item of items) nodes.set(textOf(item), [...(nodes.get(textOf(item)) ?? []), item.node])
+	return [...nodes].map(([text, names]) => [text, names.join(', ')])
+}
+
+export function Warnings() {
+	if (!store.cluster || store.state === 'signin') return null
+	const { rejected_files: rejected = [], limits = [] } = store.cluster
+	return html`
+		${byText(rejected, f => `${files[f.use] ?? f.use}: ${f.reason ?? 'the log says why.'}`).map(([text, nodes]) => html`
+			<div key=${text} class="trouble" role="alert"><strong>Rejected file.</strong> ${nodes} cannot reload ${text}</div>`)}
+		${byText(limits.filter(l => l.full), l => `--${l.name} is reached${l.by ? ' by ' + l.by : ''}. ${l.remedy}.`).map(([text, nodes]) => html`
+			<div key=${text} class="trouble calm" role="alert"><strong>Full.</strong> On ${nodes}, ${text}</div>`)}`
+}
