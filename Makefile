@@ -7,7 +7,7 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 TOOL_TESTS := ^Test(Terraform|P4_TerraformWhileLeadersAreKilled|WebPage.*|DebianPackage|ReleaseIsReproducible)$$
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 
-.PHONY: help build run cluster kill-leaders test test-long race lint fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations compat
+.PHONY: help build run cluster kill-leaders test test-long race lint lint-all fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations compat
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -48,6 +48,9 @@ lint: ## gofmt, go vet, staticcheck
 	cd guard/databases && $(GO) vet
 	cd deploy/schemas && $(GO) vet
 	$(GO) run $(STATICCHECK) -tags compat ./...
+
+lint-all: lint ## also shellcheck, ruff, mypy and eslint, which have to be installed
+	STATICCHECK=$(STATICCHECK) scripts/lint.sh
 
 fuzz: ## fuzz the parsers of untrusted input, a minute for each target (FUZZTIME=10m)
 	scripts/fuzz.sh $(FUZZTIME)

@@ -1,0 +1,21 @@
+#!/usr/bin/env bash
+# The linters beyond 'make lint': shellcheck, ruff, mypy, eslint, and vet and staticcheck in the
+# other Go modules. They look at the files that release 0.1.0 did not have. .ci/run installs them.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+staticcheck=${STATICCHECK:?run this with make lint-all}
+added=$(git diff --name-only --diff-filter=A 28f7d6a)
+
+# on PATTERN COMMAND... runs the command on the new files whose names match, if there are any.
+on() { { grep -P "$1" <<<"$added" || true; } | xargs -r -d '\n' "${@:2}"; }
+
+on '\.sh$' shellcheck
+on '\.py$' ruff check --no-cache
+on '^(?!.*/(test_|testdata/)).*\.py$' mypy --strict --cache-dir /dev/null
+on '\.[cm]?js$' eslint --config scripts/eslint.config.cjs
+for module in $(git ls-files '*/go.mod'); do
+  dir=${module%/go.mod}
+  if grep -q "^$dir/.*\.go$" <<<"$added"; then
+    (cd "$dir" && go vet ./... && go run "$staticcheck" ./...)
+  fi
+done
