@@ -58,7 +58,7 @@ func listRequestLimits(p *testdocs.Page, l Limits) {
 
 func listQuotas(p *testdocs.Page, l Limits, c cluster.Config) {
 	p.Text("## Quotas\n\nSet these [server flags](commands.md#fencepost-server) alike on all nodes. A client is a principal, or without permissions an address. " +
-		"A refused request changes nothing; the [runbook](../operations/runbook.md#clients-are-refused) says what to do.")
+		"A refused request changes nothing; the [runbook](../operations/runbook.md#a-limit-is-reached) says what to do.")
 	p.Table("what", "default", "flag", "note")
 	p.Row("leases, held or recently ended", showCount(c.MaxLeases), "`--max-leases`", "one principal gets half")
 	p.Row("keys and values", showBytes(c.MaxDataBytes), "`--max-data-bytes`", "includes the records of deleted keys")

@@ -39,7 +39,7 @@ const (
 	CodeNoLeader        Code = "no_leader"          // no leader can be reached; retry, at any node
 	CodeShuttingDown    Code = "shutting_down"      // the node is stopping; retry at another
 	CodeOverloaded      Code = "overloaded"         // the node has too much to do; retry after `Retry-After`
-	CodeNotReady        Code = "not_ready"          // from /readyz: the node cannot serve now; otherwise: a member must be upgraded first
+	CodeNotReady        Code = "not_ready"          // the node is catching up, or a member must be upgraded first; retry. From /readyz: `detail` says why
 	CodeNotLive         Code = "not_live"           // from /livez only: restart the process
 	CodeOutcomeUnknown  Code = "outcome_unknown"    // the change may have been applied; retry with the same Idempotency-Key
 )
