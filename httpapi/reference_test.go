@@ -185,7 +185,7 @@ func (p apiPage) documents() {
 			}
 			kind, meaning := describeSchema(field.Value), field.Value.Description
 			switch {
-			case field.Key == "reason":
+			case field.Key == "reason" && len(field.Value.Enum) > 0:
 				kind, meaning = "string", "See the [reasons](#error-codes)."
 			case name == "Event" && field.Key == "kind":
 				kind, meaning = "string", "See the [events](#events)."
