@@ -4,7 +4,7 @@
 # Exit 1 if any failed, 2 if a run could not be carried through. What it does, and how
 # to add a fault: scripts/chaos/doc.go.
 #
-#   scripts/chaos.sh                                  every nemesis, about a quarter of an hour
+#   scripts/chaos.sh                                  every nemesis, about twenty minutes
 #   NODES=5 scripts/chaos.sh                          the same with five nodes; both may run at once
 #   NEMESIS=N1,N6 HITS=100 SEED=42 scripts/chaos.sh   these
 #   KILLS=20 scripts/chaos.sh                         as NEMESIS=N1 HITS=20

@@ -24,7 +24,7 @@ trap 'for p in "${pids[@]}"; do kill "$p" 2>/dev/null || true; done' EXIT
 go test -c -o "$work/sim.test" ./scripts/sim
 began=$SECONDS
 for ((i = 0; i < jobs; i++)); do
-  SIM_FAILOVERS=$(((failovers + jobs - 1) / jobs)) SIM_SEED=$((seed + i * 100000)) \
+  GOGC=${GOGC:-400} SIM_FAILOVERS=$(((failovers + jobs - 1) / jobs)) SIM_SEED=$((seed + i * 100000)) \
     "$work/sim.test" -test.run TestWorlds -test.v -test.timeout 6h >"$work/out.$i" 2>&1 &
   pids+=($!)
 done

@@ -9,7 +9,7 @@ import (
 )
 
 // table is every nemesis, in the order of the plan. ci is sized so that all of them
-// together take about a quarter of an hour.
+// together take about twenty minutes.
 func table() []*nemesis {
 	all := []*nemesis{
 		{
@@ -21,15 +21,15 @@ func table() []*nemesis {
 			make: func(r *rand.Rand) attack { return &killAny{r: r, all: 3} },
 		},
 		{
-			id: "N3", what: "the leader is stopped for 2 to 6 s", unit: "pause", ci: 3, release: 500, batch: 30, settle: true,
+			id: "N3", what: "the leader is stopped for 2 to 6 s", unit: "pause", ci: 5, release: 500, batch: 30, settle: true,
 			make: func(r *rand.Rand) attack { return &pauseLeader{r, 2 * time.Second, 6 * time.Second} },
 		},
 		{
-			id: "N4", what: "the leader is stopped for longer than any TTL", unit: "pause", ci: 1, release: 200, batch: 15, settle: true,
+			id: "N4", what: "the leader is stopped for longer than any TTL", unit: "pause", ci: 2, release: 200, batch: 15, settle: true,
 			make: func(r *rand.Rand) attack { return &pauseLeader{r, 3 * maxTTL, 4 * maxTTL} },
 		},
 		{
-			id: "N5", what: "a client that holds a lease and writes is stopped for longer than its TTL", unit: "pause", ci: 3, release: 500, batch: 30,
+			id: "N5", what: "a client that holds a lease and writes is stopped for longer than its TTL", unit: "pause", ci: 5, release: 500, batch: 30,
 			make: func(r *rand.Rand) attack { return &pauseHolder{r: r} },
 		},
 		{
@@ -49,7 +49,7 @@ func table() []*nemesis {
 			make: func(r *rand.Rand) attack { return &slowLinks{r: r} },
 		},
 		{
-			id: "N9", what: "an answer is lost, a request repeated, or held and sent late", unit: "request", ci: 60, release: 5000, batch: 400, gap: 100 * time.Millisecond, proxied: true,
+			id: "N9", what: "an answer is lost, a request repeated, or held and sent late", unit: "request", ci: 100, release: 5000, batch: 400, gap: 100 * time.Millisecond, proxied: true,
 			make: func(r *rand.Rand) attack { return &badReplies{r: r} },
 		},
 		{
@@ -89,7 +89,7 @@ func table() []*nemesis {
 			make: func(r *rand.Rand) attack { return &changeMembers{r: r} },
 		},
 		{
-			id: "N21", what: "the leader is killed while it sends a snapshot to a node that was away", unit: "kill", ci: 2, release: 200, batch: 10, settle: true,
+			id: "N21", what: "the leader is killed while it sends a snapshot to a node that was away", unit: "kill", ci: 3, release: 200, batch: 10, settle: true,
 			detection: 8 * time.Second, // its nodes run with timeouts of 2 s
 			make:      func(r *rand.Rand) attack { return &halfSnapshot{r: r} },
 		},
@@ -123,7 +123,7 @@ func table() []*nemesis {
 		},
 	}
 	return append(all, &nemesis{
-		id: "N25", what: "all of it, at random", unit: "minute", ci: 2, release: 60, batch: 1, proxied: true, settle: true,
+		id: "N25", what: "all of it, at random", unit: "minute", ci: 3, release: 60, batch: 1, proxied: true, settle: true,
 		make: func(r *rand.Rand) attack { return newEverything(r, all) },
 	})
 }
