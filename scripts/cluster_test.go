@@ -96,6 +96,7 @@ func TestClusterNoticesThatAnotherNodeAnswers(t *testing.T) {
 
 // Started again, a cluster gets back the nodes that are down. The others go on.
 func TestClusterStartsWhatIsDown(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	bin := testtools.Program(t)
 	run := func(args ...string) string {

@@ -16,8 +16,9 @@ import (
 
 // systemd accepts the unit, and gives it a good mark for what it can't do.
 func TestSystemdUnit(t *testing.T) {
+	t.Parallel()
 	testtools.Need(t, "systemd-analyze")
-	out := inNamespace(t, copySources(t), `make -s build && install bin/fencepost /usr/local/bin/ &&
+	out := inNamespace(t, builtClone(t), `install bin/fencepost /usr/local/bin/ &&
 systemd-analyze verify deploy/fencepost.service &&
 systemd-analyze security --offline=true --threshold=30 deploy/fencepost.service > security && echo @good
 systemd-sysusers --dry-run "$PWD/deploy/sysusers.conf"; grep Overall security
@@ -71,6 +72,7 @@ ls -d etc/fencepost var/lib/fencepost; echo @end
 // The services of compose.yaml, as the Containerfile starts them, form a cluster that its health
 // check calls healthy.
 func TestComposeCluster(t *testing.T) {
+	t.Parallel()
 	var compose struct {
 		Services map[string]struct{ Environment map[string]string }
 	}
@@ -94,6 +96,7 @@ func TestComposeCluster(t *testing.T) {
 
 // So do the pods of kubernetes.yaml, on volumes as Kubernetes makes them, and their probes succeed.
 func TestKubernetesCluster(t *testing.T) {
+	t.Parallel()
 	type probe struct {
 		HTTPGet struct{ Path, Port string } `yaml:"httpGet"`
 	}
@@ -161,7 +164,7 @@ type container struct{ name, host, env, command, health string }
 // until the health check of each counts all of them.
 func runContainers(t *testing.T, prepare string, nodes []container) {
 	t.Helper()
-	script := "make -s build; " + prepare + `
+	script := prepare + `
 mount -t tmpfs none /run
 ip link add name bridge type bridge; ip link set bridge up
 cp /etc/hosts hosts; mount --bind hosts /etc/hosts
@@ -178,7 +181,7 @@ mkdir -p data-%[1]s; ip netns exec %[1]s env %[4]s %[5]s --data-dir "$PWD/data-%
 		health += fmt.Sprintf("until ip netns exec %[1]s env %[2]s %[3]s > %[1]s.health && grep 'OK: %[4]d of %[4]d voters' %[1]s.health; do sleep 0.2; done; echo @%[1]s is healthy\n",
 			c.name, c.env, c.health, len(nodes))
 	}
-	out := inNamespace(t, copySources(t), strings.ReplaceAll(script+health, "'/fencepost'", "bin/fencepost"))
+	out := inNamespace(t, builtClone(t), strings.ReplaceAll(script+health, "'/fencepost'", "bin/fencepost"))
 	for _, c := range nodes {
 		if !strings.Contains(out, "@"+c.name+" is healthy") {
 			t.Errorf("%s is not healthy:\n%s", c.name, out)

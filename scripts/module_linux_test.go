@@ -10,6 +10,10 @@ import (
 
 // After 'make module' every import is found under the new name, and another module can import the client.
 func TestModuleIsRenamedEverywhere(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: compiles a renamed copy of the sources")
+	}
+	t.Parallel()
 	const name = "example.com/somebody/fencepost"
 	dir := copySources(t)
 	run := func(command ...string) string {

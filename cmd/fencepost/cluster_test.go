@@ -64,7 +64,11 @@ func TestP4_P5_P6_FenceOnRealProcesses(t *testing.T) {
 		t.Fatalf("read back: %s", got)
 	}
 
-	short := c.mustAcquire("short", 300*time.Millisecond)
+	var short uint64
+	eventually(t, "a short lease is granted", func() bool { // a retried acquire may find it expired
+		short = c.mustDo("POST", "/v1/leases/short/acquire", `{"holder":"test","ttl_ms":300}`).number("token")
+		return short != 0
+	})
 	eventually(t, "the short lease ends", func() bool { return c.get(c.leader(), "/v1/leases/short").body["held"] == false })
 	expect(t, "held after expiry", c.put("s", short, "x", "Fencing-Guard", "held"), 412, "stale_token", "not_held")
 	expect(t, "latest after expiry", c.put("s", short, "x"), 200, "", "")

@@ -160,7 +160,7 @@ func TestP9_DumpOfKilledNodes(t *testing.T) {
 }
 
 func TestDebugLogRefuses(t *testing.T) {
-	if _, errs, code := dump(t, ""); code != exitUsage || !strings.Contains(errs, "--data-dir is missing") {
+	if code, _, errs := command(t, "", "debug", "log"); code != exitUsage || !strings.Contains(errs, "--data-dir is missing") {
 		t.Errorf("no directory: %d %s", code, errs)
 	}
 	if _, errs, code := dump(t, t.TempDir(), "--from", "3", "--to", "2"); code != exitUsage || !strings.Contains(errs, "--from 3 is after --to 2") {

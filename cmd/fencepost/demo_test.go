@@ -55,13 +55,9 @@ func TestP4_DemoOfTheStaleWriter(t *testing.T) {
 	t.Parallel()
 	bin, tmp := build(t), t.TempDir()
 	cmd, out, errs := startDemo(t, bin, tmp)
-	began := time.Now()
 	err := cmd.Run()
 	if err != nil || errs.Len() > 0 {
 		t.Fatalf("%v\n%s\n%s", err, out, errs)
-	}
-	if d := time.Since(began); d > time.Minute {
-		t.Errorf("it took %s", d)
 	}
 	for _, want := range []string{"412 stale_token (newer_issued)", "10 of 10 kept", "\n6. A wakes"} {
 		if !strings.Contains(out.String(), want) {

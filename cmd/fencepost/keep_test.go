@@ -10,13 +10,16 @@ import (
 	"fencepost/client"
 )
 
-// With real processes: a lease of 5 s outlasts each node being stopped in turn,
+// With real processes: a lease of 15 s outlasts each node being stopped in turn,
 // followers and leaders, for longer than its TTL; with all of them stopped its
 // holder is told before the TTL from the last renewal is over.
 func TestP7_LeaseIsKeptWhileNodesStop(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: waits for three TTLs")
+	}
 	t.Parallel()
-	const ttl = 5 * time.Second
-	c := startProcesses(t, 3)
+	const ttl = 15 * time.Second
+	c := startProcesses(t, 3, "--heartbeat-timeout", "1s", "--election-timeout", "1s", "--leader-lease", "1s")
 	cl := c.client(c.leader())
 	l, err := cl.Acquire(t.Context(), "db", client.TTL(ttl))
 	if err != nil {
@@ -26,7 +29,7 @@ func TestP7_LeaseIsKeptWhileNodesStop(t *testing.T) {
 		c.signal(n, syscall.SIGSTOP)
 		select {
 		case <-l.Lost():
-			t.Errorf("lost while %s was stopped: %v", n.name, l.Err())
+			t.Fatalf("lost while %s was stopped: %v", n.name, l.Err())
 		case <-time.After(ttl + time.Second):
 		}
 		c.signal(n, syscall.SIGCONT)

@@ -29,6 +29,7 @@ func (c *processes) addNode(name string) *process {
 		"server", "--name", n.name, "--data-dir", n.dir, "--http-addr", n.http, "--raft-addr", n.raft,
 		"--peers", strings.Join(peers, ","), "--expect", "3",
 	}
+	n.args = append(n.args, stableFlags()...)
 	c.nodes = append(c.nodes, n)
 	c.start(n)
 	c.awaitReady(n)
@@ -132,8 +133,7 @@ func (c *processes) undisturbed() (check func()) {
 // why, and stays out over a restart. Wiped, it is a member again.
 func TestP9_RemovingTheLeader(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 3)
-	c.awaitMembers()
+	c := startStable(t)
 	load := startSteadyLoad(t, c, 3)
 	removed := c.leader()
 	load.advance(20)
@@ -370,8 +370,7 @@ func TestP9_WipedVoterDoesNotVote(t *testing.T) {
 // load: no call fails, tokens rise, and all that was acknowledged is there.
 func TestP1_P9_EveryNodeReplacedUnderLoad(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 3)
-	c.awaitMembers()
+	c := startStable(t)
 	first := append([]*process(nil), c.nodes...)
 	load := startSteadyLoad(t, c, 3)
 	load.advance(5)

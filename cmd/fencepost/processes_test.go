@@ -56,9 +56,13 @@ func startProcesses(t *testing.T, count int, flags ...string) *processes {
 // timeouts, a busy machine causes elections.
 func startStable(t *testing.T) *processes {
 	t.Helper()
-	c := startProcesses(t, 3, "--heartbeat-timeout", "2s", "--election-timeout", "2s", "--leader-lease", "2s")
+	c := startProcesses(t, 3, stableFlags()...)
 	c.awaitMembers()
 	return c
+}
+
+func stableFlags() []string {
+	return []string{"--heartbeat-timeout", "2s", "--election-timeout", "2s", "--leader-lease", "2s"}
 }
 
 // startProcessesOn is startProcesses with an API over TLS, unless conf is nil, and flags

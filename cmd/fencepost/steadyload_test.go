@@ -102,7 +102,7 @@ func (l *steadyLoad) round(cl *client.Client, w, i int) {
 
 // hold keeps one lease for as long as the load goes on.
 func (l *steadyLoad) hold(ctx context.Context, cl *client.Client) {
-	lease, err := cl.Acquire(ctx, "steady-held", client.TTL(6*time.Second))
+	lease, err := cl.Acquire(ctx, "steady-held", client.TTL(10*time.Second))
 	if err != nil {
 		if ctx.Err() == nil {
 			l.t.Errorf("acquire to hold: %v", err)

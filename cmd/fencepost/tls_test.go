@@ -198,10 +198,12 @@ func refusedByTLS(t *testing.T, c *processes, n *process, file func(string) stri
 		{"another authority", "certificate signed by unknown authority", "--tls-ca", []string{"--tls-ca", authority}},
 		{"the system's authorities", "certificate signed by unknown authority", "--tls-ca", nil},
 	} {
-		args := append([]string{"acquire", "jobs/never", "--endpoints", n.url, "--timeout", "1s"}, tt.args...)
+		args := append([]string{"acquire", "jobs/never", "--endpoints", n.url}, tt.args...)
+		timeout := time.Second
 		// What ends the call may be its time, on a machine that is slow.
 		eventually(t, tt.what+": the reason is told", func() bool {
-			code, _, errs := command(t, "", args...)
+			code, _, errs := command(t, "", append(args, "--timeout", timeout.String())...)
+			timeout = min(2*timeout, 16*time.Second)
 			if code != exitUnavailable && code != exitUnknown {
 				t.Fatalf("%s: exit %d: %s", tt.what, code, errs)
 			}

@@ -170,6 +170,9 @@ func (r *run) stream() *check.Stream {
 }
 
 func TestPlantedFaultsAreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: replays a run for each fault")
+	}
 	h, log := soundRun(t, 7, 8, 120)
 	sound := &run{t, h, log}
 	for _, fault := range []struct {
