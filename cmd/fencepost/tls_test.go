@@ -204,10 +204,11 @@ func refusedByTLS(t *testing.T, c *processes, n *process, file func(string) stri
 		eventually(t, tt.what+": the reason is told", func() bool {
 			code, _, errs := command(t, "", append(args, "--timeout", timeout.String())...)
 			timeout = min(2*timeout, 16*time.Second)
+			t.Logf("%s: exit %d: %s", tt.what, code, errs)
 			if code != exitUnavailable && code != exitUnknown {
 				t.Fatalf("%s: exit %d: %s", tt.what, code, errs)
 			}
-			return code == exitUnavailable && strings.Contains(errs, tt.want) && strings.Contains(errs, "check "+tt.hint)
+			return code == exitUnavailable && strings.Contains(errs, tt.want) && strings.Contains(errs, "check that "+tt.hint)
 		})
 	}
 	if code, _, errs := command(t, "", "leases", "--endpoints", "http://"+n.http); code != exitRefused || !strings.Contains(errs, "https://") {
