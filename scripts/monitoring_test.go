@@ -23,7 +23,7 @@ func TestAlerts(t *testing.T) {
 	}
 	cases := file(t, "../deploy/alerts_test.yaml")
 	for _, r := range rules.Groups[0].Rules {
-		if !strings.Contains(cases, `alertname="`+r.Alert+`"`) {
+		if !strings.Contains(cases, `alertname="`+r.Alert+`"`) && !strings.Contains(cases, "alertname: "+r.Alert+"\n") {
 			t.Errorf("alerts_test.yaml has no case for %s", r.Alert)
 		}
 	}
