@@ -84,12 +84,15 @@ func TestMemoryUse(t *testing.T) {
 
 func TestGarbageCollection(t *testing.T) {
 	collectSeldom()
+	runtime.GC()
+	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/goal:bytes"}}
+	metrics.Read(heap)
+	others := heap[0].Value.Uint64() // what earlier tests have left
 	for _, c := range []struct{ held, least, most uint64 }{
-		{1 << 20, 62 << 20, 80 << 20},
-		{400 << 20, 400 << 20, 420 << 20}, // as much again
+		{1 << 20, 60 << 20, 80<<20 + others},     // below 4 MiB, live data is part of the 64 MiB
+		{400 << 20, 400 << 20, 420<<20 + others}, // as much again
 	} {
 		data := make([]byte, c.held)
-		heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/goal:bytes"}}
 		garbage := uint64(0)
 		for end := time.Now().Add(time.Minute); (garbage < c.least || garbage > c.most) && time.Now().Before(end); time.Sleep(time.Millisecond) {
 			runtime.GC()
