@@ -112,7 +112,7 @@ func (n *Node) warnOfOpenPort() {
 func (n *self) expiry() (list []prometheus.Collector) {
 	for _, c := range n.certificates() {
 		list = append(list, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "fencepost_certificate_expires_seconds", Help: "Seconds until this node's certificate runs out; below 0: since it has.",
+			Name: "fencepost_certificate_expires_seconds", Help: "Seconds until this node's certificate expires; negative once it has.",
 			ConstLabels: prometheus.Labels{"use": c.Use},
 		}, func() float64 { return c.Left().Seconds() }))
 	}

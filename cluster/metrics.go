@@ -33,7 +33,7 @@ func newMetrics() *metrics {
 			Name: "fencepost_leader_changes_total", Help: "Leaders that this node has seen since it started.",
 		}),
 		pauses: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "fencepost_pauses_total", Help: "Times that this process stood still for as long as the leader lease.",
+			Name: "fencepost_pauses_total", Help: "Times that this process was paused for as long as the leader lease.",
 		}),
 		diskFull: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "fencepost_disk_full", Help: "1 while this node finds no room on its disk for the log.",

@@ -127,6 +127,9 @@ func (r *frameReader) magic(want string) error {
 		return cut(err)
 	}
 	r.bytes += int64(len(magic))
+	if string(magic[:2]) == "\x1f\x8b" {
+		return bad("it is compressed with gzip: decompress it first")
+	}
 	if string(magic) != want {
 		return bad("it does not begin with the right header")
 	}

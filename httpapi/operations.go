@@ -247,7 +247,7 @@ func operations() []operation {
 		},
 		{
 			method: http.MethodGet, path: "/livez", need: everybody, run: (*exchange).live,
-			id: "live", tag: "Operations", summary: "Should this process go on?",
+			id: "live", tag: "Operations", summary: "Liveness check",
 			answer: contentTypeText, problems: []wire.Code{wire.CodeNotLive},
 		},
 		{

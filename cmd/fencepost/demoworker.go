@@ -86,7 +86,7 @@ func (w *working) do(ctx context.Context, o order) (r reply) {
 	var err error
 	switch {
 	case o.Do == doAcquire:
-		if w.lease, err = w.client.Acquire(ctx, demoLease, client.Holder(w.name), client.TTL(o.TTL), client.Wait(demoBound)); err == nil {
+		if w.lease, err = w.acquire(ctx, o.TTL); err == nil {
 			r.Token = w.lease.Token()
 		}
 	case w.lease == nil:
@@ -122,6 +122,16 @@ func (w *working) do(ctx context.Context, o order) (r reply) {
 		r.Error = err.Error()
 	}
 	return r
+}
+
+// acquire tries again if a slow machine delivers the grant after its TTL, until ctx ends.
+func (w *working) acquire(ctx context.Context, ttl time.Duration) (*client.Lease, error) {
+	for {
+		l, err := w.client.Acquire(ctx, demoLease, client.Holder(w.name), client.TTL(ttl), client.Wait(demoBound))
+		if !errors.Is(err, client.ErrLost) || ctx.Err() != nil {
+			return l, err
+		}
+	}
 }
 
 // A worker is the demo's end of such a process. For one goroutine.

@@ -99,7 +99,7 @@ all of them have started.`,
 	durationFlag(f, &cfg.Heartbeat, "heartbeat-timeout", 50*time.Millisecond, time.Minute, "a follower starts an election after hearing nothing from the leader for this long")
 	durationFlag(f, &cfg.Election, "election-timeout", 50*time.Millisecond, time.Minute, "start another election if one takes longer than this")
 	durationFlag(f, &cfg.LeaderLease, "leader-lease", 20*time.Millisecond, time.Minute, "time without a quorum after which a leader steps down")
-	durationFlag(f, &cfg.DiskBound, "disk-bound", 100*time.Millisecond, time.Hour, "end the process if a write to the log takes longer than this")
+	durationFlag(f, &cfg.DiskBound, "disk-bound", 100*time.Millisecond, time.Hour, "exit if a write to the log takes longer than this")
 	numberFlag(f, &cfg.SnapshotEntries, "snapshot-entries", 1, wire.MaxNumber, "compact the log after half to all of this many entries; checked every 5s")
 	numberFlag(f, &cfg.SnapshotBytes, "snapshot-bytes", 1, wire.MaxNumber, "compact the log after this many bytes, or three times the size of the last snapshot if that is more")
 	numberFlag(f, &cfg.TrailingEntries, "trailing-entries", 0, wire.MaxNumber, "entries that a compaction leaves in the log: at least 256, and beyond those at most 32 MiB or the size of the snapshot")

@@ -278,3 +278,12 @@ func TestRestoreAsksFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestSnapshotCommandsNameCommonMistakes(t *testing.T) {
+	t.Parallel()
+	exitsWith(t, exitUsage, "", "snapshot", "save", "", "--endpoints", newFakeNode(t, nil).URL)
+	gzipped := "\x1f\x8b\x08" + strings.Repeat("\x00", 100)
+	if code, _, stderr := command(t, gzipped, "snapshot", "inspect", "-"); code == exitDone || !strings.Contains(stderr, "gzip") {
+		t.Errorf("a compressed backup: exit %d: %s", code, stderr)
+	}
+}

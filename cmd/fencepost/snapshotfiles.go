@@ -17,6 +17,9 @@ import (
 
 // saveBackup replaces a regular file atomically, and writes into anything else.
 func (e *environment) saveBackup(ctx context.Context, c *client.Client, path string) (*fsm.Backup, error) {
+	if path == "" {
+		return nil, usageError(errors.New("the file name is empty: name a file, or - for standard output"))
+	}
 	if namesStream(path, e.stdout) {
 		return e.streamBackup(ctx, c, e.stdout)
 	}

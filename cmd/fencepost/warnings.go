@@ -115,6 +115,10 @@ func (r *flagReview) values() {
 			target, err := os.Readlink(filepath.Join(r.text("data-dir"), name))
 			r.note("data-dir", err == nil, "has a link from %s to %s: the recovered data takes the place of the link, and its target is no longer used", name, target)
 		}
+	case "auth add", "auth remove":
+		if info, err := os.Stat(r.text("auth-file")); err == nil && info.Mode().IsRegular() && info.Sys().(*syscall.Stat_t).Nlink > 1 {
+			r.warnings = append(r.warnings, "--auth-file has other hard links, which keep the old content: a node that reads one of them still accepts the old tokens")
+		}
 	case "lock":
 		asked, most := r.duration("kill-after"), r.duration("ttl")/lossParts
 		r.note("kill-after", asked > most, "%s is more than a fifth of --ttl: using %s if the lease runs out", asked, most)

@@ -90,6 +90,17 @@ func TestRecoverWarnsOfLinksInTheDataDirectory(t *testing.T) {
 	}
 }
 
+func TestAuthWarnsOfHardLinks(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "auth.yaml")
+	exitsWith(t, exitDone, "", "auth", "add", "x", "--auth-file", path)
+	if err := os.Link(path, path+".link"); err != nil {
+		t.Fatal(err)
+	}
+	if got := warningsOf(t, "", "auth", "remove", "x", "--auth-file", path); !strings.Contains(got, "hard links") {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestListsInTheFileKeepTheirItems(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "auth.yaml")

@@ -33,7 +33,7 @@ const (
 	CodeKeyExpired      Code = "key_expired"        // the Idempotency-Key that a node or client generated has expired; this attempt changed nothing, but an earlier one may have, so read before you retry with a new key
 	CodeTokenRequired   Code = "token_required"     // the write has no fencing token
 	CodeQuotaReached    Code = "quota_reached"      // the cluster is at the limit that `detail` names
-	CodeTooManyRequests Code = "too_many_requests"  // this client sends or keeps open too much (`--max-client-rate`, `--max-client-open`)
+	CodeTooManyRequests Code = "too_many_requests"  // this client sends or keeps open too much (`--max-client-rate`, `--max-client-open`), or the node has too many watches (`--max-watchers`), backups or uploads
 	CodeCompacted       Code = "compacted"          // the events are no longer kept; list again, or watch from `oldest`
 	CodeInternal        Code = "internal"           // an unexpected failure, with details in the server log; the outcome is unknown
 	CodeNoLeader        Code = "no_leader"          // no leader can be reached; retry, at any node
