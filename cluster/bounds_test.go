@@ -277,7 +277,7 @@ func TestAtTheQuota(t *testing.T) {
 		g := l.mustAcquire("guard", time.Hour)
 		l.mustAcquire("ends", 5*time.Second)
 		for _, n := range s.nodes {
-			n.cfg.MaxDataBytes, n.cfg.MaxLeases = 2000, 3
+			n.setLimits(func(c *Config) { c.MaxDataBytes, c.MaxLeases = 2000, 3 })
 		}
 		var quota *QuotaError
 		filled := 0
@@ -460,7 +460,7 @@ func TestP7_OverTheCapacity(t *testing.T) {
 		l := s.leader()
 		const room, ttl = 1000, 20 * time.Second
 		for _, n := range s.nodes {
-			n.cfg.MaxLeases = room
+			n.setLimits(func(c *Config) { c.MaxLeases = room })
 		}
 		s.slowDown(20 * time.Millisecond)
 		stop := make(chan struct{})

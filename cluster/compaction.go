@@ -32,7 +32,7 @@ func (n *Node) compact(ctx context.Context, mb *member) {
 	defer t.Stop()
 	last := time.Now()
 	var missed missedSnapshots
-	warnIfCapped := n.cfg.TrailingEntries != DefaultConfig().TrailingEntries
+	warned := false
 	var lastEntries, lastBytes uint64 // as of the last snapshot
 	early := 1 + rand.Float64()       // of the next one
 	for {
@@ -66,8 +66,8 @@ func (n *Node) compact(ctx context.Context, mb *member) {
 		if full {
 			reloadable.TrailingLogs = minTrailing
 		}
-		if warnIfCapped && reloadable.TrailingLogs < min(kept, n.cfg.TrailingEntries) {
-			warnIfCapped = false
+		if !warned && n.cfg.TrailingEntries != DefaultConfig().TrailingEntries && reloadable.TrailingLogs < min(kept, n.cfg.TrailingEntries) {
+			warned = true
 			n.log.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", n.cfg.TrailingEntries, "using", reloadable.TrailingLogs)
 		}
 		if err := mb.raft.ReloadConfig(reloadable); err != nil {

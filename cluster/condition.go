@@ -58,8 +58,9 @@ func (n *self) reloadedFiles() (list []ReloadedFile) {
 }
 
 func (n *self) room() Room {
-	r := Room{MaxDataBytes: n.cfg.MaxDataBytes, DiskFree: n.diskFreeBytes.Load()}
+	r := Room{DiskFree: n.diskFreeBytes.Load()}
 	n.machine.view(func(s *fsm.State) {
+		r.MaxDataBytes = n.cfg.MaxDataBytes
 		r.MemoryUsed, r.MemoryLimit = n.memoryUse(s)
 		r.MemoryUsed -= min(r.MemoryUsed, s.StagedBytes())
 	})

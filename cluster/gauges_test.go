@@ -25,7 +25,7 @@ func TestGauges(t *testing.T) {
 		away.restart()
 		waitFor(1)
 
-		l.cfg.MaxLeases = 4
+		l.setLimits(func(c *Config) { c.MaxLeases = 4 })
 		for i := range 3 {
 			l.mustAcquire(fmt.Sprint(i), time.Hour)
 		}

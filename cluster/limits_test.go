@@ -61,7 +61,7 @@ func TestP15_ValuesAreRefusedBeforeLeases(t *testing.T) {
 		inSimWithMemory(t, 100_000, func(t *testing.T, s *sim, _ map[string]*fakeMemory) {
 			l := s.leader()
 			if limit == limitData {
-				l.cfg.MaxDataBytes = 55_000
+				l.setLimits(func(c *Config) { c.MaxDataBytes = 55_000 })
 			}
 			token := l.mustAcquire("db", time.Hour).Token
 			var err error
@@ -203,11 +203,18 @@ func TestP15_ARestoreThatDoesNotFitIsRefused(t *testing.T) {
 		f.diskFreeBytes.Store(new(uint64(100 << 20)))
 		refused(f, "137 MiB free on the disk of its --data-dir")
 		f.diskFreeBytes.Store(nil)
-		f.cfg.MaxDataBytes = 1000
+		f.setLimits(func(c *Config) { c.MaxDataBytes = 1000 })
 		refused(f, "--max-data-bytes 500067")
 		f.crash() // a member that is down prevents nothing
 		l.mustRestore(saved, RestoreOptions{})
 		memory[l.cfg.Name].used.Store(1 << 30)
 		l.mustRestore(empty, RestoreOptions{})
 	})
+}
+
+// setLimits changes limits of a running node, which reads them while it views its state.
+func (n *Node) setLimits(change func(*Config)) {
+	n.machine.mu.Lock()
+	defer n.machine.mu.Unlock()
+	change(&n.cfg)
 }

@@ -34,11 +34,11 @@ func TestP11_DeleteIsRememberedInAFullTable(t *testing.T) {
 			if key == "plain" {
 				ifVersion = nil
 			}
-			l.cfg.MaxRequests = 0 // the table is full, but for the reserve
+			l.setLimits(func(c *Config) { c.MaxRequests = 0 }) // the table is full, but for the reserve
 			if r, err := remove(key, ifVersion); err != nil || r.Outcome.Code != fsmpb.Code_CODE_OK {
 				t.Fatalf("a %s delete was refused for want of room: %v %v", key, r.Outcome, err)
 			}
-			l.cfg.MaxRequests = 1000
+			l.setLimits(func(c *Config) { c.MaxRequests = 1000 })
 			put("new")
 			if r, err := remove(key, ifVersion); err != nil || r.Outcome.Code != fsmpb.Code_CODE_OK {
 				t.Errorf("a %s delete, repeated: got %v %v, want the outcome of the first time", key, r.Outcome, err)
@@ -49,7 +49,7 @@ func TestP11_DeleteIsRememberedInAFullTable(t *testing.T) {
 				}
 			})
 		}
-		l.cfg.MaxRequests, l.cfg.ReservedRequests = 0, 0
+		l.setLimits(func(c *Config) { c.MaxRequests, c.ReservedRequests = 0, 0 })
 		var full *QuotaError
 		if r, err := remove("another", nil); !errors.As(err, &full) {
 			t.Fatalf("a delete that cannot be remembered: got %v %v, want a refusal", r.Outcome, err)
@@ -74,7 +74,7 @@ func TestQuota(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.cfg.MaxLeases = 1
+	n.setLimits(func(c *Config) { c.MaxLeases = 1 })
 	before := n.Status().Index
 	if _, err := acquire("b", "k2"); err == nil {
 		t.Fatal("a lease above the limit was granted")
@@ -87,12 +87,12 @@ func TestQuota(t *testing.T) {
 	if again, err := acquire("a", "k1"); err != nil || again.Outcome.Token != g.Outcome.Token {
 		t.Fatalf("a repetition was refused: %v %v", again.Outcome, err)
 	}
-	n.cfg.MaxRequests = 1
+	n.setLimits(func(c *Config) { c.MaxRequests = 1 })
 	r, err := n.Release(t.Context(), time.Now(), &fsmpb.Release{Name: "a", Token: g.Outcome.Token, Request: &fsmpb.Request{Key: "k3", Path: "a"}})
 	if err != nil || !r.Outcome.Released {
 		t.Fatalf("a release was refused for want of room: %v %v", r.Outcome, err)
 	}
-	n.cfg.MaxLeases, n.cfg.MaxRequests = 10, 1000
+	n.setLimits(func(c *Config) { c.MaxLeases, c.MaxRequests = 10, 1000 })
 	if g, err = acquire("a", "k4"); err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +132,7 @@ func TestP15_ShortOfMemory(t *testing.T) {
 		if err := write("first", fsmpb.WriteOp_KIND_PUT); err != nil {
 			t.Fatal(err)
 		}
-		l.cfg.MemoryUse = func() (uint64, uint64) { return 1<<30 + 1, 1 << 30 }
+		l.setLimits(func(c *Config) { c.MemoryUse = func() (uint64, uint64) { return 1<<30 + 1, 1 << 30 } })
 		before := l.Status().Index
 		var full *QuotaError
 		if err := write("second", fsmpb.WriteOp_KIND_PUT); !errors.As(err, &full) || full.Limit != 1<<30 {
@@ -165,7 +165,7 @@ func TestP15_APrincipalGetsHalf(t *testing.T) {
 			return err
 		}
 		const half = 5
-		l.cfg.MaxLeases = 2 * half
+		l.setLimits(func(c *Config) { c.MaxLeases = 2 * half })
 		for i := range half + 1 {
 			if err := acquire("greedy", fmt.Sprint("g", i)); err != nil {
 				t.Fatalf("lease %d: %v", i, err)
@@ -178,7 +178,7 @@ func TestP15_APrincipalGetsHalf(t *testing.T) {
 		if err := acquire("other", "o"); err != nil {
 			t.Errorf("another principal: %v", err)
 		}
-		l.cfg.MaxLeases, l.cfg.MaxRequests = 1000, 2*half
+		l.setLimits(func(c *Config) { c.MaxLeases, c.MaxRequests = 1000, 2*half })
 		if err := acquire("greedy", "more"); !errors.As(err, &full) || full.What != "requests of one principal" {
 			t.Errorf("above half of all requests: %v", err)
 		}

@@ -450,13 +450,13 @@ func TestP15_RestoresThatAreRefused(t *testing.T) {
 				}
 			}
 		}
-		l.cfg.MaxDataBytes = 1000
+		l.setLimits(func(c *Config) { c.MaxDataBytes = 1000 })
 		var quota *QuotaError
 		var large *backup.TooLargeError
 		if _, err := l.restore(t.Context(), saved, RestoreOptions{}); !errors.As(err, &large) && !errors.As(err, &quota) {
 			t.Errorf("above the quota: %v", err)
 		}
-		l.cfg.MaxDataBytes = 1 << 30
+		l.setLimits(func(c *Config) { c.MaxDataBytes = 1 << 30 })
 		l.machine.view(func(st *fsm.State) { after = st.Index() })
 		if after > before+1 { // a Tick, perhaps
 			t.Errorf("what was refused left entries: index %d, then %d", before, after)
@@ -534,7 +534,7 @@ func TestP11_RepeatedRestores(t *testing.T) {
 		s.leader(l)
 		l.restart()
 		l = s.ready(10 * time.Second)
-		l.cfg.MaxRequests = 1 // a new one would be refused
+		l.setLimits(func(c *Config) { c.MaxRequests = 1 }) // a new one would be refused
 		if again := l.mustRestore(one, restoreUnder("first", 1)); again.Index != first.Index {
 			t.Errorf("the first at %d, repeated at %d", first.Index, again.Index)
 		}
@@ -547,7 +547,7 @@ func TestP11_RepeatedRestores(t *testing.T) {
 		if l.contents() != served {
 			t.Error("a repetition restored once more")
 		}
-		l.cfg.MaxRequests = 1 << 20
+		l.setLimits(func(c *Config) { c.MaxRequests = 1 << 20 })
 		time.Sleep(2 * fsm.KeepRequestMS * time.Millisecond)
 		l = s.leader()
 		if later := l.mustRestore(one, restoreUnder("first", 1)); later.Index <= second.Index {

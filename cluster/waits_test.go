@@ -336,7 +336,7 @@ func TestADeposedLeaderEndsItsWaiters(t *testing.T) {
 func TestQueueLimits(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		l.cfg.MaxQueue, l.cfg.MaxWaiters = 2, 3
+		l.setLimits(func(c *Config) { c.MaxQueue, c.MaxWaiters = 2, 3 })
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var wg sync.WaitGroup

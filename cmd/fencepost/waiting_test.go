@@ -111,8 +111,8 @@ func (c *processes) metric(n *process, name string) int {
 // leave nothing behind.
 func TestAbandonedRequestsLeaveNothing(t *testing.T) {
 	t.Parallel()
-	// They come in groups: a node at work turns away some of very many that come at once.
-	const abandoned, group = 2000, 250
+	// They come in groups that admission control takes at once, so a slow node turns none away.
+	const abandoned, group = 2000, 50
 	// Nobody else is to lead meanwhile, on a busy machine either: that would end the waits.
 	c := startProcesses(t, 3, "--heartbeat-timeout", "5s", "--election-timeout", "5s", "--leader-lease", "5s")
 	c.mustAcquire("db", time.Hour)
