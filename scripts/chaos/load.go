@@ -25,7 +25,7 @@ const (
 	probeEvery   = 25 * time.Millisecond
 	pauseMax     = 60 * time.Millisecond // between rounds of a worker: the machine is the servers', too
 
-	patientAttempt = 3 * time.Second
+	patientAttempt = 10 * time.Second // under load, a write waits for half a dozen slow flushes
 	patientEvery   = 100 * time.Millisecond
 
 	readBackBound = time.Minute
