@@ -46,12 +46,20 @@ func (t lossyTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *r
 	return t.send(to, q, func() error { return t.InmemTransport.TimeoutNow(id, to, q, r) })
 }
 
+// InstallSnapshot takes time, so that an endless loop of snapshots does not stop the fake clock.
+func (t lossyTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, q *raft.InstallSnapshotRequest, r *raft.InstallSnapshotResponse, data io.Reader) error {
+	time.Sleep(100 * time.Millisecond)
+	return t.InmemTransport.InstallSnapshot(id, to, q, r, data)
+}
+
+func (n *lossyNetwork) connect(s *sim) {
+	s.wire = func(cfg Config) simTransport { return lossyTransport{s.nodes[cfg.Name[1]-'1'].trans, n} }
+}
+
 // inLossySim is inSim for a test that must lose at least one message.
 func inLossySim(t *testing.T, run func(*testing.T, *sim, *lossyNetwork)) {
 	network := new(lossyNetwork)
-	inSimOn(t, func(s *sim) {
-		s.wire = func(cfg Config) simTransport { return lossyTransport{s.nodes[cfg.Name[1]-'1'].trans, network} }
-	}, func(t *testing.T, s *sim) {
+	inSimOn(t, network.connect, func(t *testing.T, s *sim) {
 		run(t, s, network)
 		if network.lost.Load() == 0 {
 			t.Error("no message was lost")
@@ -240,7 +248,10 @@ func TestP14_ADivergentFollowerCatchesUpFromASnapshot(t *testing.T) {
 	// How far the divergent entries reach beyond the snapshot. 300 is more than compaction leaves.
 	for _, beyond := range []uint64{0, 1, 100, 300} {
 		t.Run(fmt.Sprint(beyond), func(t *testing.T) {
-			inSimOn(t, func(s *sim) { s.change = func(c *Config) { c.TrailingEntries = 256 } }, func(t *testing.T, s *sim) {
+			inSimOn(t, func(s *sim) {
+				new(lossyNetwork).connect(s)
+				s.change = func(c *Config) { c.TrailingEntries = 256 }
+			}, func(t *testing.T, s *sim) {
 				old := s.leader()
 				oldTerm := old.Status().Term
 				s.sameEverywhere()

@@ -177,7 +177,9 @@ func (ms *membership) callElection(ctx context.Context, mb *member, term uint64,
 	ms.lead.ready.hold()
 	defer func() {
 		ms.lead.ready.letGo()
-		ms.lead.dropReady() // a leader that still is one proves itself anew
+		if mb.raft.State() == raft.Leader {
+			ms.lead.dropReady() // it proves itself anew
+		}
 	}()
 	ms.log.Info("handing leadership over", "to", to.Name)
 	ctx, failed := context.WithCancel(ctx)
