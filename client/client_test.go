@@ -34,7 +34,7 @@ type node struct {
 func newNode(t *testing.T, answers ...http.HandlerFunc) *node {
 	t.Helper()
 	n := &node{answers: answers}
-	n.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	n.Server = httptest.NewServer(withoutDiscovery(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		n.mu.Lock()
 		answer := n.answers[min(len(n.asked), len(n.answers)-1)]
@@ -44,6 +44,17 @@ func newNode(t *testing.T, answers ...http.HandlerFunc) *node {
 	}))
 	t.Cleanup(n.Close)
 	return n
+}
+
+// withoutDiscovery hides from h the request for the members, which comes only if a test is slow.
+func withoutDiscovery(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.RequestURI == "/v1/cluster?consistency=stale" {
+			http.NotFound(w, r)
+			return
+		}
+		h(w, r)
+	}
 }
 
 func (n *node) requests() []*http.Request {
@@ -490,7 +501,7 @@ func TestNewRefuses(t *testing.T) {
 func TestP10_TheTransportRepeatedIt(t *testing.T) {
 	for _, answer := range []http.HandlerFunc{noLeader, refuse(429, `{"status":429,"code":"quota_reached"}`), refuse(404, "who are you?")} {
 		n := newNode(t, ok(granted), cut, answer)
-		c := newClient(t, []string{n.URL}, WithoutRetry())
+		c := newClient(t, []string{n.URL, testtools.DeadURL(t)}, WithoutRetry()) // with two, no discovery takes the connection
 		if _, err := c.Grant(t.Context(), "a", Holder("me")); err != nil {
 			t.Fatal(err)
 		}

@@ -49,7 +49,7 @@ func TestP11_KeysOfABusyClientAreForgottenSoon(t *testing.T) {
 // other keys for ever.
 func TestP11_OnlyKeysWithAnEndExpire(t *testing.T) {
 	var asked atomic.Int32
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	s := httptest.NewServer(withoutDiscovery(func(w http.ResponseWriter, _ *http.Request) {
 		asked.Add(1)
 		w.Header().Set("Content-Type", wire.ContentTypeProblem)
 		w.WriteHeader(http.StatusGone)

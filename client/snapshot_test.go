@@ -16,7 +16,7 @@ func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 // whole perhaps did.
 func TestP10_RestoreThatIsCutOff(t *testing.T) {
 	for _, whole := range []bool{false, true} {
-		s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		s := httptest.NewServer(withoutDiscovery(func(_ http.ResponseWriter, r *http.Request) {
 			if whole {
 				_, _ = io.Copy(io.Discard, r.Body)
 			}

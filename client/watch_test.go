@@ -47,7 +47,7 @@ type log struct {
 // newLog serves entries from 1 on; each stream ends after cutAfter bytes of it.
 func newLog(t *testing.T, entries [][]string, cutAfter int) *log {
 	l := new(log)
-	l.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	l.Server = httptest.NewServer(withoutDiscovery(func(w http.ResponseWriter, r *http.Request) {
 		last := r.Header.Get("Last-Event-ID")
 		l.mu.Lock()
 		l.resumed = append(l.resumed, last)
