@@ -40,7 +40,7 @@ func served(t *testing.T) (cluster *memcluster.Cluster, url string, leaderless *
 	cluster, leaderless, open = memcluster.New(), new(atomic.Bool), new(atomic.Int64)
 	t.Cleanup(cluster.Close)
 	node := serve(t, cluster.Node("n1"))
-	s := httptest.NewUnstartedServer(withoutDiscovery(func(w http.ResponseWriter, r *http.Request) {
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if leaderless.Load() {
 			noLeader(w, r)
 			return
@@ -247,7 +247,7 @@ func TestFreshConnectionAfterATimeout(t *testing.T) {
 	allOpen := make(chan struct{})
 	var mu sync.Mutex
 	fresh := make(map[string]bool) // of connections made since the hang
-	s := httptest.NewUnstartedServer(withoutDiscovery(func(w http.ResponseWriter, r *http.Request) {
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		hangs := hang.Load() && !fresh[r.RemoteAddr]
 		mu.Unlock()
