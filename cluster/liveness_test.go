@@ -328,3 +328,29 @@ func TestALeaderThatFreezesWhileItSendsASnapshotIsReplaced(t *testing.T) {
 		})
 	}
 }
+
+func TestAFullFollowerDoesNotKeepAStalledLeaderInOffice(t *testing.T) {
+	inLossySim(t, func(t *testing.T, s *sim, network *lossyNetwork) {
+		l := s.leader()
+		term, unreached := l.Status().Term, s.followers(l)[1].cfg.Name
+		s.followers(l)[0].store.fails(pathError("write", syscall.ENOSPC))
+		network.lose(func(_, to string, m any) bool { return to == unreached && entryBytes(m) > 0 })
+		if _, err := l.acquire("db", time.Minute, ""); err == nil || l.member.Load().leads(term) {
+			t.Errorf("the leader has not resigned; the acquire ended with %v", err)
+		}
+	})
+}
+
+func TestP10_ALateTransferDeposesNoLaterLeader(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		l := s.leader()
+		s.sameEverywhere()
+		former, term := s.followers(l)[0], l.Status().Term
+		sender, at := attackerOf(s.followers(l)[1])
+		err := sender.TimeoutNow("", at, &raft.TimeoutNowRequest{RPCHeader: former.member.Load().rpcHeader(former.id)}, new(raft.TimeoutNowResponse))
+		time.Sleep(time.Second)
+		if !errors.Is(err, raft.ErrLeadershipLost) || !l.member.Load().leads(term) {
+			t.Errorf("the late message got %v, and the term is %d, was %d", err, l.Status().Term, term)
+		}
+	})
+}

@@ -45,15 +45,19 @@ func (w *leaderWork) watchCommits(ctx context.Context, mb *member) {
 	}
 }
 
-// anotherMayDoBetter is false if there is no other voter, or if the leader's entries reach a majority
-// that is still catching up or has no room for them. Every leader would have to wait for that.
+// anotherMayDoBetter is false if there is no other voter, if no majority has room on its disks, or if
+// the leader's entries reach a majority that is still catching up. Every leader would have to wait.
 func (m *member) anotherMayDoBetter(self string, term uint64, lately time.Duration) bool {
-	voters, reached, complete := 1, 1, 1
+	voters, withRoom, reached, complete := 1, 1, 1, 1
 	for _, s := range m.configuration().Servers {
 		if s.Suffrage != raft.Voter || string(s.ID) == self {
 			continue
 		}
 		voters++
+		if m.transport.IsFull(s.ID, lately) {
+			continue
+		}
+		withRoom++
 		if m.transport.Replicates(s.ID, lately) {
 			reached++
 		}
@@ -61,7 +65,7 @@ func (m *member) anotherMayDoBetter(self string, term uint64, lately time.Durati
 			complete++
 		}
 	}
-	return voters > 1 && (reached <= voters/2 || complete > voters/2)
+	return voters > 1 && withRoom > voters/2 && (reached <= voters/2 || complete > voters/2)
 }
 
 // resign gives up the leadership of a term. If Raft does not even notice that, the node exits.

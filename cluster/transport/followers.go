@@ -13,12 +13,16 @@ type follower struct {
 	addr     raft.ServerAddress // and where
 	active   time.Time          // when it last answered an append, or took a piece of a snapshot
 	upToDate time.Time          // when it last had all that was committed, but for CaughtUp entries
+	refused  time.Time          // when it last could not store entries
 	matched  uint64             // its log equals the leader's up to here
 	failures int                // appends in a row without an answer
 }
 
 func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	f.failures, f.active = 0, time.Now()
+	if couldNotStore(args, resp) {
+		f.refused = f.active
+	}
 	if !resp.Success {
 		return
 	}
@@ -26,6 +30,11 @@ func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.Append
 	if f.matched+CaughtUp >= args.LeaderCommitIndex {
 		f.upToDate = f.active
 	}
+}
+
+// couldNotStore tells the refusal of a full disk from that of a log that does not match.
+func couldNotStore(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
+	return len(args.Entries) > 0 && !resp.Success && !resp.NoRetryBackoff && resp.Term == args.Term
 }
 
 // followers are the records of one term. An answer from a later term voids them: a deposed leader
@@ -74,6 +83,11 @@ func (t *Transport) Matched(id raft.ServerID, term uint64) uint64 {
 // Replicates says that entries or a snapshot have lately reached the node, even if it refused them.
 func (t *Transport) Replicates(id raft.ServerID, lately time.Duration) bool {
 	return time.Since(t.followers.get(id).active) <= lately
+}
+
+// IsFull says that the node has lately been unable to store entries.
+func (t *Transport) IsFull(id raft.ServerID, lately time.Duration) bool {
+	return time.Since(t.followers.get(id).refused) <= lately
 }
 
 // IsUpToDate says that the node has lately had all that was committed.

@@ -48,6 +48,10 @@ func (f heartbeatFilter) pass(rpc raft.RPC) {
 	}
 	if f.node.Raft != nil {
 		if r := f.node.Raft(); r != nil {
+			if isLateTransfer(r, rpc.Command) {
+				rpc.Respond(nil, raft.ErrLeadershipLost)
+				return
+			}
 			rpc.Command = adjust(r, rpc.Command, f.deliver)
 		}
 	}

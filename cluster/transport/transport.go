@@ -145,13 +145,15 @@ func (t *Transport) replicate(id raft.ServerID, to raft.ServerAddress, args *raf
 			break
 		}
 		t.followers.update(id, args.Term, func(f *follower) { f.failures++ })
+		failed := time.Now()
 		t.awaitContact(id, args.Term, began)
-		if f := t.followers.get(id); f.failures <= reportedFailures || f.addr != to || !t.pause(id, args.Term, retryPause) {
+		wasAway := time.Since(failed) > retryPause // it may have restarted, and needs the present commit index
+		if f := t.followers.get(id); wasAway || f.failures <= reportedFailures || f.addr != to || !t.pause(id, args.Term, retryPause) {
 			return err
 		}
 	}
 	t.followers.update(id, max(args.Term, resp.Term), func(f *follower) { f.noteAnswer(args, resp) })
-	if len(args.Entries) > 0 && !resp.Success && !resp.NoRetryBackoff && resp.Term == args.Term { // it could not store them: its disk is full
+	if couldNotStore(args, resp) {
 		resp.NoRetryBackoff = t.pause(id, args.Term, retryPause)
 	}
 	return nil
@@ -162,7 +164,13 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, arg
 		return ErrResigned
 	}
 	began := time.Now()
-	sending := func() { t.followers.update(id, args.Term, func(f *follower) { f.active = time.Now() }) }
+	sending := func() error {
+		if t.hasResigned(args.Term) || !t.node.Leads(args.Term, id) {
+			return raft.ErrLeadershipLost // the receiver cannot vote while a snapshot trickles in
+		}
+		t.followers.update(id, args.Term, func(f *follower) { f.active = time.Now() })
+		return nil
+	}
 	err := t.Network.InstallSnapshot(id, to, args, resp, notifyingReader{data, sending})
 	if err != nil {
 		t.awaitContact(id, args.Term, began)
@@ -172,11 +180,13 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, arg
 
 type notifyingReader struct {
 	io.Reader
-	notify func()
+	notify func() error // an error ends the reading
 }
 
 func (r notifyingReader) Read(b []byte) (int, error) {
-	r.notify()
+	if err := r.notify(); err != nil {
+		return 0, err
+	}
 	return r.Reader.Read(b)
 }
 
