@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -48,58 +46,18 @@ func openTerminal(t *testing.T) (master, program *os.File) {
 func TestCommandOnATerminal(t *testing.T) {
 	t.Parallel()
 	c := startProcesses(t, 1)
-	master, program := openTerminal(t)
-	c.mustAcquire("tty", 2*time.Second) // which it has to wait for
-	cmd := exec.Command(c.bin, "lock", "tty", "--endpoints", c.urls(), "--", "sh", "-c", `read line; echo "got $line"; read line`)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = program, program, program
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan struct{})
-	go func() {
-		cmd.Wait()
-		close(done)
-	}()
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		<-done
-	})
-	var mu sync.Mutex // guards shown
-	var shown strings.Builder
-	go func() {
-		for buf := make([]byte, 4096); ; {
-			n, err := master.Read(buf)
-			if err != nil {
-				return
-			}
-			mu.Lock()
-			shown.Write(buf[:n])
-			mu.Unlock()
-		}
-	}()
-	see := func(what string) {
-		t.Helper()
-		eventually(t, "the terminal shows "+what, func() bool {
-			mu.Lock()
-			defer mu.Unlock()
-			return strings.Contains(shown.String(), what)
-		})
-	}
-	see("waiting for lease tty")
-	master.WriteString("hello\n")
-	see("got lease tty with token")
-	see("got hello")
-	master.WriteString("\x1a")
-	see("it cannot be suspended")
-	master.WriteString("\x03")
-	select {
-	case <-done:
-	case <-time.After(20 * time.Second):
-		t.Fatal("Ctrl-C does not end it")
-	}
-	if got := cmd.ProcessState.ExitCode(); got != 130 {
-		t.Errorf("exit %d, want 130; the terminal shows %q", got, shown.String())
+	token := c.mustAcquire("tty", time.Hour)
+	s := startScreen(t, exec.Command(c.bin, "lock", "tty", "--wait", "1h", "--endpoints", c.urls(), "--", "sh", "-c", `read line; echo "got $line"; read line`))
+	s.see("waiting for lease tty")
+	s.press("hello\n")
+	c.release("tty", token)
+	s.see("got lease tty with token")
+	s.see("got hello")
+	s.press(ctrlZ)
+	s.see("it cannot be suspended")
+	s.press(ctrlC)
+	if got := s.exit(); got != 130 {
+		t.Errorf("exit %d, want 130", got)
 	}
 	c.wantFree(t, "tty")
 }

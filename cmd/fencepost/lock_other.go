@@ -2,10 +2,24 @@
 
 package main
 
-import "syscall"
+import (
+	"os"
+	"os/signal"
+	"syscall"
+)
 
 // Only Linux can tie a process to its parent's life. Elsewhere the token alone
 // holds back the command of a fencepost that was killed.
 func dieWithParent(*syscall.SysProcAttr) {}
 
-func adoptOrphans() {}
+func adoptOrphans() *processTree { return nil }
+
+func ignoreReservedSignals() {}
+
+// inBackground runs f, which may use the terminal although our group is not in its foreground.
+func inBackground(f func()) {
+	signal.Ignore(syscall.SIGTTOU)
+	f()
+}
+
+func crashSignals() []os.Signal { return portableCrashSignals() }

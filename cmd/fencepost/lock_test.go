@@ -152,7 +152,11 @@ func TestExitStatusAndArguments(t *testing.T) {
 		t.Fatal(err)
 	}
 	garbage := filepath.Join(t.TempDir(), "garbage")
-	if err := os.WriteFile(garbage, []byte("no program\n"), 0o700); err != nil {
+	if err := os.WriteFile(garbage, []byte("no\x00program\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	script := filepath.Join(t.TempDir(), "script")
+	if err := os.WriteFile(script, []byte(`echo "$0 [$1] $FENCEPOST_LEASE"; exit 5`), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	t.Run("environment", func(t *testing.T) { lockEnvironment(t, c) })
@@ -174,6 +178,7 @@ func TestExitStatusAndArguments(t *testing.T) {
 		{name: "no such file", args: []string{"a", "--", "/no/such/command"}, code: 127, errs: "/no/such/command"},
 		{name: "no permission", args: []string{"a", "--", plain}, code: 126, errs: "permission denied"},
 		{name: "no program", args: []string{"a", "--", garbage}, code: 126, errs: "exec format error"},
+		{name: "script without #!", args: []string{"a", "--", script, "two words"}, code: 5, want: []string{script + " [two words] a"}},
 		{name: "directory", args: []string{"a", "--", "/"}, code: 126},
 		{
 			name: "arguments", args: []string{"--ttl", "5s", "a", "--", "sh", "-c", echo, "sh", "-v", "--ttl", "two words", `"quoted"`, "$HOME", "", "--", "*"},

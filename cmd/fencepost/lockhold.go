@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -21,6 +22,10 @@ const (
 	// at once, unless the kernel holds them (a dead NFS server).
 	goneBound = 10 * time.Second
 	gonePoll  = 5 * time.Millisecond
+	// stuckPolls is every how many polls of the terminal we look for stopped descendants.
+	stuckPolls = 10
+	// hintPolls is after how many polls we say that the command waits for the terminal.
+	hintPolls = 30
 )
 
 // holding is a command that runs under a lease. One goroutine uses it.
@@ -29,7 +34,26 @@ type holding struct {
 	group          *group
 	signals        <-chan os.Signal
 	killAfter, ask time.Duration
-	say            func(format string, args ...any)
+	say            func(format string, args ...any) // may block: use tell
+
+	messages      *logWriter
+	polls, waited int  // of the terminal; of these, in a row with the command waiting for it
+	refused       bool // a signal could not be sent
+}
+
+// tell says something without waiting for the reader. A full pipe or Ctrl-S must not delay a KILL.
+func (h *holding) tell(format string, args ...any) {
+	if h.messages == nil {
+		h.messages = newLogWriter(sayWriter(h.say), false)
+	}
+	fmt.Fprintf(h.messages, format, args...)
+}
+
+type sayWriter func(format string, args ...any)
+
+func (say sayWriter) Write(message []byte) (int, error) {
+	inBackground(func() { say("%s", message) })
+	return len(message), nil
 }
 
 // run forwards signals, and ends the command before the lease can be another's. It
@@ -44,6 +68,10 @@ func (h *holding) run() (status syscall.WaitStatus, lost error) {
 	warn := time.NewTimer(h.untilAsked())
 	defer warn.Stop()
 	var kill <-chan time.Time
+	var poll <-chan time.Time
+	if h.group.terminal != nil {
+		poll = time.Tick(terminalPoll)
+	}
 	gone := h.lease.Lost()
 	for {
 		select {
@@ -54,22 +82,31 @@ func (h *holding) run() (status syscall.WaitStatus, lost error) {
 			if s == syscall.SIGTERM && kill == nil {
 				kill = time.After(h.killAfter)
 			}
+		case s := <-h.group.crashing:
+			h.tell("received %q, so the command gets KILL", s)
+			h.end(syscall.SIGKILL)
 		case s := <-h.group.stopped:
-			h.resume(s)
+			if s != syscall.SIGSTOP && h.group.terminal != nil {
+				h.resume(h.group.id, s)
+			}
+		case s := <-h.group.suspended:
+			h.resume(syscall.Getpgrp(), s.(syscall.Signal))
+		case <-poll:
+			h.pollTerminal()
 		case <-warn.C:
 			if left := h.untilAsked(); left > 0 { // renewed since
 				warn.Reset(left)
 				continue
 			}
 			lost = fmt.Errorf("lease %s (token %d) could not be renewed, so the command was stopped", h.lease.Name(), h.lease.Token())
-			h.say("lease %s cannot be renewed. The command gets TERM, and KILL after %s", h.lease.Name(), h.ask)
+			h.tell("lease %s cannot be renewed. The command gets TERM, and KILL after %s", h.lease.Name(), h.ask)
 			h.end(syscall.SIGTERM)
 			kill = time.After(h.ask) // also if it is renewed after all
 		case <-gone:
 			gone = nil
 			lost = h.lease.Err()
 			if h.toldLost() {
-				h.say("%v. The command gets TERM, and KILL after %s", lost, toldGrace)
+				h.tell("%v. The command gets TERM, and KILL after %s", lost, toldGrace)
 				h.end(syscall.SIGTERM)
 				kill = time.After(min(toldGrace, h.killAfter))
 				continue
@@ -102,32 +139,58 @@ func (h *holding) lostNow() error {
 
 // forward hands a signal on that was sent to us.
 func (h *holding) forward(s os.Signal) {
-	if s == syscall.SIGCONT { // perhaps we were brought to the foreground
-		h.group.terminal.hand(h.group.id)
+	if t := h.group.terminal; t != nil && (s == syscall.SIGINT || s == syscall.SIGQUIT) {
+		t.interrupted = true
 	}
 	h.end(s.(syscall.Signal))
 }
 
 func (h *holding) end(s syscall.Signal) {
-	if err := h.group.signal(s); err != nil {
-		h.say("the command could not be sent %q, and goes on: %v", s, err)
+	if err := h.group.signal(s); err != nil && !h.refused && s != syscall.SIGCONT && s != syscall.SIGWINCH {
+		h.refused = s == syscall.SIGKILL // which is repeated
+		h.tell("the command could not be sent %q, and goes on: %v", s, err)
 	}
 }
 
-// resume continues a command that was stopped from the terminal that it got from
-// us: a lease runs on, so work under it cannot wait for somebody to come back.
-func (h *holding) resume(s syscall.Signal) {
-	if s == syscall.SIGTSTP && h.group.terminal != nil {
-		h.say("the command goes on: it cannot be suspended while it holds lease %s", h.lease.Name())
-		h.end(syscall.SIGCONT)
+// resume handles a job control signal to the command's group or ours. A lease runs
+// on, so work under it cannot wait for somebody to come back.
+func (h *holding) resume(group int, s syscall.Signal) {
+	if s == syscall.SIGTSTP {
+		h.tell("the command goes on: it cannot be suspended while it holds lease %s", h.lease.Name())
+	}
+	if t := h.group.terminal; t != nil {
+		t.stopped(group, s)
 	}
 }
 
-// finish ends what the command has left behind in its group. An error: some of it
+func (h *holding) pollTerminal() {
+	t := h.group.terminal
+	// The kernel tells us only when the command itself stops. It doesn't under timeout or a nested lock.
+	if h.polls++; h.polls%stuckPolls == 0 && t.front() == t.own && h.group.stuck() {
+		t.waiting[t.job] = true
+	}
+	t.poll()
+	if !t.waiting[t.job] {
+		h.waited = 0
+	} else if h.waited++; h.waited == hintPolls {
+		h.tell("the command holds lease %s and waits for the terminal: bring it to the foreground with fg", h.lease.Name())
+	}
+}
+
+// finish ends what the command has left behind. An error: some of it
 // may still be there, and so the lease must not be released.
 func (h *holding) finish() error {
+	defer func() {
+		if h.messages != nil {
+			h.messages.flush()
+		}
+	}()
 	if h.group.empty() {
 		return nil
+	}
+	left := h.group.tree.descendants()
+	if i := slices.IndexFunc(left, func(p descendant) bool { return p.daemon }); i >= 0 {
+		h.tell("stopping process %d (%q), which the command left behind: a daemon can't outlive the lease", left[i].pid, left[i].name)
 	}
 	gone := h.lease.Lost()
 	kill := time.NewTimer(leftGrace)
@@ -139,9 +202,11 @@ func (h *holding) finish() error {
 	for !h.group.empty() {
 		select {
 		case <-poll.C:
-			continue
+			if bound == nil { // still within the grace
+				continue
+			}
 		case <-bound:
-			return fmt.Errorf("processes of group %d have not ended %s after KILL", h.group.id, goneBound)
+			return fmt.Errorf("processes that the command started have not ended %s after KILL", goneBound)
 		case s := <-h.signals:
 			h.forward(s)
 			continue
