@@ -8,6 +8,7 @@ import json
 import math
 import os
 import pathlib
+import pickle
 import shutil
 import signal
 import socket
@@ -46,6 +47,10 @@ try:
 except LeaseLost:
     print("end of the block: lost", flush=True)
 """
+
+
+# For tests in which a proxy has to be the only way to the cluster.
+without_discovery = unittest.mock.patch.object(fencepost._Nodes, "_discover", lambda nodes: None)
 
 
 def eventually(what: str, done: Callable[[], Any]) -> Any:
@@ -134,6 +139,7 @@ class WithCluster(unittest.TestCase):
     def queue(self, name: str) -> int:
         return int(json.loads(Client()._call("GET", "/v1/leases/" + name).body)["queue_length"])
 
+    @without_discovery
     def test_a_lost_answer_is_asked_for_again(self) -> None:
         node = Proxy(self.endpoints[0])
         self.addCleanup(node.close)
@@ -148,6 +154,7 @@ class WithCluster(unittest.TestCase):
         with Lease("lost-answer"):  # it was released
             pass
 
+    @without_discovery
     def test_a_holder_that_is_cut_off_stops_before_the_next_begins(self) -> None:
         node = Proxy(self.endpoints[0])
         self.addCleanup(node.close)
@@ -167,6 +174,50 @@ class WithCluster(unittest.TestCase):
                 other.put("owned", b"")
             self.assertEqual(refused.exception.code, "wrong_lease")
             other.check()
+
+    def test_text_is_stored_as_utf8(self) -> None:
+        client = Client(" , ".join(self.endpoints) + "\r\n")
+        with Lease("büro/日本 ?#%2F", ttl=60, holder="Zoë 🔒", client=client) as lease:
+            values: List[Any] = ["héllo €", "héllo €".encode(), bytearray("héllo €".encode()), memoryview("héllo €".encode())]
+            for value in values:
+                lease.put("größe", value)
+                self.assertEqual(client.get("größe"), b"h\xc3\xa9llo \xe2\x82\xac")
+            values = [None, 5, 1.5, True, [b"a"], {"a": 1}]
+            for wrong in values:
+                with self.subTest(wrong), self.assertRaisesRegex(TypeError, "must be bytes or str"):
+                    lease.put("größe", wrong)
+            self.assertEqual(client.get("größe"), "héllo €".encode())
+            held = json.loads(client._call("GET", fencepost._path("leases", lease.name)).body)
+            self.assertEqual((held["name"], held["holder"]), (lease.name, "Zoë 🔒"))
+
+    def test_a_wrong_sub_path_is_not_a_missing_key(self) -> None:
+        with self.assertRaisesRegex(Refused, "no such path"):
+            Client(self.endpoints[0] + "/wrong").get("key")
+
+    def test_a_client_can_be_passed_to_another_process(self) -> None:
+        client = Client(self.endpoints[0].replace("127.0.0.1", "localhost"))
+        client.get("absent")
+        eventually("it knows the members", lambda: len(client._nodes.members) == 3)
+        self.assertIsNone(pickle.loads(pickle.dumps(client)).get("absent"))
+
+    @unittest.mock.patch.object(fencepost, "QUEUE_SECONDS", 0.0)
+    def test_a_grant_to_an_attempt_that_is_being_replaced(self) -> None:
+        """The grant goes to the old request, whose answer nobody reads."""
+        holder, queued, attempts = Lease("replaced", ttl=600).__enter__(), Client._queued, []
+
+        def release_at_the_end(client: Client, call: Any, connection: Any, until: float) -> bool:
+            waits = queued(client, call, connection, until)
+            attempts.append(waits)
+            if len(attempts) == 2:
+                holder.__exit__(None, None, None)
+                self.assertTrue(connection.stream.arrives(60))
+            return waits
+
+        with unittest.mock.patch.object(Client, "_queued", release_at_the_end), Lease("replaced", ttl=600, wait=math.inf) as lease:
+            self.assertEqual(attempts[:2], [True, True])
+            lease.put("replaced", b"")
+        with Lease("replaced"):  # no other grant is left over
+            pass
 
     def test_a_value_that_is_too_large(self) -> None:
         with Lease("large") as lease, self.assertRaises(Refused) as refusal:

@@ -1,0 +1,107 @@
+"""Input as people type it, and secrets that stay out of errors."""
+
+from __future__ import annotations
+
+import math
+import os
+import traceback
+import unittest
+import unittest.mock
+from typing import Any, Callable
+
+from fencepost import Client, Lease, Refused
+from test_network import Raw, reply
+
+SECRET = "hunter2-" + "xyzzy"
+
+
+class Credentials(unittest.TestCase):
+    def test_white_space_around_a_token(self) -> None:
+        for typed in "tök", "tök\n", "tök\r\n", "tök\r", " tök ", "\ufefftök\r\n":
+            node = Raw(self, lambda request: reply(200, b"value"))
+            with self.subTest(typed), unittest.mock.patch.dict(os.environ, FENCEPOST_AUTH_TOKEN=typed):
+                for client in Client(node.url), Client(node.url, auth_token=typed):
+                    client.get("key")
+                    self.assertIn("\r\nAuthorization: Bearer tök\r\n".encode(), node.requests[-1])
+
+    def assert_hidden(self, fails: Callable[[], Any], with_locals: bool = True) -> None:
+        try:
+            fails()
+        except Exception as e:
+            shown = "".join(traceback.TracebackException.from_exception(e, capture_locals=with_locals).format())
+            self.assertNotIn("hunter2", shown + repr(e))
+        else:
+            self.fail("no error")
+
+    def test_a_bad_token_is_not_shown(self) -> None:
+        self.assert_hidden(lambda: Client("node", auth_token=SECRET + "\nmore"))
+        self.assert_hidden(lambda: Client("node", auth_token=SECRET + "\x00"))
+        self.assert_hidden(lambda: Client("node", auth_token=SECRET.encode()))  # type: ignore[arg-type]
+        self.assert_hidden(lambda: Client("ftp://node", auth_token=SECRET))
+
+    def test_a_failed_call_does_not_show_the_token(self) -> None:
+        client = Client(Raw(self, lambda request: b"").url, auth_token=SECRET)
+        self.assert_hidden(lambda: client._call("GET", "/", patience=0))
+        with unittest.mock.patch("fencepost._Stream.sendall", side_effect=OSError):
+            self.assert_hidden(lambda: client._call("GET", "/", patience=0))
+        self.assertNotIn("hunter2", repr((client, vars(client), vars(client._nodes), vars(Lease("a", client=client)))))
+
+    def test_an_error_page_that_quotes_the_request(self) -> None:
+        client = Client(Raw(self, lambda request: reply(400, request)).url, auth_token=SECRET)
+        self.assert_hidden(lambda: client.get("key"), with_locals=False)
+
+    def test_a_password_in_a_url_is_not_shown(self) -> None:
+        for url in "ftp://u:{}@node", "http://u:{}/x@node", "http://u:{},x@node", "http://u:{}@node:port", "http://node:x?token={}":
+            with self.subTest(url):
+                self.assert_hidden(lambda: Client(url.format(SECRET)), with_locals=False)
+        node = Raw(self, lambda request: reply(403, b"no"))
+        self.assert_hidden(lambda: Client(node.url.replace("//", f"//u:{SECRET}@")).get("key"))
+
+
+class Endpoints(unittest.TestCase):
+    def test_lists(self) -> None:
+        for typed in "a:1, b:2", "a:1,b:2,", " http://a:1/ ,b:2\r\n", ["a:1, b:2"], ["a:1\n", " b:2"], ("a:1", "b:2"):
+            with self.subTest(typed):
+                self.assertEqual([e.url for e in Client(typed)._nodes.endpoints], ["http://a:1", "http://b:2"])
+        with unittest.mock.patch.dict(os.environ, FENCEPOST_ENDPOINTS="a:1, b:2\r"):
+            self.assertEqual([e.url for e in Client()._nodes.endpoints], ["http://a:1", "http://b:2"])
+
+    def test_wrong_ones(self) -> None:
+        for typed in "", " , ", [], "a b", "a:port", "a:70000", "http://", "http://[::1", "a..b":
+            with self.subTest(typed), self.assertRaisesRegex(ValueError, "like http://host:port"):
+                Client(typed)
+        wrong: Any
+        for wrong in b"a:1", [None]:
+            with self.subTest(wrong), self.assertRaisesRegex(TypeError, "endpoints must be"):
+                Client(wrong)
+
+    def test_a_sub_path(self) -> None:
+        node = Raw(self, lambda request: reply(200, b"value"))
+        for path in "/locks/fencepost", "/locks/fencepost/":
+            Client(node.url + path).get("a/b")
+            self.assertTrue(node.requests[-1].startswith(b"GET /locks/fencepost/v1/kv/a/b HTTP/1.1\r\n"), node.requests)
+
+
+class Arguments(unittest.TestCase):
+    def test_none_and_other_wrong_values(self) -> None:
+        wrong: Any
+        for wrong in {"name": None}, {"name": 7}, {"ttl": None}, {"ttl": "10"}, {"wait": None}:
+            with self.subTest(wrong), self.assertRaisesRegex(TypeError, next(iter(wrong))):
+                Lease(**dict[str, Any]({"name": "a"}, **wrong))
+        for wrong in {"ttl": math.inf}, {"ttl": math.nan}, {"wait": math.nan}:
+            with self.subTest(wrong), self.assertRaises(ValueError):
+                Lease("a", **wrong)
+
+    def test_a_name_that_a_proxy_would_change_is_not_sent(self) -> None:
+        node = Raw(self, lambda request: reply(200, b"value"))
+        for name in "", "/locks/x", "jobs/", "a//b", "a/../b":
+            with self.subTest(name), self.assertRaisesRegex(Refused, 'invalid_request: .*begin or end with "/"'):
+                Client(node.url).get(name)
+        self.assertEqual(node.requests, [])
+
+    def test_a_name_that_is_not_in_nfc(self) -> None:
+        with self.assertLogs("fencepost") as logs:
+            for name in "caf\u00e9", "cafe\u0301", "cafe\u0301":
+                self.assertEqual(Lease(name).name, name)
+        self.assertEqual(len(logs.output), 1)
+        self.assertIn("NFC", logs.output[0])
