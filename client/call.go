@@ -44,15 +44,8 @@ type call struct {
 	wait    time.Duration
 	waiting func(left time.Duration) ([]byte, error)
 	poll    bool // the wait goes on after this attempt
+	queued  bool // an earlier attempt has waited for long
 }
-
-const (
-	// longestWait is the most that the cluster lets a request wait.
-	longestWait = wire.MaxWaitMS * time.Millisecond
-	// pollTime is how long an attempt waits of a wait that is longer than that: the next
-	// one, under the same key, finds its place still kept.
-	pollTime = longestWait - time.Minute
-)
 
 // attempt is the body of the next attempt, and how long it may take.
 func (q *call) attempt(began time.Time, bound time.Duration) (body []byte, limit time.Duration, err error) {
@@ -60,8 +53,8 @@ func (q *call) attempt(began time.Time, bound time.Duration) (body []byte, limit
 		return q.body, bound, nil
 	}
 	left := max(0, q.wait-time.Since(began))
-	if q.poll = left > longestWait; q.poll {
-		body, err = q.waiting(longestWait)
+	if q.poll = left > pollTime; q.poll {
+		body, err = q.waiting(min(left, longestWait))
 		return body, pollTime, err
 	}
 	body, err = q.waiting(left)
@@ -121,7 +114,7 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 		}
 		n := c.pick()
 		o.Attempts++
-		a, v, sent, err := c.try(ctx, limit, n, q, body, o.Key)
+		a, v, sent, err := c.stand(ctx, limit, n, q, body, o, began)
 		switch v {
 		case answered:
 			a.key = o.Key
@@ -129,6 +122,9 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 		case refused:
 			return nil, fmt.Errorf("%s: %w", q.what, err)
 		case hopeless:
+			if q.turnedAway(err) {
+				break
+			}
 			if c.wrongClock(o, err) {
 				o.Key = c.newKey(ctx, q)
 				continue

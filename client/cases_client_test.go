@@ -326,8 +326,8 @@ func TestLongWaitAvoidsNoNode(t *testing.T) {
 		l := mustAcquire(t, a, "a")
 		time.AfterFunc(4*time.Minute, func() { l.Release(context.Background()) })
 		mustAcquire(t, b, "a", Wait(5*time.Minute))
-		if n := len(net.requests("/acquire")); n != 1 {
-			t.Errorf("%d attempts, want one", n)
+		if n := len(net.requests("/acquire")); n != 11 {
+			t.Errorf("%d attempts, want one each 22 s", n)
 		}
 		for _, n := range b.nodes.all {
 			if n.penalty != 0 {
