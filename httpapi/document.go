@@ -31,17 +31,27 @@ func (e *invalidField) of(array string, i int) *invalidField {
 
 // decode reads the JSON document of a request into a struct of package wire. A field that the
 // document leaves out keeps the value that it has there, its default. The document must name
-// fields exactly, and each once; numbers must be whole, and nothing may be null.
+// fields exactly, and each once; numbers must be whole, and only nullable fields may be null.
 func decode(document []byte, into any, opts ...json.Options) *invalidField {
-	err := json.Unmarshal(document, into, append(opts, json.RejectUnknownMembers(true))...)
-	switch {
-	case err != nil:
-		return notDecoded(document, err)
-	case bytes.Contains(document, []byte("null")):
-		return findNull(document)
+	document = bytes.TrimPrefix(document, []byte(byteOrderMark))
+	opts = append(opts, json.RejectUnknownMembers(true))
+	if !hasNull(document) { // the library would replace the default by zero
+		err := json.Unmarshal(document, into, opts...)
+		if err == nil {
+			return nil
+		}
+		if value, ok := errors.AsType[*json.SemanticError](err); !ok || value.JSONKind != jsontext.KindNumber {
+			return notDecoded(document, err)
+		}
 	}
-	return nil
+	document, refused := normalize(document, nullable(into))
+	if err := json.Unmarshal(document, into, opts...); err != nil {
+		return notDecoded(document, err)
+	}
+	return refused
 }
+
+const byteOrderMark = "\ufeff"
 
 // boundArrays limits the arrays of requests while they are decoded, so that a body that is not
 // too large does not take up many times its size.
@@ -64,19 +74,6 @@ func atMost[T any](field string, limit int, begin func(i int, element *T)) *json
 	})
 }
 
-// findNull names the field that is null: the library takes that for a field that is left out.
-func findNull(document []byte) *invalidField {
-	d := jsontext.NewDecoder(bytes.NewReader(document))
-	for {
-		switch t, err := d.ReadToken(); {
-		case err != nil:
-			return nil // the end: the word is part of a string
-		case t.Kind() == jsontext.KindNull:
-			return &invalidField{fieldAt(d.StackPointer()), "must not be null"}
-		}
-	}
-}
-
 // notDecoded turns the library's error into one that names the field and says what it must be.
 func notDecoded(document []byte, err error) *invalidField {
 	var own *invalidField
@@ -89,6 +86,9 @@ func notDecoded(document []byte, err error) *invalidField {
 		field := fieldAt(syntax.JSONPointer)
 		if errors.Is(syntax.Err, jsontext.ErrDuplicateName) {
 			return &invalidField{field, "is given twice"}
+		}
+		if bytes.IndexByte(document[:min(4, len(document))], 0) >= 0 {
+			return &invalidField{"body", "must be UTF-8, but looks like UTF-16"}
 		}
 		if !bytes.HasPrefix(bytes.TrimLeft(document, " \t\r\n"), []byte("{")) {
 			return &invalidField{field, "must be a JSON object"}
@@ -115,7 +115,7 @@ func notDecoded(document []byte, err error) *invalidField {
 	is := value.JSONKind.String() // such as true
 	switch value.JSONKind {
 	case jsontext.KindNumber:
-		is = cmp.Or(string(value.JSONValue), "a number") // such as 5e3
+		is = cmp.Or(string(value.JSONValue), "a number") // such as 0.5
 	case jsontext.KindString:
 		is = "a string"
 	case jsontext.KindBeginObject:

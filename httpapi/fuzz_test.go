@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"math/big"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -26,6 +27,7 @@ func FuzzBody(f *testing.F) {
 		`{"holder":"h"}`, `{"holder":"h","ttl_ms":5000,"wait_ms":0,"metadata":{"a":"b","":"\u00e9\ud83d\ude00"},"slots":1,"take":1,"grace_ms":0}`,
 		`{"holder":"\"\\\/\b\f\n\r\t"}`, `{"holder":"h","ttl_ms":1e3}`, ` { "holder" : "h" } `, `{"holder":"h","holder":"h"}`, `{"holder":"\ud800\u0041"}`,
 		`{"leases":[{"name":"a","token":1}]}`, `{"token":1,"ops":[{"op":"put","key":"k","value_base64":"AQ=="}]}`, `{"holder":"h"}}`, `[[[[[[`, "{\"\x00",
+		"\ufeff" + `{"metadata":{"a":null,"b":"c"},"holder":"h","slots":2.0,"take":null}`, `{"tokens":{"a":1,"b":2.0},"ops":[{"op":"fence","key":"k","lease":"a"}]}`,
 	} {
 		f.Add([]byte(s))
 	}
@@ -71,11 +73,40 @@ func FuzzBody(f *testing.F) {
 
 func unmarshal(t *testing.T, data []byte, into any) {
 	t.Helper()
+	data = bytes.TrimPrefix(data, []byte("\ufeff"))
+	var tree any
 	d := json.NewDecoder(bytes.NewReader(data))
-	d.DisallowUnknownFields()
-	if err := d.Decode(into); err != nil || !json.Valid(data) {
+	d.UseNumber()
+	if err := d.Decode(&tree); err != nil || !json.Valid(data) {
 		t.Fatalf("%q was taken, but: %v", data, err)
 	}
+	plain, _ := json.Marshal(plainTree(tree))
+	d = json.NewDecoder(bytes.NewReader(plain))
+	d.DisallowUnknownFields()
+	if err := d.Decode(into); err != nil {
+		t.Fatalf("%q was taken, but: %v", data, err)
+	}
+}
+
+// plainTree drops the members that are null, and writes whole numbers in digits.
+func plainTree(tree any) any {
+	switch v := tree.(type) {
+	case map[string]any:
+		for name, member := range v {
+			if v[name] = plainTree(member); member == nil {
+				delete(v, name)
+			}
+		}
+	case []any:
+		for i := range v {
+			v[i] = plainTree(v[i])
+		}
+	case json.Number:
+		if n, ok := new(big.Rat).SetString(string(v)); ok && n.IsInt() {
+			return n.Num()
+		}
+	}
+	return tree
 }
 
 // Every good name goes to one record, however it is written; and what the path

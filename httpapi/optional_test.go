@@ -11,8 +11,8 @@ func TestNoValueStandsForAMissingField(t *testing.T) {
 	a := newAPI(t)
 	a.node.onTransfer = func(string) (string, error) { return "n2", nil }
 	token := token10(a.node.grant("l", "h", 60_000))
-	numbers := []string{"0", "-1", "9223372036854775807", "18446744073709551615", "null", `""`}
-	names := []string{`""`, `"/"`, `"\u0000"`, "null"}
+	numbers := []string{"0", "-1", "9223372036854775807", "18446744073709551615", `""`}
+	names := []string{`""`, `"/"`, `"\u0000"`}
 	for _, tt := range []struct {
 		path, body, field string // the field takes the place of the ? in the body
 		values            []string
@@ -26,7 +26,7 @@ func TestNoValueStandsForAMissingField(t *testing.T) {
 		{"/v1/cluster/transfer", `{?}`, "to", names},
 		{"/v1/txn", `{"token":T,"ops":[{"op":"fence","key":"k"}]?}`, "lease", names},
 		{"/v1/txn", `{"token":T,"ops":[{"op":"fence","key":"k"}]?}`, "guard", names},
-		{"/v1/txn", `{"token":T,"ops":[{"op":"fence","key":"k"}]?}`, "tokens", []string{"{}", "null"}},
+		{"/v1/txn", `{"token":T,"ops":[{"op":"fence","key":"k"}]?}`, "tokens", []string{"{}"}},
 		{"/v1/txn", `{"token":T,"ops":[{"op":"fence","key":"k"?}]}`, "ops[0].lease", names},
 		{"/v1/txn", `{"token":T,"ops":[{"op":"fence","key":"k"?}]}`, "ops[0].to", names},
 		{"/v1/txn", `{"tokens":{"l":T},"ops":[{"op":"fence","key":"k","lease":"l"}]?}`, "token", numbers},
