@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"sync/atomic"
 	"time"
 
@@ -43,12 +44,19 @@ func Load(path string) (*Policy, error) {
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
 	if err := d.Decode(p); err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, fmt.Errorf("%s: %w", path, withoutValues(err))
 	}
 	if err := p.validate(); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return p, nil
+}
+
+// withoutValues removes the text that the parser quotes from the file, which may be a secret: a
+// value, the name of an anchor, or what follows a field's name if the space after the colon is missing.
+func withoutValues(err error) error {
+	quotes := regexp.MustCompile("(?s) `.*?`( into| as)|(anchor) '.*'|(field \\w+[:=])\\S+")
+	return errors.New(quotes.ReplaceAllString(err.Error(), "$1$2$3"))
 }
 
 // New is a policy without principals, for a new cluster.
@@ -76,8 +84,15 @@ func Open(path string, log hclog.Logger) (*Source, error) {
 		return nil, err
 	}
 	s := &Source{path: path, log: log, secret: p.NodeSecret, version: version}
-	s.now.Store(p)
+	s.use(p)
 	return s, nil
+}
+
+func (s *Source) use(p *Policy) {
+	s.now.Store(p)
+	for _, w := range p.Warnings() {
+		s.log.Warn("check the permissions", "file", s.path, "why", w)
+	}
 }
 
 // Policy is what the file said when it was last valid.
@@ -129,7 +144,7 @@ func (s *Source) reload() {
 		return
 	}
 	s.version, s.told = version, ""
-	s.now.Store(p)
+	s.use(p)
 	s.log.Info("the permissions were read anew", "principals", len(p.Principals))
 	if p.NodeSecret != s.secret {
 		s.log.Error("node_secret has changed, but Raft keeps the old one until this node is restarted")
