@@ -22,10 +22,12 @@ type clients struct {
 
 	throttled   string // the client that last exceeded its rate
 	throttledAt time.Time
+
+	nameWarnings *rate.Limiter // so that clients can't fill the log
 }
 
 func newClients() *clients {
-	return &clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}}
+	return &clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}, nameWarnings: rate.NewLimiter(rate.Every(time.Minute), 10)}
 }
 
 // idleRates is how many clients are remembered that have not sent anything lately.

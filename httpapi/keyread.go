@@ -38,9 +38,9 @@ func (x *exchange) getKey() {
 		x.problem(p)
 		return
 	}
-	h["Etag"] = []string{`"` + strconv.FormatUint(k.Version, 10) + `"`}
+	h["Etag"] = []string{entityTag(k.Version)}
 	h[wire.HeaderFencingToken] = []string{strconv.FormatUint(k.Token, 10)}
-	if !x.reserve(len(k.Value)) {
+	if !x.readPreconditionsHold(k.Version) || !x.reserve(len(k.Value)) {
 		return
 	}
 	if acceptsJSON(x.r) {

@@ -96,7 +96,16 @@ func (x *exchange) writeOne(path string, f fence, op *fsmpb.WriteOp, contentType
 			d.bytes(x.body)
 		}),
 	}
-	return x.write(c, false)
+	if !x.ifExists() {
+		return x.write(c, false)
+	}
+	c.Principal = x.caller
+	reply, err := x.proposeIfExists(c)
+	if err != nil {
+		x.failed(err, true)
+		return reply, false
+	}
+	return reply, x.written(c, reply, 1, false)
 }
 
 // write proposes a write and answers everything but success.
@@ -106,6 +115,7 @@ func (x *exchange) write(c *fsmpb.Write, ofTxn bool) (reply cluster.Reply[*fsmpb
 	if x.keyIsOurs {
 		c.Request.Key = "" // the entry gives it one, which takes less room
 	}
+	x.h.admission.turns.yield(x.r.Context(), c.Ops)
 	reply, err := x.h.node.Write(x.r.Context(), x.received, c)
 	if err != nil {
 		if x.keyIsOurs {
@@ -114,6 +124,11 @@ func (x *exchange) write(c *fsmpb.Write, ofTxn bool) (reply cluster.Reply[*fsmpb
 		x.failed(err, true)
 		return reply, false
 	}
+	return reply, x.written(c, reply, count, ofTxn)
+}
+
+// written says whether a write of count operations was done, and answers its refusal if not.
+func (x *exchange) written(c *fsmpb.Write, reply cluster.Reply[*fsmpb.Outcome], count int, ofTxn bool) bool {
 	x.setIndex(reply.Index)
 	if p := x.refusal(reply.Outcome, reply.Waited, ofTxn); p != nil {
 		for _, t := range c.Tokens {
@@ -122,11 +137,14 @@ func (x *exchange) write(c *fsmpb.Write, ofTxn bool) (reply cluster.Reply[*fsmpb
 			}
 		}
 		x.problem(p)
-		return reply, false
+		return false
 	}
 	if len(reply.Outcome.Ops) != count {
 		x.failed(errOps, true)
-		return reply, false
+		return false
 	}
-	return reply, true
+	for _, op := range reply.Outcome.Ops {
+		x.reviewName(op.Key)
+	}
+	return true
 }

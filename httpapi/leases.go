@@ -72,6 +72,7 @@ func (x *exchange) acquire() {
 	if !x.done(o, reply.Waited, false) || reply.Waited > 0 && !x.stillMayHave(c) {
 		return
 	}
+	x.reviewName(x.name)
 	x.ok(&wire.Acquired{
 		Name: o.Name, Holder: o.Holder, Token: o.Token, TTLMS: o.TtlMs, ExpiresInMS: o.ExpiresInMs, WaitedMS: milliseconds(reply.Waited),
 		PreviousToken: o.PreviousToken, OldestToken: o.OldestToken, Slots: o.Slots, Take: o.Take, Metadata: q.Metadata, // a repetition has the same, since its digest has

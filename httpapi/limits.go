@@ -1,6 +1,9 @@
 package httpapi
 
 import (
+	"strconv"
+	"strings"
+
 	"fencepost/fsm"
 	"fencepost/httpapi/wire"
 )
@@ -49,8 +52,28 @@ func DefaultLimits() Limits {
 // checkName says what is wrong with the name of a lease or key, under the field
 // that has it.
 func (l *Limits) checkName(field, name string) *invalidField {
-	if err := fsm.CheckName(name, l.NameBytes); err != nil {
-		return &invalidField{field, err.Error()}
+	err := fsm.CheckName(name, l.NameBytes)
+	if err == nil {
+		return nil
 	}
-	return nil
+	detail := err.Error()
+	switch {
+	case len(name) > l.NameBytes:
+		return &invalidField{field, detail}
+	case strings.HasPrefix(name, "/"):
+		detail = `must not begin with "/"`
+	case strings.HasSuffix(name, "/"):
+		detail = `must not end with "/"`
+	case strings.Contains(name, "//"):
+		detail = `must not contain "//"`
+	case strings.HasSuffix(name, "\n"), strings.HasSuffix(name, "\r"):
+		detail = "must not end with a line break"
+	default:
+		return &invalidField{field, detail}
+	}
+	meant := strings.Join(strings.FieldsFunc(strings.TrimSpace(name), func(r rune) bool { return r == '/' }), "/")
+	if fsm.CheckName(meant, l.NameBytes) == nil {
+		detail += ": did you mean " + strconv.Quote(meant) + "?"
+	}
+	return &invalidField{field, detail}
 }

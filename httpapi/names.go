@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"fencepost/httpapi/access"
 )
 
 // rawTarget is the path and the query (with its question mark) of a request,
@@ -42,4 +44,11 @@ func splitVerb(raw string) (name, verb string) {
 		return "", raw
 	}
 	return raw[:i], raw[i+1:]
+}
+
+// reviewName logs a warning about a name that is in use, and that others may spell in other bytes.
+func (x *exchange) reviewName(name string) {
+	if err := access.ReviewName(name); err != nil && x.h.clients.nameWarnings.Allow() {
+		x.h.log.Warn("ambiguous name", "client", x.client(), "why", err)
+	}
 }

@@ -43,10 +43,12 @@ func TestOpenAPIDocumentIsUpToDate(t *testing.T) {
 const apiDescription = "Every answer is one of: done; refused, and nothing changed; or unknown (504), it may have happened. " +
 	"503 means surely not accepted: repeat it. Followers forward to the leader; watches and stale reads are answered by the node asked.\n\n" +
 	"Paths that are not listed answer 404 not_found, methods that are not listed 405 method_not_allowed with Allow. HEAD works where GET does. " +
-	"Unknown or repeated fields and parameters, numbers that are not whole, null, and bytes after the document answer 400 with the field. " +
-	"So does a Connection header that names another header of the request, such as If-Match.\n\n" +
+	"Unknown or repeated fields and parameters, numbers that are not whole, and bytes after the document answer 400 with the field. " +
+	"So does a Connection header that names another header of the request, such as If-Match. " +
+	"10000.0 and 1e4 are whole, and a byte order mark is skipped. An optional field that is null counts as left out, unless that would switch off a check: " +
+	"guard, lease and if_version of a transaction, and cluster_id and member of a join, answer 400.\n\n" +
 	"Names of leases and keys have 1 to 512 bytes of UTF-8 without control characters, no space at the beginning or end, and no empty, \".\" or \"..\" segment. " +
-	"In paths they are percent-encoded, but \"/\" needs no encoding, and they are never cleaned. Numbers are whole and below 2^53.\n\n" +
+	"In paths they are percent-encoded, but \"/\" needs no encoding, and they are never cleaned or normalized: use Unicode NFC. Numbers are whole and below 2^53.\n\n" +
 	"If the cluster has permissions, all calls but those about health and this document need a bearer token or a client certificate. The token can also be the password of basic authentication."
 
 const (
@@ -68,7 +70,7 @@ var parameters = []struct{ name, in, users, schema, description string }{
 	{"after", "query", "", `{"type":"string","maxLength":512}`, "Only names after this one."},
 	{"limit", "query", "", `{"type":"integer","minimum":1,"maximum":1000,"default":100}`, "At most so many."},
 	{"values", "query", "", aFlag, "With the values. A page then ends early when they get large."},
-	{"ttl", "query", "", `{"type":"string","default":"1h"}`, "Of a lock, such as 90m. Each upload of the state starts it anew."},
+	{"ttl", "query", "", `{"type":"string","default":"1h"}`, "Of a lock, such as 90m or 1d. Each upload of the state starts it anew."},
 	{"ID", "query", "", anyText, "Of the lock. Terraform adds it by itself."},
 	{"back", "query", "", `{"type":"integer","minimum":0,"maximum":9,"default":0}`, "1: the state that the newest one has replaced, and so on."},
 	{"kind", "query", "", `{"type":"array","items":{"type":"string","enum":["lease","kv","refused","refusal"]}}`, "Only these events; repeated or separated by commas. refusal is a deprecated alias of refused."},
@@ -82,8 +84,8 @@ var parameters = []struct{ name, in, users, schema, description string }{
 	{"Fencing-Guard", "header", "PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", `{"type":"string","enum":["latest","held"],"default":"latest"}`, "latest: the token must be on record. held: its lease must be live too."},
 	{"Fencing-Lease", "header", "PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", aName, "The token must be this lease's. The name as it is, not percent-encoded."},
 	{"Fencing-Open", "header", "PUT /v1/kv/", aFlag, "If this write creates the key, it belongs to no lease: any lease can change it, and the newest token wins."},
-	{"If-Match", "header", "PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", `{"type":"string","pattern":"^\"[0-9]+\"$"}`, "The key must have this version: one, in double quotes."},
-	{"If-None-Match", "header", "PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", `{"type":"string","enum":["*"]}`, "The key must have no value."},
+	{"If-Match", "header", "GET /v1/kv/ PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", anyText, "The key must have this version, in double quotes; *: any value. A read can list several."},
+	{"If-None-Match", "header", "GET /v1/kv/ PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", anyText, "*: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them."},
 	{"Last-Event-ID", "header", "GET /v1/watch", anyNumber, "Resumes after this index, whatever from says."},
 	{"Idempotency-Key", "header", "POST /v1/ PUT /v1/ DELETE /v1/", `{"type":"string","minLength":1,"maxLength":128,"pattern":"^[!-~]+$"}`,
 		"Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. " +
@@ -229,6 +231,9 @@ func (d *description) operation(o operation) object {
 	codes := append([]wire.Code{wire.CodeInvalidRequest, wire.CodeUnauthenticated, wire.CodeForbidden, wire.CodeInternal, wire.CodeNoLeader, wire.CodeShuttingDown, wire.CodeOverloaded, wire.CodeNotReady, wire.CodeTooManyRequests}, o.problems...)
 	if o.method != http.MethodGet {
 		codes = append(codes, wire.CodeTooLarge, wire.CodeOutcomeUnknown)
+	}
+	if o.id == "getKey" {
+		responses["304"] = object{"description": "The key has a version that If-None-Match lists.", "headers": headersOf("304")}
 	}
 	if o.method == methodLock {
 		responses["423"] = object{"description": "Somebody else has the lock.", "headers": headersOf("423"), "content": answer}

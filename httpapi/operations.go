@@ -106,14 +106,15 @@ func operations() []operation {
 			method: http.MethodGet, path: "/v1/kv/{key}", query: readQuery, need: named(access.Read), run: (*exchange).getKey,
 			id: "getKey", tag: "Keys", summary: "Read a key",
 			description: "The answer is the bare value, or, with Accept: application/json, a document about it. The version is in ETag, the lease that the key belongs to in Fencing-Lease, " +
-				"the token of the write that put the value in Fencing-Token, and the greatest token that was recorded for the key in Fencing-Watermark. The last may be there although the key has no value.",
+				"the token of the write that put the value in Fencing-Token, and the greatest token that was recorded for the key in Fencing-Watermark. The last may be there although the key has no value. " +
+				"If-Match (412) and If-None-Match (304) follow RFC 9110. A move or a fence leaves the version alone, so a 304 has the current Fencing headers.",
 			answer:   key,
-			problems: []wire.Code{wire.CodeNotFound},
+			problems: []wire.Code{wire.CodeNotFound, wire.CodeVersionMismatch},
 		},
 		{
 			method: http.MethodPut, path: "/v1/kv/{key}", need: named(access.Write), run: (*exchange).put,
 			id: "putKey", tag: "Keys", summary: "Write a key, guarded",
-			description: "The body is the bare value, up to 512 KiB. Its Content-Type is stored, except application/x-www-form-urlencoded, which curl -d says of everything. " +
+			description: "The body is the bare value, up to 512 KiB; Content-Range and Content-Encoding are refused. Its Content-Type is stored, except application/x-www-form-urlencoded, which curl -d says of everything. " +
 				"A key belongs to the lease that created it, and only that lease can change it, unless it was created as open. " +
 				"The token must be on record and not below the key's watermark. Checks and write are one entry.",
 			request:  "*/*",
@@ -141,7 +142,7 @@ func operations() []operation {
 		{
 			method: http.MethodPost, path: "/v1/txn", need: each, run: (*exchange).txn,
 			id: "txn", tag: "Keys", summary: "Write many keys, all or nothing",
-			description: "A refusal names the operation in op_index. To write keys of several leases, send tokens in place of token, and name the lease of each operation but a check. " +
+			description: "A refusal names the operation in op_index. Conditions and the guard go into the body, not into headers. To write keys of several leases, send tokens in place of token, and name the lease of each operation but a check. " +
 				"The operation move gives a key to another lease (to), or opens it (open); all tokens must then be live, as with the guard held.",
 			request:  wire.TxnRequest{Token: 41, Ops: []wire.TxnOp{{Op: wire.OpPut, Key: "a", ValueBase64: new("aGVsbG8=")}, {Op: wire.OpCheck, Key: "b", IfVersion: new(uint64)}}},
 			answer:   wire.Txn{Version: 58, Results: []wire.TxnResult{{Op: wire.OpPut, Key: "a", Version: 58, Watermark: 41}, {Op: wire.OpCheck, Key: "b"}}},

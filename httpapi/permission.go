@@ -79,6 +79,9 @@ func (x *exchange) identify() bool {
 		x.bearer = strings.TrimSpace(secret)
 		if _, password, ok := x.r.BasicAuth(); ok { // all that some programs can send, such as Terraform
 			x.bearer = password
+			if p.ByToken(password) == "" { // base64 carries a file's line end along
+				x.bearer = strings.TrimSpace(password)
+			}
 		}
 		x.caller = p.ByToken(x.bearer)
 	case scheme == "" && x.r.TLS != nil && len(x.r.TLS.PeerCertificates) > 0:

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -367,5 +368,13 @@ func TestAWatchEndsWithItsToken(t *testing.T) {
 	}
 	if x.bearer = "replaced"; x.watches() {
 		t.Error("a watch outlives its token")
+	}
+}
+
+func TestAPasswordMayEndWithALineBreak(t *testing.T) {
+	a := newGuardedAPI(t, hclog.NewNullLogger())
+	for _, end := range []string{"\n", "\r\n", "\r"} {
+		basic := "Basic " + base64.StdEncoding.EncodeToString([]byte("user:"+strings.TrimPrefix(bearer("reader"), "Bearer ")+end))
+		a.do("GET", "/v1/whoami", "", "Authorization", basic).is(200, "").has("principal", "reader")
 	}
 }

@@ -104,7 +104,9 @@ func (x *exchange) setParameter(name, value string) bool {
 		x.query.above = n
 	case "ttl", "ID", "back":
 		return x.setTerraformParameter(name, value)
-	case "kind", "from", "renewals", "follow":
+	case "kind":
+		return x.setWatchParameter(name, strings.ReplaceAll(value, ", ", ","))
+	case "from", "renewals", "follow":
 		return x.setWatchParameter(name, value)
 	}
 	return true

@@ -36,6 +36,9 @@ func (x *exchange) txn() {
 		x.tooLarge(large, x.h.limits.ValueBytes)
 		return
 	}
+	if !x.noIgnoredChecks(c) {
+		return
+	}
 	for _, t := range c.Tokens {
 		if !x.mayName(t.Lease) {
 			return
