@@ -126,7 +126,7 @@ func (x *exchange) readCondition() (version *uint64, ok bool) {
 		return nil, x.invalid("If-None-Match", "must be *")
 	case len(none) == 1:
 		return new(uint64), true
-	case len(match) == 0:
+	case len(match) == 0 || x.ifExists():
 		return nil, true
 	}
 	tag := match[0]
@@ -135,7 +135,7 @@ func (x *exchange) readCondition() (version *uint64, ok bool) {
 			return &v, true
 		}
 	}
-	return nil, x.invalid("If-Match", "must be one version in double quotes")
+	return nil, x.invalid("If-Match", "must be * or one version in double quotes")
 }
 
 // askFence adds what the headers of a guarded write ask for, as they came.

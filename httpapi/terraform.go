@@ -108,7 +108,7 @@ func placeForState(s *fsm.State, name string) (key string, version uint64) {
 func (x *exchange) setTerraformParameter(name, value string) bool {
 	switch name {
 	case "ttl":
-		ttl, err := time.ParseDuration(value)
+		ttl, err := wire.ParseDuration(value)
 		if x.query.ttlMS = milliseconds(ttl); err != nil || within(name, x.query.ttlMS, x.h.limits.MinTTLMS, x.h.limits.MaxTTLMS) != nil {
 			return x.invalid(name, "must be a duration up to 24h, such as 90m")
 		}
