@@ -48,6 +48,12 @@ Changes keep its owner, group, mode and comments, so you can make them as root.`
 	return c
 }
 
+func (e *environment) warnAbout(p *access.Policy) {
+	for _, w := range p.Warnings() {
+		e.warn("%v", w)
+	}
+}
+
 // authFileFlag is for commands that work on the file.
 func authFileFlag(f *pflag.FlagSet, path *string) {
 	f.StringVar(path, "auth-file", "auth.yaml", "the file with principals and permissions")
@@ -72,6 +78,7 @@ With --certificate it needs no token, but a client certificate with that common 
 			if err != nil {
 				return err
 			}
+			env.warnAbout(&access.Policy{Principals: map[string]*access.Principal{args[0]: one}})
 			if env.output == outputJSON {
 				return env.printJSON(map[string]string{"name": args[0], "token": token})
 			}
@@ -105,6 +112,7 @@ func newAuthListCommand(env *environment) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			env.warnAbout(p)
 			if env.output == outputJSON {
 				return env.printJSON(map[string]any{"principals": principalDocuments(p)})
 			}
@@ -192,6 +200,7 @@ The actions are read, acquire, write, watch and admin.`,
 			if err != nil {
 				return err
 			}
+			env.warnAbout(p)
 			action, prefix := access.Action(args[1]), ""
 			if !slices.Contains(access.Actions(), action) {
 				return usageError(fmt.Errorf("%q is none of %v", args[1], access.Actions()))

@@ -102,7 +102,7 @@ func oneOf(values ...string) cobra.CompletionFunc {
 func (e *environment) completion(list lister) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		nothing := cobra.ShellCompDirectiveNoFileComp
-		if configure(e, cmd) != nil {
+		if configure(e, cmd, nil) != nil {
 			return nil, nothing
 		}
 		e.timeout = min(e.timeout, completionTimeout)

@@ -2,10 +2,13 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,10 +18,12 @@ import (
 
 // configure fills the flags of a command that the command line left open: from
 // the environment, else from the file. It runs before anything reads a flag.
-func configure(env *environment, cmd *cobra.Command) error {
+func configure(env *environment, cmd *cobra.Command, args []string) error {
+	env.sources = map[string]string{}
 	review := newFlagReview(cmd)
 	review.globalFlags()
-	if err := fromEnvironment(cmd.Flags()); err != nil {
+	review.emptyVariables()
+	if err := env.fromEnvironment(cmd.Flags()); err != nil {
 		return err
 	}
 	if env.config != "" {
@@ -26,18 +31,30 @@ func configure(env *environment, cmd *cobra.Command) error {
 		if err != nil {
 			return fmt.Errorf("read --config: %w", err)
 		}
-		if err := fromFile(raw, cmd); err != nil {
+		if err := env.fromFile(raw, cmd, review); err != nil {
 			return fmt.Errorf("%s: %w", inputName(env.config), err)
 		}
 		review.note("config", hasMoreDocuments(raw), "has several YAML documents: all but the first are ignored")
 	}
 	review.values()
+	review.names(args)
 	review.misspeltVariables(cmd)
 	env.logJSON = review.text("log-json") == "true"
 	for _, w := range review.warnings {
 		env.warn("%s", w)
 	}
 	return nil
+}
+
+// source says where the value of a flag came from, for an error about it.
+func (e *environment) source(flag string) string { return cmp.Or(e.sources[flag], "--"+flag) }
+
+// isCheck says whether a flag is a condition or a guard: without it, more is let through.
+func isCheck(flag string) bool {
+	return slices.Contains([]string{
+		"if-version", "if-absent", "guard", "lease", "protect", "once-per", "once-for",
+		"auth-file", "tls-ca", "tls-cert", "tls-key", "tls-client-ca", "raft-tls-ca", "raft-tls-cert", "raft-tls-key",
+	}, flag)
 }
 
 // hasMoreDocuments says whether anything follows the first YAML document.
@@ -65,7 +82,7 @@ func variable(flag string) string {
 // fromEnvironment ignores empty variables: a shell that clears one often leaves
 // it so. 'fencepost lock' sets a lease and its token. That lease is not the one of a token
 // on the command line, and --force takes no token.
-func fromEnvironment(flags *pflag.FlagSet) error {
+func (e *environment) fromEnvironment(flags *pflag.FlagSet) error {
 	var errs []error
 	ignored := map[string]bool{"lease": flags.Changed("token"), "token": flags.Changed("force")}
 	flags.VisitAll(func(f *pflag.Flag) {
@@ -73,8 +90,12 @@ func fromEnvironment(flags *pflag.FlagSet) error {
 		if f.Changed || value == "" || !settable(f) || ignored[f.Name] {
 			return
 		}
+		if f.Value.Type() == "bool" {
+			value = plainBool(value)
+		}
+		e.sources[f.Name] = "environment variable " + variable(f.Name)
 		if err := flags.Set(f.Name, value); err != nil {
-			errs = append(errs, fmt.Errorf("environment variable %s: %w", variable(f.Name), err))
+			errs = append(errs, fmt.Errorf("%s: %w", e.source(f.Name), err))
 		}
 	})
 	return errors.Join(errs...)
@@ -82,7 +103,7 @@ func fromEnvironment(flags *pflag.FlagSet) error {
 
 // fromFile checks the whole file, so that a mistake shows whatever command is
 // run, and applies the part that is on the way to cmd.
-func fromFile(raw []byte, cmd *cobra.Command) error {
+func (e *environment) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) error {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(raw, &doc); err != nil {
 		return err
@@ -94,11 +115,20 @@ func fromFile(raw []byte, cmd *cobra.Command) error {
 	if err := section(doc.Content[0], cmd.Root(), cmd, values); err != nil {
 		return err
 	}
-	for name, n := range values {
-		f := cmd.Flags().Lookup(name)
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		f, n := cmd.Flags().Lookup(name), values[name]
 		if f == nil || f.Changed {
 			continue
 		}
+		source := fmt.Sprintf("%s: line %d: %s", inputName(e.config), n.Line, name)
+		if n.Kind == yaml.AliasNode {
+			n = n.Alias
+		}
+		if n.Tag == "!!null" && !isCheck(name) {
+			review.warnings = append(review.warnings, source+" is empty, and counts as left out")
+			continue
+		}
+		e.sources[name] = source
 		if err := setFromFile(cmd.Flags(), f, n); err != nil {
 			return fmt.Errorf("line %d: %s: %w", n.Line, name, err)
 		}
@@ -108,15 +138,18 @@ func fromFile(raw []byte, cmd *cobra.Command) error {
 
 // setFromFile sets a flag. Items that may contain commas are set one by one.
 func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, n *yaml.Node) error {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
 	value, err := flagValue(n)
 	if err != nil {
 		return err
 	}
 	switch kind := f.Value.Type(); {
-	case kind == "stringArray" && (n.Kind != yaml.ScalarNode || n.Tag == "!!null"):
+	case n.Tag == "!!null" && value != "": // an empty value is the flag's to refuse, or gets a warning
+		return errors.New("must not be null, which would switch off a check: give a value, or remove the line")
+	case kind == "bool":
+		err = flags.Set(f.Name, plainBool(value))
+	case kind == "int" && n.Tag == "!!float":
+		err = flags.Set(f.Name, plainNumber(value))
+	case kind == "stringArray" && n.Kind != yaml.ScalarNode:
 		for _, item := range n.Content {
 			if n.Kind != yaml.SequenceNode || item.Tag == "!!null" { // as a prefix, "" would allow all names
 				return errors.New("must be a list of plain values")
@@ -125,6 +158,9 @@ func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, n *yaml.Node) error {
 		}
 	case kind == "stringToString" && n.Kind == yaml.MappingNode:
 		for i := 0; i+1 < len(n.Content); i += 2 {
+			if v := n.Content[i+1]; v.Tag == "!!null" && v.Value != "" {
+				continue
+			}
 			// pflag honours CSV quoting only if there are two pairs, so each is given twice.
 			pair := `"` + strings.ReplaceAll(n.Content[i].Value+"="+n.Content[i+1].Value, `"`, `""`) + `"`
 			err = errors.Join(err, flags.Set(f.Name, pair+","+pair))
@@ -204,7 +240,7 @@ func flagValue(n *yaml.Node) (string, error) {
 	case yaml.SequenceNode:
 		parts := make([]string, len(n.Content))
 		for i, item := range n.Content {
-			if item.Kind != yaml.ScalarNode {
+			if item.Kind != yaml.ScalarNode || item.Tag == "!!null" && item.Value != "" {
 				return "", errors.New("must be a list of plain values")
 			}
 			parts[i] = item.Value

@@ -84,7 +84,7 @@ func explain(w io.Writer, cmd *cobra.Command, err error) {
 	if errors.As(err, &s) && s.err == nil {
 		return // the command that ended so has said why
 	}
-	fmt.Fprintln(w, printable(fmt.Sprintf("fencepost: %v", err)))
+	fmt.Fprintln(w, printable("fencepost: "+withoutSecrets(err.Error())))
 	if next := advice(cmd, err); next != "" {
 		fmt.Fprintln(w, printable(next))
 	}

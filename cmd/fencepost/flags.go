@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -32,7 +33,7 @@ func numberFlag[T int | uint64](f *pflag.FlagSet, to *T, name string, least, mos
 
 // durationFlag is numberFlag for a duration.
 func durationFlag(f *pflag.FlagSet, to *time.Duration, name string, least, most time.Duration, usage string) {
-	addFlag(f, &limited[time.Duration]{to, least, most, "a duration such as 10s or 1m30s", time.ParseDuration}, name, usage)
+	addFlag(f, &limited[time.Duration]{to, least, most, "a duration such as 10s, 1m30s or 1d", wire.ParseDuration}, name, usage)
 }
 
 func addFlag[T int | uint64 | time.Duration](f *pflag.FlagSet, v *limited[T], name, usage string) {
@@ -53,7 +54,7 @@ func (l *limited[T]) Set(s string) error {
 	if s == "" {
 		return errors.New("the value is empty: did the command fail that should print it?")
 	}
-	v, err := l.parse(s)
+	v, err := l.parse(strings.TrimRight(s, "\r\n"))
 	if err != nil || v < l.least || v > l.most {
 		return fmt.Errorf("must be %s, from %v to %v", l.what, l.least, l.most)
 	}
@@ -90,7 +91,7 @@ func (a *claim) flags(f *pflag.FlagSet) {
 	limits := httpapi.DefaultLimits()
 	a.slots, a.take = 1, 1
 	ttlFlag(f, &a.ttl, "the lease expires this long after you acquired or last renewed it")
-	wait := &waitValue{limited[time.Duration]{&a.wait, 0, maxSpan, "forever, or a duration such as 10s", time.ParseDuration}}
+	wait := &waitValue{limited[time.Duration]{&a.wait, 0, maxSpan, "forever, or a duration such as 10s", wire.ParseDuration}}
 	if f.VarPF(wait, "wait", "", "how long to wait if somebody else holds the lease: 10s, for example, or forever"); a.wait == 0 {
 		f.Lookup("wait").DefValue = ""
 	}
@@ -103,7 +104,7 @@ func (a *claim) flags(f *pflag.FlagSet) {
 type waitValue struct{ limited[time.Duration] }
 
 func (w *waitValue) Set(s string) error {
-	if s == "forever" {
+	if strings.EqualFold(strings.TrimSpace(s), "forever") {
 		*w.to = client.Forever
 		return nil
 	}

@@ -1,7 +1,7 @@
 // Command fencepost is the server, a cluster for trying things, and the client
 // commands. It wires the other packages together and holds no logic of theirs.
 //
-//	root.go      all commands; flags.go and config.go read their flags; exit.go their exit codes
+//	root.go      all commands; flags.go, config.go and spelling.go read their flags; exit.go their exit codes
 //	server.go    a node: its flags; auth.go, tls.go, memory.go and profiles.go set it up
 //	dev.go       a whole cluster in one process; demo*.go the demos
 //	leases.go    acquire, renew, release and list; waiting.go while they wait

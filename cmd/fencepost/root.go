@@ -29,6 +29,7 @@ type environment struct {
 	output    string
 	timeout   time.Duration
 	config    string
+	sources   map[string]string // by flag: the variable or the line of the file that has set it
 
 	patient bool // --timeout was given: try for so long, though no node listens
 	logJSON bool // warnings are part of a log in JSON
@@ -76,8 +77,8 @@ environment overrides the file:
 		SilenceErrors: true,
 		Args:          isCommand,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := configure(env, cmd); err != nil {
+		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
+			if err := configure(env, cmd, args); err != nil {
 				return err
 			}
 			if err := checkOutput(env, cmd); err != nil {
@@ -119,6 +120,7 @@ environment overrides the file:
 	add(root, groupUse, newLockCommand(env), newAcquireCommand(env), newRenewCommand(env), newReleaseCommand(env), newLeasesCommand(env), newKVCommand(env), newWatchCommand(env), newGuardCommand(env))
 	add(root, groupRun, newServerCommand(env), newDevCommand(env), newClusterCommand(env), newSnapshotCommand(env), newBenchCommand(env), newDemoCommand(env), newRecoverCommand(env), newAuthCommand(env), newDebugCommand(env))
 	root.AddCommand(newVersionCommand(env), newExitCodesTopic())
+	acceptSpellings(root)
 	addCompletions(env, root)
 	return root
 }
@@ -276,7 +278,7 @@ func (e *environment) client(more ...client.Option) (*client.Client, error) {
 	}
 	c, err := client.New(e.endpoints, append(opts, more...)...)
 	if err != nil {
-		return nil, usageError(fmt.Errorf("--endpoints: %w", err))
+		return nil, usageError(fmt.Errorf("%s: %w", e.source("endpoints"), err))
 	}
 	return c, nil
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -38,7 +39,7 @@ func (e *environment) clientTLS() (*tls.Config, error) {
 // clientOptions are those of every client of this run.
 func (e *environment) clientOptions() ([]client.Option, error) {
 	conf, err := e.clientTLS()
-	if err != nil {
+	if err = cmp.Or(err, e.checkAuthToken()); err != nil {
 		return nil, err
 	}
 	var opts []client.Option

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"fencepost/cluster"
+	"fencepost/httpapi/access"
 	"fencepost/httpapi/wire"
 )
 
@@ -94,7 +95,7 @@ func (r *flagReview) globalFlags() {
 func (r *flagReview) values() {
 	r.Visit(func(f *pflag.Flag) { // often a shell variable that was not set
 		empty := f.Value.String() == "" || f.Value.Type() == "stringSlice" && f.Value.String() == "[]"
-		r.note(f.Name, empty && f.DefValue == f.Value.String() && f.Name != "prefix" && f.Name != "auth-file", "is empty, and counts as left out")
+		r.note(f.Name, empty && f.DefValue == "" && f.Name != "prefix" && f.Name != "auth-file", "is empty, and counts as left out")
 	})
 	for _, flag := range []string{"ttl", "grace", "wait"} {
 		d := r.duration(flag)
@@ -131,6 +132,38 @@ func (r *flagReview) values() {
 		r.note("from", r.number("from") == 0, "0 counts as left out: watching from now on. The first index is 1")
 		kinds, _ := r.GetStringSlice("kind")
 		r.note("renewals", r.text("renewals") == "true" && len(kinds) > 0 && !slices.Contains(kinds, wire.WatchLease), "is ignored: --kind does not include lease")
+	}
+}
+
+// emptyVariables warns about a condition or guard whose variable is set, but empty: perhaps the
+// command failed that should have printed its value.
+func (r *flagReview) emptyVariables() {
+	r.VisitAll(func(f *pflag.Flag) {
+		value, set := os.LookupEnv(variable(f.Name))
+		used := r.isClient() || r.command == "server" || !strings.HasPrefix(f.Name, "tls-")
+		if set && value == "" && used && isCheck(f.Name) && !f.Changed && (f.Name != "lease" || !r.Changed("token")) {
+			r.warnings = append(r.warnings, variable(f.Name)+" is empty, and counts as left out")
+		}
+	})
+}
+
+// names warns about names and prefixes that are taken literally, but probably not meant so.
+func (r *flagReview) names(args []string) {
+	warn := func(what string, err error) {
+		if err != nil {
+			r.warnings = append(r.warnings, what+" "+err.Error())
+		}
+	}
+	for _, flag := range []string{"lease", "from", "to"} {
+		warn("--"+flag, access.ReviewName(r.text(flag)))
+	}
+	warn("--prefix", access.ReviewPrefix(r.text("prefix")))
+	switch {
+	case len(args) == 0:
+	case r.command == "leases", r.command == "kv list":
+		warn("the prefix", access.ReviewPrefix(args[0]))
+	case r.isOneOf("lock", "acquire", "renew", "release", "kv"):
+		warn("the name", access.ReviewName(args[0]))
 	}
 }
 
