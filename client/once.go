@@ -1,0 +1,239 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+)
+
+// ErrNotRecorded says that a job has succeeded, but its run is not known to be recorded.
+// It may be repeated.
+var ErrNotRecorded = errors.New("the run may not be recorded, so it may be repeated")
+
+// Once says how often a job runs, on all machines together. Set either Per or For.
+//
+// Runs are recorded in the key NAME/once, which belongs to the job's lease NAME.
+type Once struct {
+	// Per is the length of a period, at least a second. Periods that divide a day begin at
+	// midnight, and weeks on Monday. Machines may start a scheduled run up to 20 seconds
+	// apart, or a quarter of the period if that is less, at any time of the period.
+	Per time.Duration
+	// Zone is whose midnight that is; nil: UTC. Give the zone of the scheduler, so that a day
+	// has 23 or 25 hours when it has for the scheduler.
+	Zone *time.Location
+
+	// For names a run, such as by its scheduled time, in up to 128 bytes. The last 200 values
+	// are remembered, and may come in any order. An older value runs again, unless it begins
+	// with a date (2006-01-02): then it is an error. RFC 3339 times are equal across zones.
+	For string
+
+	// AtMostOnce records a run before it starts, so that it is not repeated if it fails.
+	AtMostOnce bool
+
+	// Now is this machine's clock; nil: time.Now.
+	Now func() time.Time
+}
+
+func (o Once) check() error {
+	switch {
+	case (o.Per == 0) == (o.For == ""):
+		return invalid("", "give either a period or a value to run once for")
+	case o.For == "" && o.Per < time.Second:
+		return invalid("", "a period is at least 1s, not %s", o.Per)
+	case o.For != "" && o.Zone != nil:
+		return invalid("", "a time zone needs a period")
+	case o.Zone == time.Local:
+		return invalid("", "the local time zone can differ between machines: name one, such as Europe/Berlin")
+	case len(o.For) > maxOnceValueBytes || !utf8.ValidString(o.For) || strings.ContainsFunc(o.For, unicode.IsControl):
+		return invalid("", "a value to run once for is at most %d bytes of UTF-8, without control characters", maxOnceValueBytes)
+	}
+	return nil
+}
+
+// DoOnce is [Client.Do] for a job that several machines start, and that is to run once in each
+// period, or once for each value. It returns the run that counts, and whether it called f. If
+// another run counts already, that is no error.
+//
+// While f runs elsewhere, DoOnce waits, and calls f if that run fails. Without the option [Wait],
+// it waits for [OnceTurn.Patience], and then returns ErrHeld. f is called only after a trial write
+// has shown that the run can be recorded.
+//
+// A run counts if f returns nil before its context ends. So work is repeated if f fails, if the
+// process dies or loses the lease before the record is written, and perhaps after
+// [ErrNotRecorded]. With [Once.AtMostOnce], such work is left undone instead.
+func (c *Client) DoOnce(ctx context.Context, name string, once Once, f func(context.Context, *Lease, OnceRun) error, opts ...AcquireOption) (run OnceRun, ran bool, err error) {
+	t, err := c.NewOnceTurn(name, once)
+	if err != nil {
+		return run, false, err
+	}
+	run, due, err := t.Check(ctx)
+	if err != nil || !due {
+		return run, false, err
+	}
+	settled := false
+	err = c.Do(ctx, name, func(ctx context.Context, l *Lease) (err error) {
+		if run, ran, err = t.Begin(ctx, l); err != nil || !ran {
+			settled = err == nil
+			return err
+		}
+		if err := f(ctx, l, run); err != nil {
+			return err
+		}
+		if ctx.Err() != nil { // f may have returned because of that
+			return context.Cause(ctx)
+		}
+		run, err = t.Record(context.WithoutCancel(ctx))
+		settled = err == nil
+		return err
+	}, append([]AcquireOption{Wait(t.Patience())}, opts...)...)
+	if settled { // losing the lease after that changes nothing
+		err = nil
+	}
+	return run, ran, err
+}
+
+// A OnceTurn is one machine's attempt at a run. It has the steps of [Client.DoOnce], for programs
+// that acquire and release the lease themselves. It is not safe for concurrent use.
+type OnceTurn struct {
+	c         *Client
+	name, key string
+	once      Once
+	asked     time.Time
+
+	record  onceRecord
+	version uint64 // of the key; 0: it does not exist
+	size    int    // of its value
+	run     OnceRun
+	write   Write // set once the run has begun
+}
+
+// NewOnceTurn reads the clock, so the period does not depend on how long the lease takes to get.
+func (c *Client) NewOnceTurn(name string, once Once) (*OnceTurn, error) {
+	if err := once.check(); err != nil {
+		return nil, fmt.Errorf("run %s once: %w", brief(name), err)
+	}
+	if once.Now == nil {
+		once.Now = time.Now
+	}
+	return &OnceTurn{c: c, name: name, key: name + "/once", once: once, asked: once.Now().UTC()}, nil
+}
+
+// Patience is how long it is worth waiting for another machine's run: one period, or for a
+// value one day. That limits how many waiters pile up behind a job that hangs.
+func (t *OnceTurn) Patience() time.Duration { return cmp.Or(t.once.Per, 24*time.Hour) }
+
+// Check says whether the job is due; if not, run is the one that counts. It needs no lease,
+// and only "not due" is final.
+func (t *OnceTurn) Check(ctx context.Context) (run OnceRun, due bool, err error) {
+	if err := t.read(ctx); err != nil {
+		return run, false, err
+	}
+	run = OnceRun{Value: t.once.For, Started: t.asked}
+	last := t.record.find(t.once.For)
+	if t.once.For != "" {
+		if due = last == nil; due && t.record.forgot(t.once.For) {
+			return run, false, fmt.Errorf("can't tell whether %s has run for %s: key %s has the last %d values, and none up to %s",
+				t.name, t.once.For, t.key, maxOnceValues, t.record.Forgotten)
+		}
+	} else {
+		periods := calendar{t.once.Per, cmp.Or(t.once.Zone, time.UTC)}
+		if now := t.once.Now(); last != nil && periods.ahead(last, now) {
+			return run, false, fmt.Errorf("key %s has a run in the future: %s started it at %s, and here it is %s. Correct the wrong clock; if it was that machine's, delete the key",
+				t.key, last.Holder, last.Started.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+		}
+		run.Period, due = periods.due(t.asked, last)
+	}
+	if !due {
+		run = *last
+	}
+	return run, due, nil
+}
+
+func (t *OnceTurn) read(ctx context.Context) error {
+	k, err := t.c.Get(ctx, t.key)
+	switch {
+	case errors.Is(err, ErrNotFound):
+		t.record, t.version, t.size = onceRecord{}, 0, 0
+		return nil
+	case err != nil:
+		return err
+	case k.Lease != "" && k.Lease != t.name:
+		return fmt.Errorf("%s can't record its runs in %s: %w (%s)", t.name, t.key, ErrWrongLease, k.Lease)
+	}
+	if t.record, err = parseOnceRecord(k.Value); err != nil {
+		return fmt.Errorf("key %s is no record of runs, so delete it or give the job another name: %w", t.key, err)
+	}
+	t.version, t.size = k.Version, len(k.Value)
+	return nil
+}
+
+// Begin is Check under the job's lease, with all its slots. If the job is due, Begin has written
+// to the key, and the caller starts the job.
+func (t *OnceTurn) Begin(ctx context.Context, l *Lease) (run OnceRun, due bool, err error) {
+	if l.Name() != t.name || l.told.Take < l.told.Slots {
+		return run, false, fmt.Errorf("run %s once: %w", t.name, invalid("", "the job must hold its lease alone, with all slots"))
+	}
+	if run, due, err = t.Check(ctx); err != nil || !due {
+		return run, false, err
+	}
+	run.Holder, run.Token, run.State = l.Holder(), l.Token(), onceTrying
+	if t.once.AtMostOnce {
+		run.State = onceStarted
+	}
+	before := t.size
+	err = t.put(ctx, run, l.Guard(Held))
+	if err == nil && !t.once.AtMostOnce && t.size > before {
+		// The quota counts a write on top of the value that it replaces, which has just grown.
+		err = t.put(ctx, run, l.Guard(Held))
+	}
+	switch {
+	case err != nil && t.once.AtMostOnce && errors.Is(err, ErrUnknown):
+		return run, false, fmt.Errorf("the run may count as started, and then no machine makes it: %w", err)
+	case err != nil:
+		return run, false, fmt.Errorf("a run could not be recorded: %w", err)
+	}
+	// Not bound to the lease: the cluster takes the record until somebody else has the lease.
+	t.run, t.write = run, Write{Token: l.Token(), Lease: t.name}
+	if l.told.Slots > 1 {
+		t.write.Guard = Held // the only guard of a lease with slots
+	}
+	return run, true, nil
+}
+
+// Record records that the job has succeeded. Call it before releasing the lease. Its error is
+// [ErrNotRecorded], and also the reason.
+func (t *OnceTurn) Record(ctx context.Context) (OnceRun, error) {
+	if t.write.Token == 0 {
+		return t.run, fmt.Errorf("%w: it has not begun", ErrNotRecorded)
+	}
+	if t.run.State != onceTrying {
+		return t.run, nil
+	}
+	done := t.run
+	done.State = onceDone
+	if err := t.put(ctx, done, t.write); err != nil {
+		return t.run, fmt.Errorf("%w: %w", ErrNotRecorded, err)
+	}
+	t.run = done
+	return done, nil
+}
+
+func (t *OnceTurn) put(ctx context.Context, run OnceRun, w Write) error {
+	value, err := json.Marshal(t.record.with(run))
+	if err != nil {
+		return err
+	}
+	w.ContentType = "application/json"
+	put, err := t.c.Put(WithIdempotencyKey(ctx, ""), t.key, value, w.If(t.version))
+	if err != nil {
+		return err
+	}
+	t.version, t.size = put.Version, len(value)
+	return nil
+}

@@ -1,0 +1,81 @@
+package client
+
+import "time"
+
+// maxOnceMargin is how far apart the machines may start one scheduled run. Twice this is
+// less than a minute, so a job at 23:59 never counts for the next day.
+const maxOnceMargin = 20 * time.Second
+
+// A calendar divides time into periods of one length, by the wall clock of a zone.
+type calendar struct {
+	length time.Duration
+	zone   *time.Location
+}
+
+func (c calendar) margin() time.Duration { return min(maxOnceMargin, c.length/4) }
+
+// due returns the period that a start at now counts for, and whether that still needs a
+// run after last, which may be nil.
+//
+// Schedulers fire at the boundary, so a start up to one margin before it counts for the new
+// period. That alone would only move the problem to a schedule one margin before the
+// boundary. So no run follows another within a margin, which prevents a double, and after
+// an early run the next may be two margins early, which prevents a skip.
+func (c calendar) due(now time.Time, last *OnceRun) (period time.Time, due bool) {
+	period = c.start(now.Add(c.margin()))
+	if last == nil {
+		return period, true
+	}
+	done := c.periodOf(last)
+	if last.Started.Before(done) && !period.After(done) {
+		period = c.start(now.Add(2 * c.margin()))
+	}
+	return period, period.After(done) && now.Sub(last.Started) >= c.margin()
+}
+
+// periodOf is the period of a run, which may have been recorded with another calendar.
+func (c calendar) periodOf(r *OnceRun) time.Time {
+	if r.Period.After(r.Started) {
+		return c.start(r.Period)
+	}
+	return c.start(r.Started)
+}
+
+// ahead says that a run is of a later period than now, by more than clocks may differ.
+func (c calendar) ahead(r *OnceRun, now time.Time) bool {
+	return c.periodOf(r).After(c.start(now.Add(3 * maxOnceMargin)))
+}
+
+// start is the instant at which the period of t began.
+func (c calendar) start(t time.Time) time.Time {
+	for {
+		t = t.In(c.zone)
+		wall := c.wall(t)
+		first := wall.Truncate(c.length)
+		start := t.Add(first.Sub(wall))
+		changed, _ := t.ZoneBounds() // when the zone's offset last changed
+		if changed.IsZero() || changed.After(t) {
+			return start
+		}
+		before := changed.Add(-time.Nanosecond)
+		switch {
+		case !c.wall(before).Before(first):
+			t = before // the period had begun by then
+		case start.Before(changed):
+			return changed // the clocks jumped over the boundary
+		default:
+			return start
+		}
+	}
+}
+
+// wall is what the zone's clocks show at t, as a time in UTC. Periods of up to an hour
+// ignore the whole hours of the offset, so that a repeated hour has periods of its own.
+func (c calendar) wall(t time.Time) time.Time {
+	_, seconds := t.In(c.zone).Zone()
+	offset := time.Duration(seconds) * time.Second
+	if c.length <= time.Hour {
+		offset %= time.Hour
+	}
+	return t.UTC().Add(offset)
+}
