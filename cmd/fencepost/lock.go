@@ -22,6 +22,7 @@ import (
 const (
 	exitNotAcquired   = 75  // as EX_TEMPFAIL: another time it may go well
 	exitLost          = 76  // the command was stopped, or had ended too late
+	exitNotRecorded   = 77  // the command has succeeded, and may be repeated all the same
 	exitNotExecutable = 126 // these three as shells have them
 	exitNotFound      = 127
 	exitSignal        = 128
@@ -48,10 +49,14 @@ type lock struct {
 	claim
 	killAfter, ask time.Duration
 	signals        chan os.Signal
+	conflictCode   int
+	waitGiven      bool
+	once           onceFlags
+	period         string // that the command runs once for
 }
 
 func newLockCommand(env *environment) *cobra.Command {
-	k := &lock{env: env, claim: claim{ttl: defaultTTL, wait: time.Minute}, killAfter: defaultKillAfter}
+	k := &lock{env: env, claim: claim{ttl: defaultTTL, wait: time.Minute}, killAfter: defaultKillAfter, conflictCode: exitNotAcquired}
 	c := &cobra.Command{
 		Use: "lock NAME [flags] -- CMD ARGS...", SuggestFor: []string{"elect", "election", "run", "exec"},
 		Short: "Run a command while holding a lease",
@@ -65,12 +70,18 @@ func newLockCommand(env *environment) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			k.name, k.argv = args[0], args[1:]
 			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { k.own = append(k.own, variable(f.Name)) })
+			k.waitGiven = cmd.Flags().Changed("wait")
+			if err := k.once.check(cmd.Flags(), k.claim); err != nil {
+				return usageError(err)
+			}
 			return k.run(cmd.Context())
 		},
 	}
 	k.flags(c.Flags())
 	durationFlag(c.Flags(), &k.killAfter, "kill-after", 0, maxSpan, "time between TERM and KILL; at most a fifth of the TTL if the lease is running out")
 	c.Flags().StringVar(&k.holder, "holder", "", "who holds the lease, for others to see (default user@host/pid)")
+	numberFlag(c.Flags(), &k.conflictCode, "conflict-exit-code", 0, 255, "exit code if somebody else holds the lease, and for no other failure")
+	k.once.flags(c.Flags())
 	return c
 }
 
@@ -94,12 +105,16 @@ With --wait forever, it waits as a standby. It prints who has the lease, and whe
 lease itself. While no node can be reached, it keeps trying for as long as --wait and
 --timeout say.
 
+` + onceHelp + `
+
 ` + jobHelp + `
 
 Exit codes:
 
-  75        the lease was not acquired, so the command was not started
+  75        the command was not started: the lease is held (see --conflict-exit-code),
+            or the cluster is unavailable or refuses
   76        the lease was lost, and the command stopped
+  77        the command exited with 0, but its run may not be recorded, and may be repeated
   2         the command line is wrong
   126, 127  the command can't be executed, or was not found
   128+n     signal n ended the command
@@ -120,12 +135,15 @@ func (k *lock) run(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
+	if k.once.wanted() {
+		return k.runOnce(ctx, c)
+	}
 	defer k.notify()()
 	l, err := k.acquire(ctx, c)
 	if err != nil {
 		return err
 	}
-	return k.hold(l)
+	return k.hold(l, nil)
 }
 
 // acquire waits for the lease, or for a signal to end.
@@ -158,6 +176,9 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 		if told() && err == nil {
 			k.env.say("got lease %s with token %d after %s", k.name, l.Token(), time.Since(began).Round(time.Second))
 		}
+		if errors.Is(err, client.ErrHeld) {
+			return nil, &statusError{k.conflictCode, notAcquired(err)}
+		}
 		return l, notAcquired(err)
 	}
 	told()
@@ -185,8 +206,9 @@ func notAcquired(err error) error {
 }
 
 // hold runs the command under the lease, and releases it when nothing of the
-// command is left.
-func (k *lock) hold(l *client.Lease) error {
+// command is left. Before that it calls record, unless that is nil, if the
+// command has exited with 0 and was not stopped for the loss of the lease.
+func (k *lock) hold(l *client.Lease, record func() error) error {
 	if err := l.Err(); err != nil { // we were stopped for a while
 		return &statusError{exitNotAcquired, fmt.Errorf("the command was not started: %w", err)}
 	}
@@ -199,8 +221,13 @@ func (k *lock) hold(l *client.Lease) error {
 	status, lost := h.run()
 	left := h.finish()
 	g.terminal.takeBack(status)
+	result := exitOf(status)
+	recording := record != nil && result == nil && lost == nil
 	if lost == nil {
 		lost = h.lostNow()
+	}
+	if recording {
+		result = record()
 	}
 	switch {
 	case left != nil:
@@ -210,10 +237,11 @@ func (k *lock) hold(l *client.Lease) error {
 	default:
 		k.release(l, releaseBound)
 	}
-	if lost != nil {
+	// A record that the cluster takes shows that nobody else has had the lease.
+	if lost != nil && (!recording || k.once.AtMostOnce) {
 		return &statusError{exitLost, lost}
 	}
-	return exitOf(status)
+	return result
 }
 
 func (k *lock) release(l *client.Lease, bound time.Duration) {
@@ -227,7 +255,7 @@ func (k *lock) release(l *client.Lease, bound time.Duration) {
 // environ is what the command finds in its environment. The flags of this lock are
 // not meant for a fencepost that the command runs.
 func (k *lock) environ(l *client.Lease) []string {
-	drop := append([]string{"FENCEPOST_LEASE", "FENCEPOST_TOKEN", "FENCEPOST_ENDPOINTS", "FENCEPOST_AUTH_TOKEN", "FENCEPOST_TLS_CA", "FENCEPOST_TLS_CERT", "FENCEPOST_TLS_KEY"}, k.own...)
+	drop := append([]string{"FENCEPOST_LEASE", "FENCEPOST_TOKEN", "FENCEPOST_PERIOD", "FENCEPOST_ENDPOINTS", "FENCEPOST_AUTH_TOKEN", "FENCEPOST_TLS_CA", "FENCEPOST_TLS_CERT", "FENCEPOST_TLS_KEY"}, k.own...)
 	var out []string
 next:
 	for _, e := range os.Environ() {
@@ -240,6 +268,9 @@ next:
 	}
 	if k.env.authToken != "" {
 		out = append(out, "FENCEPOST_AUTH_TOKEN="+k.env.authToken)
+	}
+	if k.period != "" {
+		out = append(out, "FENCEPOST_PERIOD="+k.period)
 	}
 	out = append(out, k.env.tls.variables()...)
 	return append(out,
