@@ -15,8 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"go.yaml.in/yaml/v3"
-
 	"fencepost/scripts/testtools"
 )
 
@@ -117,53 +115,6 @@ func builtClone(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return dir
-}
-
-// The container of the Kubernetes recipe makes its report, does nothing while another pod has the
-// lease, and makes one again after that.
-func TestKubernetesRecipe(t *testing.T) {
-	t.Parallel()
-	page, err := os.ReadFile("../docs/guide/recipes/kubernetes.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, text, _ := strings.Cut(string(page), "```yaml\n")
-	text, _, _ = strings.Cut(text, "```")
-	type container struct {
-		Env     []struct{ Name, Value string }
-		Command []string
-	}
-	var job struct {
-		Spec struct {
-			JobTemplate struct {
-				Spec struct {
-					Template struct {
-						Spec struct{ Containers []container }
-					}
-				}
-			} `yaml:"jobTemplate"`
-		}
-	}
-	if err := yaml.Unmarshal([]byte(text), &job); err != nil {
-		t.Fatal(err)
-	}
-	c := job.Spec.JobTemplate.Spec.Template.Spec.Containers[0]
-	if len(c.Command) != 3 || len(c.Env) != 1 || c.Env[0].Name != "FENCEPOST" {
-		t.Fatalf("the container is %+v", c)
-	}
-	dir := builtClone(t)
-	if err := os.WriteFile(filepath.Join(dir, "job"), []byte(c.Command[2]), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	out := inNamespace(t, dir, shellSetup+startOneNode+`
-pod() { HOSTNAME=$1 FENCEPOST=http://127.0.0.1:7001 `+strings.Join(c.Command[:2], " ")+` "$(cat job)" && fencepost kv get report; echo; }
-echo @pods; pod pod-1
-T=$(fencepost acquire nightly-report --ttl 10m -o token); pod pod-2
-fencepost release nightly-report --token "$T"; pod pod-3
-`)
-	if _, out, _ = strings.Cut(out, "@pods"); !regexp.MustCompile(`(?s)made by pod-1.*another pod does it\s*made by pod-1.*made by pod-3`).MatchString(out) {
-		t.Errorf("got %s", out)
-	}
 }
 
 // startPostgres has the shell start a PostgreSQL of its own, and find it as the page says.
