@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import functools
 import math
 import os
 import traceback
 import unittest
 import unittest.mock
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
-from fencepost import Client, Lease, Refused
+from fencepost import Client, Error, Lease, Refused
 from test_network import Raw, reply
 
 SECRET = "hunter2-" + "xyzzy"
@@ -27,7 +29,7 @@ class Credentials(unittest.TestCase):
     def assert_hidden(self, fails: Callable[[], Any], with_locals: bool = True) -> None:
         try:
             fails()
-        except Exception as e:
+        except (Error, TypeError, ValueError) as e:
             shown = "".join(traceback.TracebackException.from_exception(e, capture_locals=with_locals).format())
             self.assertNotIn("hunter2", shown + repr(e))
         else:
@@ -53,7 +55,7 @@ class Credentials(unittest.TestCase):
     def test_a_password_in_a_url_is_not_shown(self) -> None:
         for url in "ftp://u:{}@node", "http://u:{}/x@node", "http://u:{},x@node", "http://u:{}@node:port", "http://node:x?token={}":
             with self.subTest(url):
-                self.assert_hidden(lambda: Client(url.format(SECRET)), with_locals=False)
+                self.assert_hidden(functools.partial(Client, url.format(SECRET)), with_locals=False)
         node = Raw(self, lambda request: reply(403, b"no"))
         self.assert_hidden(lambda: Client(node.url.replace("//", f"//u:{SECRET}@")).get("key"))
 

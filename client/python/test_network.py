@@ -12,7 +12,8 @@ import threading
 import time
 import unittest
 import unittest.mock
-from typing import Any, Callable, Iterable, Iterator, List, Optional, Tuple, Union
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
 import fencepost
 from fencepost import Client, Lease, LeaseLost, OutcomeUnknown, Refused, Unavailable
@@ -33,8 +34,8 @@ def trickle(beginning: bytes) -> Iterator[bytes]:
 class Raw:
     """Answers each connection's first request with the test's bytes."""
 
-    def __init__(self, test: unittest.TestCase, answer: Callable[[bytes], Union[bytes, Iterable[bytes]]]) -> None:
-        self.requests: List[bytes] = []  # without their bodies
+    def __init__(self, test: unittest.TestCase, answer: Callable[[bytes], bytes | Iterable[bytes]]) -> None:
+        self.requests: list[bytes] = []  # without their bodies
         requests = self.requests
 
         class Handler(socketserver.StreamRequestHandler):
@@ -63,10 +64,10 @@ class Names(unittest.TestCase):
     """The name "cluster" has the addresses of self.urls."""
 
     def setUp(self) -> None:
-        self.urls: List[str] = []
+        self.urls: list[str] = []
         self.before_lookup: Callable[[], Any] = lambda: None
 
-        def lookup(host: str, port: int, **options: Any) -> List[Any]:
+        def lookup(host: str, port: int, **options: Any) -> list[Any]:
             self.before_lookup()
             return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", int(url.split(":")[2]))) for url in self.urls]
 
@@ -133,7 +134,7 @@ class Names(unittest.TestCase):
 class Proxies(unittest.TestCase):
     def test_an_error_names_the_proxy(self) -> None:
         for body in b"<html>Service Unavailable</html>", b"", b'{"code": 503}', b'{"code": "upstream_down"}':
-            proxy = Raw(self, lambda request: reply(503, body))
+            proxy = Raw(self, unittest.mock.Mock(return_value=reply(503, body)))
             client = Client([proxy.url, Raw(self, lambda request: b"").url])  # the last error is not the proxy's
             for method, error in ("GET", Unavailable), ("PUT", OutcomeUnknown):
                 with self.subTest(body), self.assertRaisesRegex(error, f"503: answered by a proxy or other server at {proxy.url}, not"):
@@ -158,7 +159,7 @@ class Waiters(unittest.TestCase):
 
     @unittest.mock.patch.object(fencepost, "QUEUE_SECONDS", 0.0)
     def test_the_old_request_stays_until_the_new_one_is_sent(self) -> None:
-        sent: List[Tuple[str, bool]] = []
+        sent: list[tuple[str, bool]] = []
         queued = Client._queued
 
         def spy(client: Client, call: Any, connection: Any, until: float) -> bool:
@@ -173,7 +174,7 @@ class Waiters(unittest.TestCase):
             self.assertEqual(sent[:2], [(sent[0][0], False), (sent[0][0], True)])
 
     def test_a_grant_with_little_time_left_is_renewed_at_once(self) -> None:
-        def answer(verb: str) -> Optional[Tuple[int, str]]:
+        def answer(verb: str) -> tuple[int, str] | None:
             return (200, '{"token": 7, "expires_in_ms": 1000000}') if verb == "acquire" else None
 
         node = Node(self, answer)
