@@ -261,7 +261,7 @@ func TestExitCodes(t *testing.T) {
 		{"no name", []string{"acquire"}, exitUsage, "NAME is missing"},
 		{"no key", []string{"kv", "put"}, exitUsage, "KEY is missing"},
 		{"two names", []string{"acquire", "a", "b"}, exitUsage, `unexpected argument "b"`},
-		{"short lease", []string{"acquire", "a", "--ttl", "1ms"}, exitUsage, `"--ttl" flag: must be a duration such as 10s or 1m30s, from 100ms to 24h`},
+		{"short lease", []string{"acquire", "a", "--ttl", "1ms"}, exitUsage, `"--ttl" flag: must be a duration such as 10s, 1m30s or 1d, from 100ms to 24h`},
 		{"no token", []string{"release", "a"}, exitUsage, "--token is missing"},
 		{"token no number", []string{"release", "a", "--token", "x"}, exitUsage, "invalid argument"},
 		{"output", []string{"leases", "-o", "token"}, exitUsage, "text, json"},

@@ -97,6 +97,7 @@ func TestYAMLValues(t *testing.T) {
 func TestNoCheckIsSwitchedOffSilently(t *testing.T) {
 	for command, flags := range map[string][]string{
 		"kv put": {"if-version", "if-absent", "guard", "lease"}, "server": {"auth-file", "tls-client-ca", "raft-tls-ca"}, "guard sql": {"protect"},
+		"lock": {"once-per", "once-for", "once-zone", "at-most-once", "conflict-exit-code"},
 	} {
 		path := strings.Fields(command)
 		for _, flag := range flags {
