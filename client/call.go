@@ -2,15 +2,14 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	mathrand "math/rand/v2"
 	"net/http"
 	"net/http/httptrace"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -144,7 +143,7 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 			o.Last = err
 		}
 		o.connected = o.connected || sent
-		if c.givesUp(o, began) || q.overdue(ctx, began, c.patient) {
+		if c.givesUp(o, n, began, q.wait > Forever/2) || q.overdue(ctx, began, c.patient) {
 			return nil, o
 		}
 		if pause.wait(ctx, sent) != nil {
@@ -153,10 +152,19 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 	}
 }
 
-// givesUp says whether there is no use in another attempt.
-func (c *Client) givesUp(o *OutcomeError, began time.Time) bool {
+// givesUp says whether there is no use in another attempt after the one at n. What is endless,
+// such as the rest of a wait of Forever, has no default connect timeout.
+func (c *Client) givesUp(o *OutcomeError, n *endpoint, began time.Time, endless bool) bool {
+	if c.once {
+		return c.triedOnce(o, n)
+	}
 	nobody := !o.connected && o.Attempts > c.nodes.spare() // each endpoint was tried
-	return c.once || nobody && time.Since(began) >= c.connect
+	return nobody && (!endless || c.connect > 0) && time.Since(began) >= cmp.Or(c.connect, DefaultConnectTimeout)
+}
+
+// triedOnce says that a client without retries has made its attempt. That may take each address of a name.
+func (c *Client) triedOnce(o *OutcomeError, n *endpoint) bool {
+	return c.once && (o.connected || o.Attempts > c.nodes.siblings(n))
 }
 
 // overdue says whether a call without a deadline has been retried for long enough.
@@ -240,7 +248,7 @@ func (c *Client) try(ctx context.Context, limit time.Duration, n *endpoint, q *c
 		defer c.probe(bounded, cancel, n)()
 	}
 	start := c.clocks()
-	resp, got, err := c.exchange(req)
+	resp, got, err := c.exchange(n, req)
 	if err != nil {
 		if q.poll && sent && ctx.Err() == nil && errors.Is(bounded.Err(), context.DeadlineExceeded) {
 			return nil, waits, true, err
@@ -261,7 +269,7 @@ func (c *Client) try(ctx context.Context, limit time.Duration, n *endpoint, q *c
 		c.nodes.answered(n, leader)
 		return &answer{header: resp.Header, body: got, sent: start, base: n.base}, answered, true, nil
 	}
-	e := problem(resp, got)
+	e := c.problem(resp, got)
 	if v = judge(e); v == refused {
 		c.nodes.answered(n, leader)
 	} else {
@@ -273,37 +281,13 @@ func (c *Client) try(ctx context.Context, limit time.Duration, n *endpoint, q *c
 	return nil, v, true, e
 }
 
-// send is Do, with errors that have no room for a whole URL of a megabyte.
-func (c *Client) send(req *http.Request) (*http.Response, error) {
-	resp, err := c.http.Do(req)
-	var u *url.Error
-	if errors.As(err, &u) {
-		u.URL = brief(u.URL)
-	}
-	return resp, err
-}
-
-// exchange sends a request and reads its whole answer.
-func (c *Client) exchange(req *http.Request) (*http.Response, []byte, error) {
-	resp, err := c.send(req)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer resp.Body.Close()
-	got, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-	if err != nil {
-		return nil, nil, fmt.Errorf("read answer of %s: %w", req.URL.Host, err)
-	}
-	return resp, got, nil
-}
-
 // left turns away from a node that gave no answer. One that was silent may be
 // hung, or a path to it dead: other connections to it, or over that path, would
 // hang in the same way, so the next attempt makes a new one.
 func (c *Client) left(n *endpoint, silent bool) {
 	c.nodes.failed(n, silent, "")
 	if silent {
-		c.http.CloseIdleConnections()
+		c.closeIdleConnections()
 	}
 }
 

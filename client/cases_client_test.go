@@ -317,7 +317,7 @@ func TestWaitingThroughANodeThatDies(t *testing.T) {
 	})
 }
 
-// A long wait is no silence: it is asked for once, and no node is avoided.
+// A long wait is no silence: no node is avoided.
 func TestLongWaitAvoidsNoNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := newCluster(t)

@@ -7,9 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"strings"
 	"sync"
@@ -28,6 +26,7 @@ const DefaultConnectTimeout = 10 * time.Second
 // has acquired. It is safe for concurrent use; the caller must Close it.
 type Client struct {
 	nodes   endpoints
+	names   resolver
 	keep    keeper
 	http    *http.Client
 	own     *http.Transport
@@ -35,7 +34,7 @@ type Client struct {
 	bearer  string
 	attempt time.Duration
 	margin  time.Duration // 0: by the TTL
-	connect time.Duration
+	connect time.Duration // 0: the default
 	patient time.Duration // with calls without a deadline
 	once    bool
 	holder  string       // for those who give none
@@ -65,8 +64,8 @@ func WithAttemptTimeout(d time.Duration) Option {
 }
 
 // WithConnectTimeout ends a call as ErrUnavailable if no endpoint has taken a connection
-// for so long; DefaultConnectTimeout otherwise. A program that may start before its cluster
-// needs more.
+// for so long. A program that may start before its cluster needs more than DefaultConnectTimeout.
+// Watches and a Wait of [Forever] have this limit only if it is set; an [Election] never has.
 func WithConnectTimeout(d time.Duration) Option {
 	return func(c *Client) error {
 		if d <= 0 {
@@ -97,12 +96,18 @@ func WithoutRetry() Option {
 	return func(c *Client) error { c.once = true; return nil }
 }
 
-// WithBearerToken sends an Authorization header with every request.
+// WithBearerToken sends an Authorization header with every request. White space around
+// the token, such as a file's last newline, is dropped.
 func WithBearerToken(token string) Option {
 	return func(c *Client) error {
+		given := token != ""
+		token := strings.TrimSpace(strings.TrimPrefix(token, "\ufeff"))
+		if given && token == "" {
+			return errors.New("bearer token has only white space")
+		}
 		for _, r := range token {
 			if r <= ' ' || r >= 0x7f {
-				return errors.New("bearer token must be visible ASCII")
+				return errors.New("bearer token must be visible ASCII, without a space or line break inside")
 			}
 		}
 		c.bearer = token
@@ -156,16 +161,18 @@ func WithMargin(d time.Duration) Option {
 	}
 }
 
-// New makes a client for the nodes at these base URLs, such as
-// https://10.0.0.1:7001; without a scheme, http:// is meant. The first is asked first. It does not connect. If there is only
-// one, the client soon asks that node for the other members, in the background, and goes
-// on with them should it fail; those that can't be reached from here are left out.
+// New makes a client for the nodes at these base URLs, such as https://10.0.0.1:7001 or
+// https://proxy/fencepost; without a scheme, http:// is meant. One string may hold several,
+// separated by commas. The first is asked first. New does not connect. Each address of a DNS
+// name counts as a node. While it is in use, the client asks for the members in the background,
+// and goes on with them should all endpoints fail; those that can't be reached from here are left out.
 func New(endpoints []string, opts ...Option) (*Client, error) {
-	if len(endpoints) == 0 {
-		return nil, errors.New("no endpoints")
+	bases, err := baseURLs(endpoints)
+	if err != nil {
+		return nil, err
 	}
 	c := &Client{
-		attempt: DefaultAttemptTimeout, connect: DefaultConnectTimeout, patient: DefaultPatience, own: newTransport(), holder: defaultHolder(),
+		attempt: DefaultAttemptTimeout, patient: DefaultPatience, own: newTransport(), holder: defaultHolder(),
 		clocks: readClocks,
 	}
 	c.http = &http.Client{
@@ -174,50 +181,20 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 		// is not fencepost, and must not be handed our token.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	for _, e := range endpoints {
-		base, err := baseURL(e)
-		if err != nil {
-			return nil, err
-		}
-		c.nodes.configure(base)
-	}
+	c.own.Proxy, c.own.DialContext = http.ProxyFromEnvironment, c.dial
 	for _, o := range opts {
 		if err := o(c); err != nil {
 			return nil, err
 		}
 	}
+	c.names = resolver{keep: &c.keep, found: c.nodes.resolved, records: make(map[string]*record)}
+	c.nodes.pin = c.pin
+	for _, base := range bases {
+		c.nodes.configure(base)
+	}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.keep.init(c)
 	return c, nil
-}
-
-func newTransport() *http.Transport {
-	return &http.Transport{
-		Proxy:                 http.ProxyFromEnvironment,
-		DialContext:           (&net.Dialer{Timeout: time.Second, KeepAlive: 15 * time.Second}).DialContext,
-		TLSHandshakeTimeout:   2 * time.Second,
-		MaxIdleConnsPerHost:   64,
-		IdleConnTimeout:       90 * time.Second,
-		DisableCompression:    true,
-		ResponseHeaderTimeout: 0, // the attempt's context bounds the whole exchange
-	}
-}
-
-func baseURL(endpoint string) (string, error) {
-	withScheme := endpoint
-	if !strings.Contains(endpoint, "://") {
-		withScheme = "http://" + endpoint
-	}
-	u, err := url.Parse(withScheme)
-	switch {
-	case err != nil:
-		return "", fmt.Errorf("endpoint %q: %w", endpoint, err)
-	case u.Scheme != "http" && u.Scheme != "https", u.Host == "":
-		return "", fmt.Errorf("endpoint %q is not a URL like http://host:port", endpoint)
-	case strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil:
-		return "", fmt.Errorf("endpoint %q must be a scheme, host and port only", endpoint)
-	}
-	return u.Scheme + "://" + u.Host, nil
 }
 
 // closing is how long Close lets run what is still given back in the background.
@@ -235,7 +212,7 @@ func (c *Client) Close() error {
 	defer late.Stop()
 	c.errand.Wait()
 	c.end()
-	c.http.CloseIdleConnections()
+	c.closeIdleConnections()
 	return nil
 }
 

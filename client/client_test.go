@@ -482,7 +482,7 @@ func TestP10_ACallWithoutADeadlineGivesUp(t *testing.T) {
 }
 
 func TestNewRefuses(t *testing.T) {
-	for _, e := range [][]string{nil, {"localhost:7001/path"}, {""}, {"http:/x"}, {"ftp://x"}, {"http://"}, {"http://x/path"}, {"http://u:p@x"}, {"http://x?y"}} {
+	for _, e := range [][]string{nil, {"localhost:7001/v1/"}, {" , "}, {""}, {"http:/x"}, {"ftp://x"}, {"http://"}, {"http://x/ http://y"}, {"http://u:p@x"}, {"http://x?y"}} {
 		if c, err := New(e); err == nil {
 			c.Close()
 			t.Errorf("%q was taken", e)
@@ -501,7 +501,8 @@ func TestNewRefuses(t *testing.T) {
 func TestP10_TheTransportRepeatedIt(t *testing.T) {
 	for _, answer := range []http.HandlerFunc{noLeader, refuse(429, `{"status":429,"code":"quota_reached"}`), refuse(404, "who are you?")} {
 		n := newNode(t, ok(granted), cut, answer)
-		c := newClient(t, []string{n.URL, testtools.DeadURL(t)}, WithoutRetry()) // with two, no discovery takes the connection
+		c := newClient(t, []string{n.URL}, WithoutRetry())
+		c.nodes.members.asking = true // so no discovery takes the connection
 		if _, err := c.Grant(t.Context(), "a", Holder("me")); err != nil {
 			t.Fatal(err)
 		}

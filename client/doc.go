@@ -63,7 +63,7 @@
 // A call is retried on another node if a node can't be reached, has no leader, or doesn't answer.
 // It ends with its context, or with its lease. Without a deadline, it gives up after 30 seconds
 // ([WithPatience]) beyond its Wait; if no node can be reached at all, after 10
-// ([WithConnectTimeout]).
+// ([WithConnectTimeout]). A Wait of [Forever], a watch and an [Election] outlast any outage.
 //
 // All attempts of a change carry the same Idempotency-Key, so it is applied only once (P11). To
 // find out what became of a change after ErrUnknown, repeat the call with the key of the
@@ -73,6 +73,7 @@
 // The client keeps using a node that answers. It avoids one that has not answered in time
 // ([WithAttemptTimeout]) for a while. It sends requests only to the endpoints given to [New] and
 // to the members that the cluster has named, since requests carry the bearer token.
+// It looks names up in the background and keeps the last good addresses, so no renewal waits for DNS.
 //
 // # Time
 //
@@ -110,6 +111,9 @@
 //	documents.go       what calls take and return
 //	call.go            a call: attempts, keys, outcomes; errors.go how it ends
 //	endpoints.go       which node is asked; discover.go, probe.go finding others
+//	addresses.go       an endpoint for each address; resolver.go DNS
+//	transport.go       connections and proxies; baseurl.go endpoints as typed
+//	queue.go           long waits, in overlapping attempts
 //	leasewrites.go     writes that end with their lease
 //	snapshot.go        backups
 package client

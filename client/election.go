@@ -82,14 +82,29 @@ func (e *Election) campaign(ctx context.Context, value string) (*Lease, error) {
 		switch {
 		case err == nil:
 			return l, nil
+		case e.c.outage(ctx, err):
 		case !errors.Is(err, ErrHeld) && !errors.Is(err, ErrCancelled) && !isLost(err) || errors.Is(err, ErrClosed):
 			return nil, err
 		}
 		// The place is gone: to the end of the queue.
 		if pause.wait(ctx, true) != nil {
-			return nil, err
+			return nil, endedBy(ctx, err)
 		}
 	}
+}
+
+// outage says that a call has failed only for want of an answer, and ctx leaves time for another.
+func (c *Client) outage(ctx context.Context, err error) bool {
+	var o *OutcomeError
+	return errors.As(err, &o) && ctx.Err() == nil && !c.once
+}
+
+// endedBy adds to the error of the last call that ctx has ended since.
+func endedBy(ctx context.Context, err error) error {
+	if o := (*OutcomeError)(nil); errors.As(err, &o) {
+		o.cause = ctx.Err()
+	}
+	return err
 }
 
 // Resign ends the leadership of this Election, if it has one; the next candidate
@@ -106,12 +121,19 @@ func (e *Election) Resign(ctx context.Context) error {
 
 // Observe tells who leads, and then each change, in order. It may tell less than
 // all if leaders change while it has to read anew; the last one told is always
-// the newest known. It ends as Watch does, but goes on over ErrCompacted.
+// the newest known. It ends with ctx or a refusal, and goes on over outages and ErrCompacted.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		o := &observer{e: e, yield: yield}
+		pause := backOff{next: firstBackOff}
 		for {
 			again, err := o.follow(ctx)
+			if e.c.outage(ctx, err) {
+				if pause.wait(ctx, true) == nil {
+					continue
+				}
+				err = endedBy(ctx, err)
+			}
 			if err != nil {
 				yield(Leader{}, err)
 				return

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -15,12 +16,30 @@ const (
 	distrust = time.Second
 )
 
-// endpoint is a node that can be asked.
+// endpoint is a node that can be asked. A URL with a DNS name has one for each address.
 type endpoint struct {
-	base     string        // http://host:port, without a slash at the end
+	base string       // http://host:port, perhaps with a path, without a slash at the end
+	name string       // the host, if the client resolves it
+	http *http.Client // if so: with connections to addr only
+
+	addr     string        // of name; "": not known yet
 	failedAt time.Time     // since it last answered; zero: not
 	penalty  time.Duration // if it was silent since then: how long it is
 	avoided  time.Time     // until when
+	gone     bool          // it is no member, and does not serve
+}
+
+func (n *endpoint) works() {
+	n.avoided, n.penalty, n.failedAt, n.gone = time.Time{}, 0, time.Time{}, false
+}
+
+// lastFailure is when it failed. One that is gone has always failed recently, so that
+// members that have had time to recover come first.
+func (n *endpoint) lastFailure(now time.Time) time.Time {
+	if recently := now.Add(-maxAvoidance); n.gone && n.failedAt.Before(recently) {
+		return recently
+	}
+	return n.failedAt
 }
 
 // endpoints chooses whom to ask: a node that works is stayed with, one that fails
@@ -31,20 +50,51 @@ type endpoints struct {
 	at  *endpoint   // whom to ask now
 	n   int         // how many are configured
 
-	discovery time.Time     // when to ask for the members again,
-	pause     time.Duration // and how long after the last time that is
+	pin      func(*endpoint) // prepares a new endpoint; may be nil
+	members  membership
+	lookedUp time.Time // when names were last looked up
+	trouble  bool      // a node has failed since then
+}
+
+func (s *endpoints) open(base string) *endpoint {
+	n := &endpoint{base: base}
+	if s.pin != nil {
+		s.pin(n)
+	}
+	return n
 }
 
 func (s *endpoints) configure(base string) {
 	if s.find(base) == nil {
-		s.all = append(s.all, &endpoint{base: base})
+		s.all = append(s.all, s.open(base))
 		s.n++
 	}
 	s.at = s.all[0]
 }
 
 // spare is how many configured nodes there are beside the one asked first.
-func (s *endpoints) spare() int { return s.n - 1 }
+func (s *endpoints) spare() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.n - 1
+}
+
+// list is all endpoints. The slice is replaced, never changed.
+func (s *endpoints) list() []*endpoint {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.all
+}
+
+// replace sets the endpoints, of which the first so many are configured, and returns those that are left out.
+func (s *endpoints) replace(all []*endpoint, configured int) (dropped []*endpoint) {
+	dropped = slices.DeleteFunc(slices.Clone(s.all), func(n *endpoint) bool { return slices.Contains(all, n) })
+	s.all, s.n = all, configured
+	if !slices.Contains(all, s.at) {
+		s.at = s.after(s.at, time.Now())
+	}
+	return dropped
+}
 
 func (s *endpoints) find(base string) *endpoint {
 	for _, n := range s.all {
@@ -72,21 +122,23 @@ func (s *endpoints) pick() *endpoint {
 // that is equal: it has had the longest time to recover. Once all have failed since
 // they last answered, the nodes that the cluster has told of are asked as well, since
 // all that was configured may have been replaced. Those to be avoided are left out,
-// unless all have been silent.
+// unless all have been silent. So are names without an address, unless none has one.
 func (s *endpoints) after(n *endpoint, now time.Time) *endpoint {
 	from := slices.Index(s.all[:s.n], n) // -1, for one that is not configured, begins at the first
 	among := s.all[:s.n]
-	if !slices.ContainsFunc(among, func(m *endpoint) bool { return m.failedAt.IsZero() }) {
+	if !slices.ContainsFunc(among, func(m *endpoint) bool { return m.failedAt.IsZero() && !m.unresolved() }) {
 		among = s.all
 	}
-	others := slices.ContainsFunc(among, func(m *endpoint) bool { return m.penalty == 0 })
+	resolved := slices.ContainsFunc(among, func(m *endpoint) bool { return !m.unresolved() })
+	usable := func(m *endpoint) bool { return !resolved || !m.unresolved() }
+	others := slices.ContainsFunc(among, func(m *endpoint) bool { return usable(m) && m.penalty == 0 && !m.gone })
 	var best *endpoint
 	for i := 1; i <= len(among); i++ {
 		m := among[(from+i)%len(among)]
-		if others && m.avoided.After(now) {
+		if !usable(m) || others && m.avoided.After(now) {
 			continue
 		}
-		if best == nil || m.failedAt.Before(best.failedAt) {
+		if best == nil || m.lastFailure(now).Before(best.lastFailure(now)) {
 			best = m
 		}
 	}
@@ -97,7 +149,7 @@ func (s *endpoints) after(n *endpoint, now time.Time) *endpoint {
 func (s *endpoints) answered(n *endpoint, leader string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n.avoided, n.penalty, n.failedAt = time.Time{}, 0, time.Time{}
+	n.works()
 	if s.at != n {
 		return // another call has moved on already
 	}
@@ -111,7 +163,7 @@ func (s *endpoints) failed(n *endpoint, silent bool, leader string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	n.failedAt = now
+	n.failedAt, s.trouble = now, true
 	if silent {
 		n.penalty = min(max(2*n.penalty, firstAvoidance), maxAvoidance)
 		n.avoided = now.Add(n.penalty)
@@ -130,8 +182,14 @@ func (s *endpoints) failed(n *endpoint, silent bool, leader string) {
 // to anywhere else is ignored: it would be handed our credentials. It does not lead away
 // from the configured nodes either, which may be there for a reason, such as a gateway.
 func (s *endpoints) hinted(by *endpoint, leader string, now time.Time) *endpoint {
-	to := s.find(strings.TrimSuffix(leader, "/"))
-	if to == nil || to == by || s.configured(by) && !s.configured(to) || to.avoided.After(now) || now.Sub(to.failedAt) < distrust {
+	leader = strings.TrimSuffix(leader, "/")
+	var to *endpoint
+	for _, n := range s.all {
+		if n.base == leader && !n.unresolved() && (to == nil || n.failedAt.Before(to.failedAt)) {
+			to = n
+		}
+	}
+	if to == nil || to.base == by.base || s.configured(by) && !s.configured(to) || to.avoided.After(now) || now.Sub(to.failedAt) < distrust {
 		return nil
 	}
 	return to
@@ -141,39 +199,24 @@ func (s *endpoints) hinted(by *endpoint, leader string, now time.Time) *endpoint
 // used beside those that were configured. They replace those learned before.
 func (s *endpoints) learn(members []string) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	before := s.all[s.n:]
-	s.all = slices.Clip(s.all[:s.n])
+	all := slices.Clone(s.all[:s.n])
+	for _, n := range s.all[s.n:] {
+		if slices.Contains(members, n.base) {
+			all = append(all, n)
+		}
+	}
 	for _, url := range members {
-		if url == "" || s.find(url) != nil {
-			continue
+		if url != "" && !slices.ContainsFunc(all, func(n *endpoint) bool { return n.base == url }) {
+			all = append(all, s.open(url))
 		}
-		n := &endpoint{base: url}
-		if i := slices.IndexFunc(before, func(o *endpoint) bool { return o.base == url }); i >= 0 {
-			n = before[i]
-		}
-		s.all = append(s.all, n)
 	}
-	if !slices.Contains(s.all, s.at) {
-		s.at = s.all[0]
-	}
+	dropped := s.replace(all, s.n)
+	s.mu.Unlock()
+	closeIdle(dropped)
 }
 
 func (s *endpoints) knows(url string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.find(url) != nil
-}
-
-// discoveryDue says whether to ask for the members now, and sets when to ask again. Whoever
-// configured several nodes has said whom to ask.
-func (s *endpoints) discoveryDue(now time.Time) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.n > 1 || now.Before(s.discovery) {
-		return false
-	}
-	s.pause = min(max(2*s.pause, firstDiscovery), maxDiscovery)
-	s.discovery = now.Add(s.pause)
-	return true
 }

@@ -183,6 +183,7 @@ func (k *keeper) run() {
 		if !more {
 			return
 		}
+		k.c.follow()
 		timer.Reset(next)
 		select {
 		case <-timer.C:

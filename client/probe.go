@@ -31,6 +31,7 @@ func (c *Client) probe(ctx context.Context, giveUp context.CancelFunc, n *endpoi
 				return
 			case <-t.C:
 			}
+			c.follow()
 			if missed++; c.alive(ctx, n) {
 				missed = 0
 			}
@@ -42,17 +43,17 @@ func (c *Client) probe(ctx context.Context, giveUp context.CancelFunc, n *endpoi
 
 // alive says whether a node answers, whatever it says.
 func (c *Client) alive(ctx context.Context, n *endpoint) bool {
-	_, err := c.livez(ctx, n.base)
+	_, err := c.health(ctx, n, "/livez")
 	return err == nil
 }
 
-func (c *Client) livez(ctx context.Context, base string) (*http.Response, error) {
+func (c *Client) health(ctx context.Context, n *endpoint, path string) (*http.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeBound)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/livez", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.base+path, nil)
 	if err != nil {
 		return nil, err
 	}
-	resp, _, err := c.exchange(req)
+	resp, _, err := c.exchange(n, req)
 	return resp, err
 }

@@ -48,7 +48,7 @@ func (c *Client) askClock(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, c.attempt)
 	defer cancel()
 	now := time.Now()
-	if told, err := c.cluster(ctx, c.nodes.pick().base); err == nil && told.ClockMS > 0 {
+	if told, err := c.cluster(ctx, c.nodes.pick()); err == nil && told.ClockMS > 0 {
 		c.clock.Store(&clusterClock{told.ClockMS, now})
 	}
 }

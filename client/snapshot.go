@@ -39,7 +39,8 @@ func (c *Client) Backup(ctx context.Context) (*Backup, error) {
 		if v == refused || v == hopeless {
 			return nil, fmt.Errorf("%s: %w", o.Call, err)
 		}
-		if o.Last = err; c.once {
+		_, o.connected = err.(*Error)
+		if o.Last = err; c.triedOnce(o, n) {
 			return nil, o
 		}
 		if o.cause = pause.wait(ctx, true); o.cause != nil {
@@ -56,7 +57,7 @@ func (c *Client) backupFrom(ctx context.Context, n *endpoint) (*Backup, verdict,
 		cancel()
 		return nil, hopeless, err
 	}
-	resp, err := c.send(req)
+	resp, err := c.send(n, req)
 	if err == nil && !late.Stop() {
 		resp.Body.Close()
 		err = context.DeadlineExceeded
@@ -116,7 +117,8 @@ func (c *Client) Restore(ctx context.Context, size int64, open func() (io.ReadCl
 			return nil, fmt.Errorf("%s: %w", out.Call, err)
 		}
 		out.Attempts++
-		done, v, sent, err := c.upload(ctx, path, out.Key, size, body)
+		n := c.pick()
+		done, v, sent, err := c.upload(ctx, n, path, out.Key, size, body)
 		switch v {
 		case answered:
 			return done, nil
@@ -131,7 +133,7 @@ func (c *Client) Restore(ctx context.Context, size int64, open func() (io.ReadCl
 		case maybe:
 			out.Unknown, out.earlier = true, false
 		}
-		if out.Last = err; c.once {
+		if out.Last, out.connected = err, out.connected || sent; c.triedOnce(out, n) {
 			return nil, out
 		}
 		if out.cause = pause.wait(ctx, sent); out.cause != nil {
@@ -141,11 +143,10 @@ func (c *Client) Restore(ctx context.Context, size int64, open func() (io.ReadCl
 }
 
 // upload is one attempt. It closes the body.
-func (c *Client) upload(ctx context.Context, path, key string, size int64, body io.ReadCloser) (done *wire.Restored, v verdict, sent bool, err error) {
+func (c *Client) upload(ctx context.Context, n *endpoint, path, key string, size int64, body io.ReadCloser) (done *wire.Restored, v verdict, sent bool, err error) {
 	defer body.Close()
 	sent = c.foreign
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { sent = true }}
-	n := c.pick()
 	read := &countedReader{r: body}
 	req, err := c.request(httptrace.WithClientTrace(ctx, trace), http.MethodPost, n.base+path, io.NopCloser(read))
 	if err != nil {
@@ -154,7 +155,7 @@ func (c *Client) upload(ctx context.Context, path, key string, size int64, body 
 	req.ContentLength = size
 	req.Header.Set("Content-Type", wire.ContentTypeBackup)
 	req.Header.Set(wire.HeaderIdempotencyKey, key)
-	resp, err := c.send(req)
+	resp, err := c.send(n, req)
 	if err != nil {
 		c.left(n, !sent)
 		if !sent || read.n.Load() < size { // nobody restores half a backup
@@ -200,7 +201,7 @@ func (c *Client) request(ctx context.Context, method, url string, body io.Reader
 func (c *Client) refusal(n *endpoint, resp *http.Response) *Error {
 	defer resp.Body.Close()
 	got, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<20)) // what is cut off has no code
-	e := problem(resp, got)
+	e := c.problem(resp, got)
 	c.nodes.failed(n, false, e.Leader)
 	return e
 }

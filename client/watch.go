@@ -108,7 +108,7 @@ func (f *follower) run(ctx context.Context) error {
 		n := f.c.pick()
 		o.Attempts++
 		began := time.Now()
-		sent, err := f.follow(ctx, n.base)
+		sent, err := f.follow(ctx, n)
 		o.connected = o.connected || sent
 		if f.alive.After(began) {
 			gone = 0
@@ -122,8 +122,10 @@ func (f *follower) run(ctx context.Context) error {
 		if f.ends(err, gone) {
 			return err
 		}
-		o.Last = err
-		if f.c.givesUp(o, start) {
+		if ctx.Err() == nil || o.Last == nil { // the end of ctx says less than the failure before it
+			o.Last = err
+		}
+		if f.c.givesUp(o, n, start, true) {
 			return o
 		}
 		if ctx.Err() == nil {
@@ -152,12 +154,12 @@ func (f *follower) ends(err error, gone int) bool {
 
 // follow reads one stream to its end, which always is an error. sent is as for
 // backOff.wait.
-func (f *follower) follow(ctx context.Context, base string) (sent bool, err error) {
+func (f *follower) follow(ctx context.Context, n *endpoint) (sent bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silent := time.AfterFunc(f.c.attempt, func() { cancel(errors.New("no answer in time")) })
 	defer silent.Stop()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+withQuery("/v1/watch", f.query()), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.base+withQuery("/v1/watch", f.query()), nil)
 	if err != nil {
 		return false, err
 	}
@@ -168,14 +170,17 @@ func (f *follower) follow(ctx context.Context, base string) (sent bool, err erro
 	if f.c.bearer != "" {
 		req.Header.Set("Authorization", "Bearer "+f.c.bearer)
 	}
-	resp, err := f.c.send(req)
+	resp, err := f.c.send(n, req)
 	if err != nil {
+		if proxy := f.c.proxy(req); proxy != "" && ctx.Err() != nil {
+			return false, fmt.Errorf("through %s: %w", proxy, context.Cause(ctx))
+		}
 		return f.c.foreign, because(ctx, err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		body, _ := io.ReadAll(io.LimitReader(resp.Body, maxStreamLine))
-		return true, problem(resp, body)
+		return true, f.c.problem(resp, body)
 	}
 	if f.w.Begun != nil {
 		f.w.Begun()
@@ -186,8 +191,8 @@ func (f *follower) follow(ctx context.Context, base string) (sent bool, err erro
 		f.again = f.had
 	}
 	silent.Reset(streamSilence)
-	err = readStream(resp.Body, func() { silent.Reset(streamSilence) }, f.take)
-	return true, because(ctx, fmt.Errorf("the stream of %s ended: %w", base, err))
+	err = readStream(resp.Body, func() { silent.Reset(streamSilence); f.c.follow() }, f.take)
+	return true, because(ctx, fmt.Errorf("the stream of %s ended: %w", n.base, err))
 }
 
 // because is the cause of a cancelled exchange, if it was cancelled.
