@@ -269,6 +269,7 @@ func TestRelease(t *testing.T) {
 			t.Error("a release is no loss")
 		default:
 		}
+		sleep(time.Second) // for the discovery that the acquire began
 		n := len(net.requests(""))
 		if _, err := c.Put(t.Context(), "k", nil, l.Guard(Latest)); !errors.Is(err, ErrReleased) {
 			t.Errorf("got %v, want ErrReleased", err)

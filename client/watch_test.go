@@ -205,6 +205,9 @@ func (refusing) RoundTrip(*http.Request) (*http.Response, error) {
 type mute struct{ asked []time.Time }
 
 func (m *mute) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Path != "/v1/watch" {
+		return nil, errors.ErrUnsupported
+	}
 	m.asked = append(m.asked, time.Now())
 	in, out := io.Pipe()
 	go func() {

@@ -254,16 +254,15 @@ func TestEdgeGoNamesTheProxy(t *testing.T) {
 	})).Start()
 	for _, tt := range []struct{ scheme, proxy, command string }{
 		{"http", "127.0.3.1:3128", "leases"},
-		{"http", "127.0.3.1:3128", "lock a -- true"},
+		{"http", "127.0.3.1:3128", "lock a --wait 0s -- true"},
 		{"https", "127.0.3.1:3128", "leases"}, // CONNECT is refused
 		{"http", "127.0.3.1:1", "leases"},     // nothing listens
 	} {
-		env := []string{tt.scheme + "_proxy=http://user:secret@" + tt.proxy, "FENCEPOST_ENDPOINTS=" + tt.scheme + "://locks:7001", "FENCEPOST_TIMEOUT=1s"}
+		env := []string{tt.scheme + "_proxy=http://user:secret@" + tt.proxy, "FENCEPOST_ENDPOINTS=" + tt.scheme + "://locks:7001", "FENCEPOST_TIMEOUT=2s"}
 		out, code := edgegoRun(t, env, strings.Fields(tt.command)...)
 		if code == 0 || !strings.Contains(out, "proxy "+tt.proxy+" (from "+tt.scheme+"_proxy)") || strings.Contains(out, "secret") {
 			t.Errorf("%v: exit %d: %s", tt, code, out)
 		}
-		t.Log(out)
 	}
 	if asked.Load() == 0 {
 		t.Error("the proxy was not asked")
