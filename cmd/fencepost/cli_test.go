@@ -265,7 +265,7 @@ func TestExitCodes(t *testing.T) {
 		{"no token", []string{"release", "a"}, exitUsage, "--token is missing"},
 		{"token no number", []string{"release", "a", "--token", "x"}, exitUsage, "invalid argument"},
 		{"output", []string{"leases", "-o", "token"}, exitUsage, "text, json"},
-		{"endpoint", []string{"leases", "--endpoints", "localhost:7001/path"}, exitUsage, "--endpoints"},
+		{"endpoint", []string{"leases", "--endpoints", "localhost:7001/v1"}, exitUsage, "--endpoints"},
 		{"two values", []string{"kv", "put", "k", "v", "--file", "f", "--token", "5"}, exitUsage, "give the value once"},
 		{"no value", []string{"kv", "put", "k", "--token", "5"}, exitUsage, "give the value once"},
 		{"guard", put("k", "--guard", "none"), exitUsage, "neither latest nor held"},
