@@ -82,6 +82,9 @@ func (ms *membership) PeerStatus() PeerStatus {
 // has a cluster; so a wiped node can neither form a second one nor be an old
 // voter again.
 func (n *Node) findCluster(ctx context.Context) {
+	if !n.awaitNames(append(n.cfg.raftAddresses(), n.cfg.advertisedAPI())...) {
+		return
+	}
 	waiting := ""
 	for {
 		id, why := n.formOnce(ctx)
@@ -108,7 +111,7 @@ func (n *Node) enter(id datadir.Identity) error {
 		return err
 	}
 	n.log.Info("entered a cluster", "cluster", id.ClusterID, "id", id.ID, "formed_it", len(id.Bootstrap) > 0)
-	return n.join()
+	return n.joinOnceResolved()
 }
 
 // formOnce asks all peers once. The identity it returns has a cluster id if the
@@ -180,21 +183,20 @@ func (p peers) send(req *http.Request) (*http.Response, error) {
 
 // askAll asks all of them at once; missing are those without an answer.
 func (p peers) askAll(ctx context.Context, urls []string) (answers []PeerStatus, missing []string) {
-	got := make([]*PeerStatus, len(urls))
+	got, errs := make([]PeerStatus, len(urls)), make([]error, len(urls))
 	var wg sync.WaitGroup
 	for i, url := range urls {
-		wg.Go(func() {
-			if f, err := p.ask(ctx, url); err == nil {
-				got[i] = &f
-			}
-		})
+		wg.Go(func() { got[i], errs[i] = p.ask(ctx, url) })
 	}
 	wg.Wait()
-	for i, f := range got {
-		if f == nil {
+	for i, err := range errs {
+		switch {
+		case err == nil:
+			answers = append(answers, got[i])
+		case isUnresolved(err):
+			missing = append(missing, urls[i]+" (its name does not resolve)")
+		default:
 			missing = append(missing, urls[i])
-		} else {
-			answers = append(answers, *f)
 		}
 	}
 	return answers, missing
@@ -219,10 +221,25 @@ func (p peers) ask(ctx context.Context, url string) (PeerStatus, error) {
 	return f, json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&f)
 }
 
-// askToJoin asks the peers, and the members that it knows, one after another, to
-// record this node; whichever leads does, and the others pass the question on or say
-// that they cannot. ErrRemoved: the cluster has had it, and does not have it now.
-func (ms *membership) askToJoin(ctx context.Context) error {
+// PeerURLs are the APIs of the other nodes, as far as this one knows them. There are none for a
+// node that is of no cluster, or is stopping.
+func (ms *membership) PeerURLs() []string {
+	if ms.identity().ClusterID == "" || ms.removed.Load() || ms.closing.Load() {
+		return nil
+	}
+	urls := ms.rememberedURLs()
+	for _, m := range ms.machine.members() {
+		urls = append(urls, ms.cfg.url(m.HttpAddr))
+	}
+	for i, url := range urls {
+		urls[i] = strings.TrimSuffix(url, "/")
+	}
+	slices.Sort(urls)
+	return slices.DeleteFunc(slices.Compact(urls), func(url string) bool { return url == ms.cfg.httpURL() })
+}
+
+// rememberedURLs are the configured peers, and then the members that the data directory knows.
+func (ms *membership) rememberedURLs() []string {
 	urls := slices.Clone(ms.cfg.Peers)
 	for _, url := range ms.identity().Known {
 		_, address, _ := strings.Cut(url, "://")
@@ -231,6 +248,14 @@ func (ms *membership) askToJoin(ctx context.Context) error {
 			urls = append(urls, url)
 		}
 	}
+	return urls
+}
+
+// askToJoin asks the peers, and the members that it knows, one after another, to
+// record this node; whichever leads does, and the others pass the question on or say
+// that they cannot. ErrRemoved: the cluster has had it, and does not have it now.
+func (ms *membership) askToJoin(ctx context.Context) error {
+	urls := ms.rememberedURLs()
 	err := ErrNoLeader
 	for _, url := range urls {
 		if url == ms.cfg.httpURL() && len(urls) > 1 {

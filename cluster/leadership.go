@@ -249,6 +249,9 @@ func (l *leadership) Ready() error {
 	case s.Removed:
 		return errRemovedSelf
 	case mb == nil:
+		if why := l.unresolved.Load(); why != nil {
+			return fmt.Errorf("waiting for a name to resolve: %w", *why)
+		}
 		return errors.New("not a member of a cluster yet")
 	case !mb.votes(l.identity().ID):
 		// Whoever replaces nodes one after another by this must not lose the quorum.

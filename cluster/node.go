@@ -87,7 +87,7 @@ func Open(cfg Config) (*Node, error) {
 		n.wg.Go(func() { n.findCluster(n.closed) })
 		return n, nil
 	}
-	if err := n.join(); err != nil {
+	if err := n.rejoin(); err != nil {
 		n.Close()
 		return nil, err
 	}

@@ -30,7 +30,8 @@ type self struct {
 	closing atomic.Bool            // no new work
 	closed  context.Context
 
-	replayed atomic.Bool // see caughtUp
+	replayed   atomic.Bool           // see caughtUp
+	unresolved atomic.Pointer[error] // why it waits for a name of its own; nil: it doesn't
 
 	dir  *datadir.Dir // nil in simulations
 	idMu sync.Mutex   // guards id

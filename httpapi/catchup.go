@@ -53,14 +53,25 @@ func (x *exchange) readIndex(ctx context.Context) (uint64, error) {
 	case x.status.LeaderURL == "":
 		return 0, cluster.ErrNoLeader
 	}
+	next := x.h.detours.next(x.status)
+	index, err := x.askIndex(ctx, next)
+	if err != nil && ctx.Err() == nil {
+		if other := x.otherHop(next); other.url != "" {
+			return x.askIndex(ctx, other)
+		}
+	}
+	return index, err
+}
+
+func (x *exchange) askIndex(ctx context.Context, to hop) (uint64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer x.h.underway.add(x.status.LeaderURL, cancel)()
-	req, err := http.NewRequestWithContext(ctx, http.MethodHead, strings.TrimSuffix(x.status.LeaderURL, "/")+readIndexPath, nil)
+	defer x.h.underway.add(to.url, cancel)()
+	req, err := http.NewRequestWithContext(ctx, http.MethodHead, strings.TrimSuffix(to.url, "/")+readIndexPath, nil)
 	if err != nil {
 		return 0, err
 	}
-	req.Header.Set(wire.HeaderForwarded, x.status.Name)
+	to.mark(req.Header, x.status.Name)
 	req.Header.Set(wire.HeaderRequestID, x.id)
 	if x.h.access != nil {
 		SignNode(x.h.access, req) // as the node: the caller need not be allowed to read

@@ -21,7 +21,8 @@
 // # Where a request is answered
 //
 // The leader answers mutations and linearizable reads. A follower forwards them
-// to it, once, or redirects if it is asked to (forward.go). Stale reads, watches,
+// to it, once, or redirects if it is asked to (forward.go). One that is cut off from the
+// leader finds a way through its peers (detour.go). Stale reads, watches,
 // health and metrics are answered where they arrive.
 //
 // # Files
@@ -47,6 +48,7 @@
 //	clients.go   what one client may take of all that
 //	transfers.go how much memory large bodies and answers take
 //	forward.go   followers; underway.go what they have forwarded
+//	detour.go    finding the leader without Raft, with detourprobes.go; forwardhop.go where a request goes next
 //	serverkey.go the Idempotency-Key of a request that has none; forwardupload.go backups on their way to the leader
 //	names.go, headers.go, query.go, body.go, limits.go
 //	             reading requests

@@ -42,36 +42,49 @@ func newNodeTransport(secure *certs.Source) *http.Transport {
 	return t
 }
 
-// forwarded says whether another node has forwarded this request.
-func (x *exchange) forwarded() bool { return len(x.r.Header[wire.HeaderForwarded]) > 0 }
-
 // elsewhere answers a request that only the leader can, if this node is not the
 // leader; it returns false if it is. The body has been read, unless it is streamed.
 func (x *exchange) elsewhere(mutation bool) bool {
-	if x.keyIsOurs {
-		x.makeKey()
-	}
-	switch {
-	case x.status.IsLeader:
+	if x.status.IsLeader {
+		x.fitKey(hop{})
 		return false
-	case x.forwarded():
-		x.refuse(wire.CodeNoLeader, "the node that was taken for the leader is none; a request is forwarded once")
-	case x.status.LeaderURL == "":
+	}
+	switch next := x.nextHop(); {
+	case next.url == "" && x.forwarded():
+		x.refuse(wire.CodeNoLeader, "the node that was taken for the leader is none, and may not forward the request again")
+	case next.url == "":
 		x.refuse(wire.CodeNoLeader, "")
 	case x.streamed && x.h.access != nil:
-		x.refuse(wire.CodeNoLeader, "with permissions, a backup has to be sent to the leader itself: "+x.status.LeaderURL)
+		x.refuse(wire.CodeNoLeader, "with permissions, a backup has to be sent to the leader itself: "+next.leader)
 	case len(x.r.Header[wire.HeaderRoute]) > 0: // "local": ServeHTTP lets nothing else through
 		path, query := rawTarget(x.r)
-		x.w.Header()["Location"] = []string{strings.TrimSuffix(x.status.LeaderURL, "/") + path + query}
+		x.w.Header()["Location"] = []string{strings.TrimSuffix(next.leader, "/") + path + query}
 		x.w.Header()["Content-Length"] = []string{"0"}
 		x.w.WriteHeader(http.StatusTemporaryRedirect)
 	default:
-		x.forward(mutation)
+		x.forwardOrDetour(next, mutation)
 	}
 	return true
 }
 
-// forward passes the request on to the leader and its answer back.
+// forward passes the request on to the leader that Raft knows.
+func (x *exchange) forward(mutation bool) { x.forwardOrDetour(directHop(x.status.LeaderURL), mutation) }
+
+// forwardOrDetour tries one more hop if the request has surely changed nothing on the first.
+func (x *exchange) forwardOrDetour(to hop, mutation bool) {
+	if x.forwardTo(to, mutation) {
+		return
+	}
+	if !x.clientGone() {
+		if other := x.otherHop(to); other.url != "" && x.forwardTo(other, mutation) {
+			return
+		}
+	}
+	x.notForwarded(false)
+}
+
+// forwardTo passes the request on and its answer back. False: it has not answered, nothing was
+// changed, and the request can be sent again.
 //
 // A failure is 503 only if no connection was made: from the moment that the
 // transport has one, bytes may be on their way, and a mutation's outcome is
@@ -82,14 +95,15 @@ func (x *exchange) elsewhere(mutation bool) bool {
 // has been a connection outlives the repetition, so that its refused dial is not
 // taken for the whole story. Likewise an answer that says "not accepted" speaks of
 // the repetition alone.
-func (x *exchange) forward(mutation bool) {
+func (x *exchange) forwardTo(to hop, mutation bool) (answered bool) {
+	x.fitKey(to)
 	if x.patience > 0 && x.place != nil && x.place.Stop() {
 		x.place.Reset(forwardedWait)
 	}
 	var connections atomic.Int32                      // counted by the transport's goroutine
 	watched, end := context.WithCancel(x.r.Context()) // ends when the client leaves,
 	defer end()
-	leader := x.status.LeaderURL
+	leader := to.url
 	if x.moves {
 		leader = whoeverLeads
 	}
@@ -101,47 +115,75 @@ func (x *exchange) forward(mutation bool) {
 	if x.streamed {
 		upload.size = x.r.ContentLength
 	}
-	out, err := x.outgoing(ctx, upload)
+	out, err := x.outgoing(ctx, to, upload)
 	if err != nil {
 		x.failed(err, mutation) // nothing was sent; the leader's address is no URL
-		return
+		return true
 	}
 	late := time.AfterFunc(answerBound+x.patience, end) // and when the leader does not answer
 	resp, err := x.h.nodes.Transport.RoundTrip(out)
 	late.Stop()
 	if err != nil {
-		x.h.log.Debug("forward to the leader", "request_id", x.id, "leader", x.status.LeaderURL, "connections", connections.Load(), "error", err)
-		x.notForwarded(mutation && connections.Load() > 0 && !upload.halfSent())
-		return
+		x.h.log.Debug("forward to the leader", "request_id", x.id, "to", to.url, "connections", connections.Load(), "error", err)
+		if !mutation || connections.Load() == 0 {
+			return false
+		}
+		x.notForwarded(!upload.halfSent())
+		return true
 	}
 	defer resp.Body.Close()
 	if resp.Header.Get(wire.HeaderNode) == "" {
 		// Whoever listens there is no fencepost; its 404 says nothing about leases.
 		x.notForwarded(mutation)
-		return
+		return true
 	}
-	if mutation {
-		expired := resp.StatusCode == http.StatusGone && x.keyIsOurs
-		late := resp.StatusCode == http.StatusServiceUnavailable || resp.StatusCode == http.StatusTooManyRequests || expired
-		switch {
-		case late && connections.Load() > 1:
-			x.notForwarded(true)
-			return
-		case expired:
-			x.refuse(wire.CodeOverloaded, tooLateToAsk)
-			return
-		}
-		x.passWhole(resp)
-		return
+	if !mutation {
+		x.passStream(resp)
+		return true
 	}
+	expired := resp.StatusCode == http.StatusGone && x.keyIsOurs
+	notAccepted := resp.StatusCode == http.StatusServiceUnavailable || resp.StatusCode == http.StatusTooManyRequests || expired
+	switch {
+	case notAccepted && connections.Load() > 1:
+		x.notForwarded(true)
+	case expired:
+		x.refuse(wire.CodeOverloaded, tooLateToAsk)
+	default:
+		x.passWhole(to, resp)
+	}
+	return true
+}
+
+// passStream passes on the answer to a read as it comes.
+func (x *exchange) passStream(resp *http.Response) {
 	x.passHeader(resp)
 	if resp.ContentLength >= 0 {
 		x.w.Header()["Content-Length"] = []string{strconv.FormatInt(resp.ContentLength, 10)}
 	}
-	x.w.WriteHeader(resp.StatusCode)
-	if _, err := io.Copy(&x.w, resp.Body); err != nil {
+	var to io.Writer = &x.w
+	if x.route.template == "/v1/watch" && resp.StatusCode == http.StatusOK {
+		x.beginWatch()
+		to = forwardedWatch{x}
+	} else {
+		x.w.WriteHeader(resp.StatusCode)
+	}
+	if _, err := io.Copy(to, resp.Body); err != nil {
 		panic(http.ErrAbortHandler) // so that half an answer does not look whole
 	}
+}
+
+// elsewhereIfCutOff forwards a read that this node answers itself as long as it follows a leader.
+// False: it does, or there is no way to one.
+func (x *exchange) elsewhereIfCutOff() bool {
+	if x.status.LeaderURL != "" || x.forwarded() || len(x.r.Header[wire.HeaderRoute]) > 0 {
+		return false
+	}
+	next := x.nextHop()
+	if x.status = x.h.node.Status(); next.url == "" || x.status.LeaderURL != "" {
+		return false
+	}
+	x.forwardOrDetour(next, false)
+	return true
 }
 
 func (x *exchange) notForwarded(unknown bool) {
@@ -154,13 +196,12 @@ func (x *exchange) notForwarded(unknown bool) {
 
 // passWhole passes on the answer to a mutation once all of it is here: one that
 // breaks off leaves the outcome unknown.
-func (x *exchange) passWhole(resp *http.Response) {
+func (x *exchange) passWhole(from hop, resp *http.Response) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes+1))
-	if err != nil || len(body) > maxAnswerBytes || !x.claimed(resp.Header[wire.HeaderClaim]) {
+	if err != nil || len(body) > maxAnswerBytes || !x.claimed(from, resp.Header) {
 		x.notForwarded(true)
 		return
 	}
-	delete(resp.Header, wire.HeaderClaim)
 	x.passHeader(resp)
 	x.w.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
 	x.w.WriteHeader(resp.StatusCode)
@@ -168,15 +209,21 @@ func (x *exchange) passWhole(resp *http.Response) {
 }
 
 // claimed tells the leader, if it wants to know, that the client is there and will be
-// answered with the lease. False: the leader may cancel it.
-func (x *exchange) claimed(attempt []string) bool {
-	if len(attempt) == 0 || x.clientGone() {
-		return len(attempt) == 0
-	}
-	if x.tellLeader(wire.HeaderClaim, attempt) && !x.clientGone() {
+// answered with the lease. False: the leader may cancel it. A relay can't see the client, and leaves
+// the claim to the node that can.
+func (x *exchange) claimed(from hop, grant http.Header) bool {
+	attempt := grant[wire.HeaderClaim]
+	if len(attempt) == 0 || x.relays() {
 		return true
 	}
-	x.tellLeader(wire.HeaderUnclaim, attempt) // if that fails, the lease lives for its TTL
+	delete(grant, wire.HeaderClaim)
+	if x.clientGone() {
+		return false
+	}
+	if x.tellLeader(from, wire.HeaderClaim, attempt) == grant.Get(wire.HeaderNode) && !x.clientGone() {
+		return true
+	}
+	x.tellLeader(from, wire.HeaderUnclaim, attempt) // if that fails, the lease lives for its TTL
 	return false
 }
 
@@ -186,22 +233,26 @@ func (x *exchange) clientGone() bool {
 }
 
 // tellLeader repeats a request with one more header, whether or not the client is still here.
-func (x *exchange) tellLeader(header string, value []string) bool {
+// It returns the name of the node that has agreed, if any: a relay may have a new leader by now.
+func (x *exchange) tellLeader(to hop, header string, value []string) (agreed string) {
 	ctx, end := context.WithTimeout(context.WithoutCancel(x.r.Context()), claimBound)
 	defer end()
-	defer x.h.underway.add(x.status.LeaderURL, end)()
-	out, err := x.outgoing(ctx, nil)
+	defer x.h.underway.add(to.url, end)()
+	out, err := x.outgoing(ctx, to, nil)
 	if err != nil {
-		return false
+		return ""
 	}
 	out.Header[header] = value
 	resp, err := x.h.nodes.Transport.RoundTrip(out)
 	if err != nil {
-		return false
+		return ""
 	}
 	defer resp.Body.Close()
 	_, _ = io.CopyN(io.Discard, resp.Body, maxDrain) // so that the connection can be used again
-	return resp.StatusCode == http.StatusOK
+	if resp.StatusCode != http.StatusOK {
+		return ""
+	}
+	return resp.Header.Get(wire.HeaderNode)
 }
 
 // passHeader replaces the headers of this node's answer by those of the node
@@ -218,8 +269,8 @@ func (x *exchange) passHeader(resp *http.Response) {
 // outgoing is the request for the leader: the same bytes of path and query, the
 // same headers and body, and who forwards it.
 // upload is its body, if that is streamed.
-func (x *exchange) outgoing(ctx context.Context, upload io.Reader) (*http.Request, error) {
-	leader, err := url.Parse(x.status.LeaderURL)
+func (x *exchange) outgoing(ctx context.Context, to hop, upload io.Reader) (*http.Request, error) {
+	leader, err := url.Parse(to.url)
 	if err != nil {
 		return nil, err
 	}
@@ -227,11 +278,13 @@ func (x *exchange) outgoing(ctx context.Context, upload io.Reader) (*http.Reques
 	header := x.r.Header.Clone()
 	dropHopByHop(header)
 	header.Del("Expect") // the body is here
-	header.Del(wire.HeaderClaim)
-	header.Del(wire.HeaderUnclaim)
+	if !x.relays() {
+		header.Del(wire.HeaderClaim)
+		header.Del(wire.HeaderUnclaim)
+	}
 	header.Del("Origin") // it was checked here, and would not fit there
 	header.Del("Sec-Fetch-Site")
-	header[wire.HeaderForwarded] = []string{x.status.Name}
+	to.mark(header, x.status.Name)
 	header["X-Request-Id"] = []string{x.id}
 	if x.key != "" {
 		header[wire.HeaderIdempotencyKey] = []string{x.key}

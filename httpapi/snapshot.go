@@ -25,6 +25,9 @@ const uploadsAtOnce = 4
 // backup answers GET /v1/snapshot with what this node has applied. Unless a stale
 // one is asked for, that includes every write that was acknowledged before.
 func (x *exchange) backup() {
+	if !x.query.stale && x.elsewhereIfCutOff() {
+		return
+	}
 	if err := x.h.node.Ready(); err != nil && !x.query.stale {
 		x.refuse(wire.CodeNoLeader, "this node may be far behind ("+err.Error()+"): ask another one, or with consistency=stale")
 		return

@@ -88,7 +88,7 @@ func compactedDetail(oldest uint64) string {
 }
 
 // watch answers GET /v1/watch, by this node's own events wherever the leader
-// is (P13).
+// is (P13). Only a node that gets no events forwards it.
 func (x *exchange) watch() {
 	if !x.readLastEventID() {
 		return
@@ -99,7 +99,7 @@ func (x *exchange) watch() {
 	}
 	defer end()
 	q := x.query.watch
-	if !q.follow && !x.catchUp() {
+	if x.elsewhereIfCutOff() || !q.follow && !x.catchUp() {
 		return
 	}
 	w, err := x.h.node.Watch(q.from, q.renewals && (q.kinds == 0 || q.kinds&leaseEvents != 0))
@@ -108,21 +108,12 @@ func (x *exchange) watch() {
 		return
 	}
 	defer w.Close()
-	h := x.w.Header()
-	h["Content-Type"] = []string{wire.ContentTypeEvents}
-	h["X-Accel-Buffering"] = []string{"no"} // proxies that know it pass each event on at once
-	h["Connection"] = []string{"close"}     // its buffers are not those of an ordinary one
 	if q.from == 0 {
 		x.setIndex(w.Reached()) // what is read at this index misses nothing
 	}
-	x.w.WriteHeader(http.StatusOK)
-	x.took = time.Since(x.received)
-	if x.r.Method == http.MethodHead {
+	if x.beginWatch(); x.r.Method == http.MethodHead {
 		return
 	}
-	boundSendBuffer(x.r.Context())
-	x.leave()
-	x.w.bound = watchWriteBound
 	s := &stream{x: x, watcher: w, control: http.NewResponseController(&x.w)}
 	if err := s.run(x.r.Context()); err != nil {
 		x.h.log.Debug("a watch has ended", "request_id", x.id, "reached", w.Reached(), "error", err)
@@ -130,6 +121,36 @@ func (x *exchange) watch() {
 			panic(http.ErrAbortHandler) // so that a part of the past does not look like all of it
 		}
 	}
+}
+
+// beginWatch writes the header of a stream of events.
+func (x *exchange) beginWatch() {
+	h := x.w.Header()
+	h["Content-Type"] = []string{wire.ContentTypeEvents}
+	h["X-Accel-Buffering"] = []string{"no"} // proxies that know it pass each event on at once
+	h["Connection"] = []string{"close"}     // its buffers are not those of an ordinary one
+	x.w.WriteHeader(http.StatusOK)
+	x.took = time.Since(x.received)
+	boundSendBuffer(x.r.Context())
+	x.leave()
+	x.w.bound = watchWriteBound
+}
+
+var errWatchRevoked = errors.New("the permission was taken away")
+
+// forwardedWatch passes another node's events on at once. Only this node knows the caller's token,
+// and so whether that was replaced.
+type forwardedWatch struct{ x *exchange }
+
+func (f forwardedWatch) Write(b []byte) (int, error) {
+	if !f.x.watches() {
+		return 0, errWatchRevoked
+	}
+	n, err := f.x.w.Write(b)
+	if err != nil {
+		return n, err
+	}
+	return n, http.NewResponseController(&f.x.w).Flush()
 }
 
 // stream is a watch that is being answered.
@@ -160,7 +181,7 @@ func (s *stream) run(ctx context.Context) error {
 			return s.end(err)
 		}
 		if !s.x.watches() {
-			return errors.New("the permission was taken away")
+			return errWatchRevoked
 		}
 		for _, e := range entries {
 			if err := s.entry(&e); err != nil {

@@ -136,6 +136,9 @@ func newLogger(to io.Writer, name, level string, json bool, exclude func(hclog.L
 
 // serveNode runs one node until ctx ends.
 func serveNode(ctx context.Context, listen string, cfg cluster.Config, opts httpapi.Options, raftMetrics prometheus.Gatherer, flushLog func()) error {
+	if !cluster.AwaitHTTPAddr(ctx, cfg.Logger, listen) {
+		return nil
+	}
 	// The API listens first: a node that looks for its cluster must answer.
 	l, err := net.Listen("tcp", listen)
 	if err != nil {
@@ -180,6 +183,7 @@ func serveNode(ctx context.Context, listen string, cfg cluster.Config, opts http
 // serverOf is the API of a node, and what serves it.
 func serverOf(node *cluster.Node, cfg cluster.Config, opts httpapi.Options, raftMetrics prometheus.Gatherer) (*http.Server, *httpapi.Handler) {
 	opts.Logger, opts.Version, opts.TLS, opts.Address = cfg.Logger.Named("http"), cfg.Version, cfg.HTTPTLS, cfg.HTTPAddr
+	opts.Peers = node.PeerURLs
 	opts.Gatherer = prometheus.Gatherers{node.Metrics(), raftMetrics}
 	handler := httpapi.New(node, opts)
 	server := httpapi.NewServer(handler)

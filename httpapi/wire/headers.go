@@ -45,6 +45,8 @@ const (
 	// HeaderForwarded names the node that forwarded the request. A request that
 	// has it is not forwarded again.
 	HeaderForwarded = "Fencepost-Forwarded"
+	// HeaderRelay names a node that can't reach the leader. Its request is forwarded once more.
+	HeaderRelay = "Fencepost-Relay"
 	// HeaderPrincipal names whoever sent the request that a node forwards.
 	HeaderPrincipal = "Fencepost-Principal"
 	// HeaderClaim is on the leader's answer to a forwarded acquire whose lease it will

@@ -1,0 +1,163 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"fencepost/cluster"
+	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/wire"
+)
+
+// detourNode is a node with a listener, which counts the acquires that it gets.
+type detourNode struct {
+	*memory
+	url      string
+	acquires atomic.Int32
+	before   func(*http.Request) // sees each request first
+}
+
+func (n *detourNode) PeerStatus() cluster.PeerStatus {
+	s := n.memory.PeerStatus()
+	s.HTTPAddr = strings.TrimPrefix(n.url, "http://")
+	return s
+}
+
+func (n *detourNode) follows(leader string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.status.IsLeader, n.status.LeaderURL = leader == n.url, leader
+}
+
+// detourCluster is a leader, a follower, and a node without a leader that takes the calls.
+type detourCluster struct {
+	*pair
+	head, peer, cutOff *detourNode
+	leaderRefuses      atomic.Bool // connections of the node that is cut off
+}
+
+func newDetourCluster(t *testing.T) *detourCluster {
+	t.Parallel()
+	c := &detourCluster{}
+	start := func(name string, nodes http.RoundTripper) *detourNode {
+		n := &detourNode{memory: newMemory(name), before: func(*http.Request) {}}
+		h := New(n, Options{Nodes: nodes, Peers: func() []string { return []string{c.head.url, c.peer.url, c.cutOff.url} }})
+		t.Cleanup(h.Close)
+		n.url, _ = serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/acquire") {
+				n.acquires.Add(1)
+			}
+			n.before(r)
+			h.ServeHTTP(w, r)
+		}))
+		return n
+	}
+	c.head, c.peer = start("n1", nil), start("n2", nil)
+	c.cutOff = start("n3", &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+		if c.leaderRefuses.Load() && "http://"+address == c.head.url {
+			return nil, errors.New("refused")
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}})
+	c.head.follows(c.head.url)
+	c.peer.follows(c.head.url)
+	c.cutOff.follows("")
+	c.pair = &pair{t: t, leader: c.head.memory, followerURL: c.cutOff.url, spec: loadSpec(t)}
+	return c
+}
+
+// acquire repeats the call while the search for a detour goes on.
+func (c *detourCluster) acquire(headers ...string) *answer {
+	c.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		if got := c.do("POST", "/v1/leases/l/acquire", acquireBody, headers...); got.status != 503 || time.Now().After(deadline) {
+			return got
+		}
+	}
+}
+
+// Its own reading of the cluster clock is too old for a key.
+func TestANodeWithoutALeaderForwardsLongAfterItLostIt(t *testing.T) {
+	c := newDetourCluster(t)
+	c.head.pass(3_600_000)
+	if got := c.acquire().is(200, "").header.Get(wire.HeaderNode); got != "n1" {
+		t.Errorf("answered by %s, want the leader", got)
+	}
+}
+
+func TestANodeThatCannotReachItsLeaderUsesARelay(t *testing.T) {
+	c := newDetourCluster(t)
+	c.cutOff.follows(c.head.url)
+	c.leaderRefuses.Store(true)
+	c.acquire().is(200, "")
+	if peer, head := c.peer.acquires.Load(), c.head.acquires.Load(); peer != 1 || head != 1 {
+		t.Errorf("the relay got it %d times and the leader %d times, want once", peer, head)
+	}
+}
+
+// Only the node that sees the client claims. A released relay knows no relaying, and claims for it.
+func TestP12_AGrantIsClaimedThroughARelay(t *testing.T) {
+	for name, tt := range map[string]struct {
+		released, kept bool
+		status         int
+		relayed        int32
+	}{
+		"kept":           {kept: true, status: 200, relayed: 2},
+		"cancelled":      {status: 504, relayed: 3},
+		"released relay": {released: true, kept: true, status: 200, relayed: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newDetourCluster(t)
+			c.leaderRefuses.Store(true)
+			if tt.released {
+				c.peer.before = func(r *http.Request) { r.Header.Del(wire.HeaderRelay) }
+			}
+			grantsToClaim(c.pair)
+			var claims atomic.Int32
+			c.head.onClaim = func(_ *fsmpb.Acquire, attempt uint64) bool { claims.Add(1); return tt.kept && attempt == 3 }
+			c.head.onUnclaim = func(*fsmpb.Acquire, uint64) {}
+			got := c.acquire(wire.HeaderClaim, "8") // a client's own claim is none
+			if got.status != tt.status || claims.Load() != 1 || c.peer.acquires.Load() != tt.relayed || got.header.Get(wire.HeaderClaim) != "" {
+				t.Errorf("got %d %v after %d claims and %d relayed requests", got.status, got.header, claims.Load(), c.peer.acquires.Load())
+			}
+		})
+	}
+}
+
+func TestP10_ARelayThatBreaksOffIsUnknown(t *testing.T) {
+	c := newDetourCluster(t)
+	c.leaderRefuses.Store(true)
+	c.peer.before = func(r *http.Request) {
+		if r.Method == http.MethodPost {
+			panic(http.ErrAbortHandler)
+		}
+	}
+	if got := c.acquire().is(504, "outcome_unknown"); got.header.Get(wire.HeaderIdempotencyKey) == "" || c.peer.acquires.Load() != 1 {
+		t.Errorf("sent %d times, told %v", c.peer.acquires.Load(), got.header)
+	}
+}
+
+func TestARelayedRequestGoesNoFurtherThanOneMoreNode(t *testing.T) {
+	c := newDetourCluster(t)
+	c.cutOff.follows(c.peer.url)
+	c.head.follows(c.cutOff.url) // a circle
+	c.do("POST", "/v1/leases/l/acquire", acquireBody, wire.HeaderRelay, "n4").is(503, "no_leader")
+	if peer, head := c.peer.acquires.Load(), c.head.acquires.Load(); peer != 1 || head != 0 {
+		t.Errorf("the second node got it %d times, the third %d times", peer, head)
+	}
+}
+
+func TestNoDetourLeadsToAnotherCluster(t *testing.T) {
+	c := newDetourCluster(t)
+	c.cutOff.status.ClusterID = "c2"
+	p := &probes{node: c.cutOff, peers: func() []string { return []string{c.head.url, c.peer.url} }, transport: &http.Transport{DisableKeepAlives: true}}
+	if found := p.find(t.Context(), c.cutOff.Status(), hop{}, true); found.url != "" {
+		t.Errorf("found %+v", found)
+	}
+}
