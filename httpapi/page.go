@@ -7,9 +7,10 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// home sends people who type the node's address to the web page.
+// home sends people who type the node's address to the web page. All of the page's URLs are
+// relative, since a proxy may serve it under a sub-path.
 func (x *exchange) home() {
-	x.w.Header()["Location"] = []string{"/ui/"}
+	x.w.Header()["Location"] = []string{"ui/"}
 	x.w.WriteHeader(http.StatusTemporaryRedirect)
 }
 

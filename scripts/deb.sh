@@ -21,6 +21,7 @@ put 644 deploy/sysusers.conf /usr/lib/sysusers.d/fencepost.conf
 put 644 deploy/fencepost.yaml /etc/fencepost/fencepost.yaml
 put 644 NOTICE /usr/share/doc/fencepost/copyright
 put 644 CHANGELOG.md /usr/share/doc/fencepost/CHANGELOG.md
+put 644 deploy/nginx.conf /usr/share/doc/fencepost/deploy/nginx.conf
 # Errors, alerts and the configuration file name pages of the manual.
 find README.md docs -name '*.md' -o -name '*.png' | while read -r page; do put 644 "$page" "/usr/share/doc/fencepost/$page"; done
 for script in postinst prerm postrm; do put 755 "deploy/debian/$script" "/DEBIAN/$script"; done

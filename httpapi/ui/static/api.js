@@ -3,6 +3,7 @@
 const tokenKey = 'fencepost-token'
 const answerBound = 10_000 // ms for an answer, or for the beginning of a stream
 const silenceBound = 25_000 // ms: a live stream says something every 10 s
+const home = new URL('..', location.href).pathname.slice(0, -1) // the sub-path of a proxy, or ''
 
 let token = sessionStorage.getItem(tokenKey) ?? ''
 let node = '' // that is asked: the origin of another member, or '' for the one that this page came from
@@ -32,7 +33,7 @@ async function send(target, options = {}, at = node) {
 	const late = setTimeout(() => stop.abort(), answerBound)
 	options.signal?.addEventListener('abort', () => stop.abort())
 	try {
-		const answer = await fetch(at + target, {
+		const answer = await fetch((at || location.origin + home) + target, {
 			...options, signal: stop.signal, credentials: at ? 'include' : 'same-origin', // for client certificates
 			headers: { ...options.headers, ...(token && { Authorization: 'Bearer ' + token }) },
 		})

@@ -45,7 +45,7 @@ function App() {
 	if (store.loaded && (seen === undefined || view === 'refusals')) seen = store.refusals[0]?.index ?? 0
 	return html`
 		<header class="top">
-			<a class="brand" href="#/leases"><img src="/ui/static/icon.svg" alt="" width="18" height="18" />fencepost</a>
+			<a class="brand" href="#/leases"><img src="static/icon.svg" alt="" width="18" height="18" />fencepost</a>
 			<nav aria-label="Views">${Object.entries(views).map(([id, [label]]) => html`<a href=${'#/' + id} aria-current=${id === view ? 'page' : null}>${label}${badge[id]?.()}</a>`)}</nav>
 			<div class="who"><${Scope} /><${Connection} /><${Me} /></div>
 		</header>

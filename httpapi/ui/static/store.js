@@ -39,6 +39,11 @@ export const pageOf = n => origin(n) + '/ui/' + location.hash
 // others are the members that can be asked in place of the one this page came from.
 export const others = () => (store.cluster?.nodes ?? []).filter(n => n.name !== store.home)
 
+// Other nodes answer only a member's page. Behind a proxy, failover is the proxy's job.
+const isOwn = n => [location.host, location.host + ':80', location.host + ':443'].includes(n.http_addr.toLowerCase()) ||
+	(location.hostname === 'localhost' && n.http_addr.endsWith(':' + location.port))
+const fallbacks = () => (store.cluster?.nodes.some(isOwn) ? others().map(origin) : [])
+
 export const away = () => askedNode() !== ''
 export const awayNode = () => others().find(n => origin(n) === askedNode())
 
@@ -257,10 +262,10 @@ export async function run() {
 		}
 		store.state = 'lost'
 		changed()
-		const nodes = ['', ...others().map(origin)]
+		const nodes = ['', ...fallbacks()]
 		askNode(nodes[(nodes.indexOf(askedNode()) + 1) % nodes.length])
 		lookAtNodes()
-		await pause(failures < nodes.length ? 100 : 1000)
+		await pause(failures <= others().length ? 100 : 1000)
 	}
 }
 

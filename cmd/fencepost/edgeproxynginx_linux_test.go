@@ -1,0 +1,296 @@
+//go:build edges
+
+package main
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"fencepost/scripts/browser"
+	"fencepost/scripts/testtools"
+)
+
+// edgeproxyNginx runs nginx with Debian's main configuration and one site, on port 80. It returns
+// a function that reads one of its logs.
+func edgeproxyNginx(t *testing.T, site string) (log func(name string) string) {
+	t.Helper()
+	dir := t.TempDir()
+	main, err := os.ReadFile("/etc/nginx/nginx.conf")
+	if err != nil {
+		testtools.Missing(t, "needs Debian's nginx: "+err.Error())
+	}
+	moved := strings.NewReplacer("/run/", dir+"/", "/var/log/nginx/", dir+"/", "/etc/nginx/conf.d/", dir+"/site.", "/etc/nginx/sites-enabled/", dir+"/none")
+	for name, text := range map[string]string{"main": moved.Replace(string(main)), "site.fencepost.conf": site} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	log = func(name string) string {
+		text, _ := os.ReadFile(filepath.Join(dir, name+".log"))
+		return string(text)
+	}
+	if out, err := exec.Command("nginx", "-t", "-c", dir+"/main").CombinedOutput(); err != nil || strings.Contains(string(out), "[warn]") {
+		t.Fatalf("nginx -t: %v: %s", err, out)
+	}
+	cmd := exec.Command("nginx", "-c", dir+"/main", "-g", "daemon off;")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM} // KILL would leave its workers
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		cmd.Process.Signal(syscall.SIGTERM)
+		cmd.Wait()
+		if errors := log("error"); t.Failed() {
+			t.Logf("nginx:\n%s", errors[max(0, len(errors)-4000):])
+		}
+	})
+	eventually(t, "nginx answers", func() bool {
+		resp, err := http.Get("http://127.0.0.1/fencepost/livez")
+		return err == nil && resp.Body.Close() == nil
+	})
+	return log
+}
+
+// edgeproxyShipped is deploy/nginx.conf with these nodes.
+func edgeproxyShipped(t *testing.T, addresses ...string) string {
+	t.Helper()
+	text, err := os.ReadFile("../../deploy/nginx.conf")
+	if err != nil {
+		t.Fatal(err)
+	}
+	site := string(text)
+	for i, address := range addresses {
+		site = strings.Replace(site, fmt.Sprintf("10.0.0.%d:7001", i+1), address, 1)
+	}
+	return site
+}
+
+// edgeproxyEnter is edgenetEnter for a parallel test that needs nginx and these programs.
+func edgeproxyEnter(t *testing.T, programs ...string) *edgenet {
+	t.Helper()
+	t.Parallel()
+	testtools.Need(t, append(programs, "nginx")...)
+	return edgenetEnter(t)
+}
+
+// edgeproxyCLI runs fencepost with an endpoint and a token.
+func edgeproxyCLI(k edgeproxyCaller, args ...string) string {
+	k.c.t.Helper()
+	cmd := exec.Command(k.c.bin, args...)
+	cmd.Env = append(os.Environ(), "FENCEPOST_ENDPOINTS="+k.at.url, "FENCEPOST_AUTH_TOKEN="+k.token)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		k.c.t.Fatalf("%q: %v: %s", args, err, out)
+	}
+	return string(out)
+}
+
+func TestEdgeProxyTheShippedNginxServesEverything(t *testing.T) {
+	testtools.Terraform(t)
+	net := edgeproxyEnter(t, "chromium")
+	if net == nil {
+		return
+	}
+	c, workerToken, opsToken := edgeproxyGuarded(net)
+	net.name("locks.example.com", "127.0.0.1")
+	shipped := edgeproxyShipped(t, c.nodes[0].http, c.nodes[1].http, c.nodes[2].http)
+	// Nothing but the sub-path leads to the nodes there, so an absolute URL in the page fails.
+	shared := strings.NewReplacer("listen 80;", "listen 81;", "location / {", "location / { return 404; }\n location /fencepost/ {")
+	log := edgeproxyNginx(t, shipped+shared.Replace(shipped[strings.Index(shipped, "\nserver {"):]))
+	b := browser.Start(t)
+	var page *browser.Page
+	for i, base := range []string{"http://locks.example.com", "http://locks.example.com:81/fencepost"} {
+		t.Log(base)
+		name, at := fmt.Sprint("round", i), &process{url: base}
+		worker, ops := edgeproxyCaller{c, at, workerToken}, edgeproxyCaller{c, at, opsToken}
+		edgeproxyEveryCall(worker, ops, name)
+		edgeproxyOddNames(worker, "jobs/"+name)
+		edgeproxyLargeState(worker)
+		page = edgeproxyRelease(b, ops, "jobs/"+name)
+
+		backup := filepath.Join(t.TempDir(), "backup.fp")
+		edgeproxyCLI(ops, "snapshot", "save", backup)
+		token := worker.want(200, "POST", "/v1/leases/jobs/late/acquire", `{"holder":"h","ttl_ms":600000}`).number("token")
+		worker.want(200, "PUT", "/v1/kv/jobs/late", "after the backup", "Fencing-Token", fmt.Sprint(token))
+		edgeproxyCLI(ops, "snapshot", "restore", backup, "--yes")
+		worker.want(404, "GET", "/v1/kv/jobs/late", "")
+	}
+	if errors := log("error"); strings.Contains(errors, "timed out") || strings.Contains(errors, "temporary file") {
+		t.Errorf("nginx has logged:\n%s", errors)
+	}
+
+	t.Log("the page goes on through the proxy when its node fails")
+	ops := edgeproxyCaller{c, &process{url: "http://locks.example.com"}, opsToken}
+	page.Must(`location.hash = '#/leases'`, nil)
+	for _, n := range c.nodes {
+		c.kill(n)
+		c.start(n)
+	}
+	ops.want(200, "POST", "/v1/leases/after-the-restarts/acquire", `{"holder":"h","ttl_ms":600000}`)
+	page.Await("news arrives", row+`('after-the-restarts')`)
+}
+
+// edgeproxyOddNames checks that names reach the nodes as they were sent.
+func edgeproxyOddNames(k edgeproxyCaller, prefix string) {
+	t := k.c.t
+	t.Helper()
+	for _, odd := range []string{"a//b", "a/./b", "a/../b", "a/", "a b+c", "100%", "%2F", "a?b#c&d;e", "größe/日本", `"$uri\`, "a/.once", "v1/snapshot/restore", "fencepost/x"} {
+		name := prefix + "/" + odd
+		for _, path := range []string{url.PathEscape(name), strings.ReplaceAll(url.PathEscape(name), "%2F", "/")} {
+			lease := k.want(200, "POST", "/v1/leases/"+path+"/acquire", `{"holder":"h","ttl_ms":600000}`)
+			html := strings.Repeat("<p>"+name, 50) // which Debian's nginx would compress
+			put := k.want(200, "PUT", "/v1/kv/"+path, html, "Fencing-Token", fmt.Sprint(lease.number("token")), "Content-Type", "text/html")
+			got := k.want(200, "GET", "/v1/kv/"+path, "")
+			if lease.text("name") != name || put.text("key") != name || string(got.raw) != html || got.header.Get("Etag") != fmt.Sprintf(`"%d"`, put.number("version")) {
+				t.Errorf("%s: acquired %s, put %s, ETag %s", path, lease, put, got.header.Get("Etag"))
+			}
+			k.want(200, "POST", "/v1/leases/"+path+"/release", fmt.Sprintf(`{"token":%d}`, lease.number("token")))
+		}
+	}
+}
+
+// edgeproxyLargeState applies a state that is larger than nginx's default limit for bodies.
+func edgeproxyLargeState(k edgeproxyCaller) {
+	t := k.c.t
+	t.Helper()
+	w := newTerraformer(t, &process{url: strings.Replace(k.at.url, "://", "://terraform:"+k.token+"@", 1)}, "1h")
+	large := "output \"large\" {\n value = \"" + strings.Repeat("x", 3<<20) + "\"\n sensitive = true\n}\n"
+	if err := os.WriteFile(filepath.Join(w.dir, "large.tf"), []byte(large), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	id := created.FindStringSubmatch(w.apply())
+	if state := k.want(200, "GET", "/tf/net", "").raw; id == nil || len(state) < 3<<20 || !strings.Contains(string(state), id[1]) {
+		t.Errorf("the state has %d bytes, and should have resource %q", len(state), id)
+	}
+	if got := k.want(200, "GET", "/v1/leases/tf/net", ""); got.body["held"] != false {
+		t.Errorf("the lock stays: %s", got)
+	}
+}
+
+// edgeproxyRelease opens the page at the endpoint's root, signs in, and releases a lease.
+func edgeproxyRelease(b *browser.Browser, k edgeproxyCaller, lease string) *browser.Page {
+	k.c.t.Helper()
+	p := b.Open(k.at.url+"#/leases/"+url.PathEscape(lease), 1280, 860)
+	p.Await("it asks for a token", `document.querySelector('.signin input')`)
+	p.Must(fmt.Sprintf(`sessionStorage.setItem('fencepost-token', %q); setTimeout(() => location.reload())`, k.token), nil)
+	p.Await("the page is live, with its icon and style", isLive+` && document.querySelector('.brand img').naturalWidth > 0 && document.styleSheets[0].cssRules.length > 0`)
+	for _, where := range []string{".detail button:enabled", "dialog[open] button"} {
+		button := fmt.Sprintf(`[...document.querySelectorAll(%q)].findLast(b => b.innerText === 'Release')`, where)
+		p.Await("there is a Release button in "+where, button)
+		p.Must(button+`.click()`, nil)
+	}
+	p.Await("the lease is free", fmt.Sprintf(row+`(%q)?.includes('free')`, lease))
+	if got := k.want(200, "GET", "/v1/leases/"+lease, ""); got.body["held"] != false {
+		k.c.t.Errorf("after the release: %s", got)
+	}
+	return p
+}
+
+// A node's 503 means "not applied". It must not be the answer to a request that another node got first.
+func TestEdgeProxyTheShippedNginxRepeatsNoWrite(t *testing.T) {
+	if edgeproxyEnter(t) == nil {
+		return
+	}
+	var got atomic.Int32
+	var nodes []string
+	for range 3 {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			io.Copy(io.Discard, r.Body)
+			if r.URL.Path != "/livez" && got.Add(1) == 1 {
+				panic(http.ErrAbortHandler)
+			}
+		}))
+		defer node.Close()
+		nodes = append(nodes, node.Listener.Addr().String())
+	}
+	edgeproxyNginx(t, strings.ReplaceAll(edgeproxyShipped(t, nodes...), "fail_timeout=2s", "max_fails=0"))
+	c, at := &processes{t: t}, &process{url: "http://127.0.0.1/fencepost"}
+	for method, want := range map[string]int{"GET": 200, "PUT": 502, "DELETE": 502, "POST": 502} {
+		got.Store(0)
+		if a := c.do(at, method, "/v1/kv/a/../../b", "v"); a.status != want {
+			t.Errorf("%s: got %d after %d attempts, want %d", method, a.status, got.Load(), want)
+		}
+	}
+}
+
+// nginx gives up on a node that is silent for 60 s, and takes it for dead.
+func TestEdgeProxyWaitersOutlastADefaultNginx(t *testing.T) {
+	net := edgeproxyEnter(t, "python3")
+	if net == nil {
+		return
+	}
+	c := net.cluster(3, nil, stableFlags()...)
+	log := edgeproxyNginx(t, fmt.Sprintf("upstream nodes { server %s; server %s; server %s; }\nserver { listen 80; location / { proxy_pass http://nodes; } }\n",
+		c.nodes[0].http, c.nodes[1].http, c.nodes[2].http))
+	net.drop(edgeproxyMarked + " tcp dport " + edgenetPort) // clients reach only the proxy
+	lock, python := edgeproxyMark(net, c.bin), edgeproxyMark(net, "python3")
+	dir := t.TempDir()
+	start := func(program string, args ...string) *exec.Cmd {
+		cmd := exec.CommandContext(t.Context(), program, args...)
+		library, _ := filepath.Abs("../../client/python")
+		cmd.Dir, cmd.Stderr = dir, os.Stderr
+		cmd.Env = append(os.Environ(), "FENCEPOST_ENDPOINTS=http://127.0.0.1", "PYTHONPATH="+library, "PYTHONDONTWRITEBYTECODE=1")
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		return cmd
+	}
+	lease := func(name string) answer { return c.get(c.nodes[0], "/v1/leases/"+name) }
+	sees := edgeproxyCaller{c: c, at: &process{url: "http://127.0.0.1"}}.watch("quiet")
+	token := c.mustAcquire("busy", time.Hour)
+
+	var clients []*exec.Cmd
+	var order []string
+	for i := range 7 {
+		order = append(order, fmt.Sprint(i))
+		if i == 1 {
+			clients = append(clients, start(python, "-c", "import fencepost, math\nwith fencepost.Lease('busy', ttl=60, wait=math.inf), open('order', 'a') as f: print(1, file=f)"))
+		} else {
+			clients = append(clients, start(lock, "lock", "busy", "--ttl", "1m", "--wait", "forever", "--", "sh", "-c", fmt.Sprintf("echo %d >> order", i)))
+		}
+		eventually(t, "the next one waits", func() bool { return lease("busy").number("queue_length") == uint64(i+1) })
+	}
+	queued := time.Now()
+	clients = append(clients,
+		start(lock, "lock", "go-holder", "--ttl", "15s", "--", "sh", "-c", "for i in $(seq 300); do test -e done && break; sleep 1; done"),
+		start(python, "-c", "import fencepost, os, time\nwith fencepost.Lease('python-holder', ttl=15) as l:\n while not os.path.exists('done'): time.sleep(1); l.check()"))
+	eventually(t, "both hold", func() bool {
+		return lease("go-holder").body["held"] == true && lease("python-holder").body["held"] == true
+	})
+
+	time.Sleep(time.Until(queued.Add(63 * time.Second))) // longer only makes the test harder
+	c.mustAcquire("quiet", time.Minute)
+	if !sees(`"quiet"`) {
+		t.Error("a quiet watch was cut off")
+	}
+	c.release("busy", token)
+	if err := os.WriteFile(filepath.Join(dir, "done"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, cmd := range clients {
+		if err := cmd.Wait(); err != nil {
+			t.Errorf("%q: %v", cmd.Args, err)
+		}
+	}
+	if ran, _ := os.ReadFile(filepath.Join(dir, "order")); !slices.Equal(strings.Fields(string(ran)), order) {
+		t.Errorf("ran in the order %q", ran)
+	}
+	if waits := strings.Count(log("access"), "/v1/leases/busy/acquire"); waits < 3*len(order) {
+		t.Errorf("nginx has seen %d requests of %d waiters", waits, len(order))
+	}
+	if errors := log("error"); strings.Contains(errors, "upstream") {
+		t.Errorf("nginx has logged:\n%s", errors)
+	}
+}
