@@ -144,7 +144,7 @@ func (d *detours) round() bool {
 		d.found.Store(nil)
 		rest = directPause
 	default:
-		if d.found.Store(&found); found.url != before.url {
+		if d.found.Store(&found); found.url != before.url && found.url != d.probes.node.Status().LeaderURL {
 			d.log.Info("forwarding by a detour", "leader", found.leader, "through", found.url)
 		}
 	}

@@ -146,7 +146,10 @@ func TestEdgeProxyTheShippedNginxServesEverything(t *testing.T) {
 func edgeproxyOddNames(k edgeproxyCaller, prefix string) {
 	t := k.c.t
 	t.Helper()
-	for _, odd := range []string{"a//b", "a/./b", "a/../b", "a/", "a b+c", "100%", "%2F", "a?b#c&d;e", "größe/日本", `"$uri\`, "a/.once", "v1/snapshot/restore", "fencepost/x"} {
+	for _, invalid := range []string{"a//b", "a/./b", "a/../b", "a%2F%2Fb"} { // normalized, they would be other names
+		k.want(400, "POST", "/v1/leases/"+prefix+"/"+invalid+"/acquire", `{"holder":"h"}`)
+	}
+	for _, odd := range []string{"a..b", "a b+c", "100%", "%2F", "a?b#c&d;e", "größe/日本", `"$uri\`, "a/.once", "v1/snapshot/restore", "fencepost/x"} {
 		name := prefix + "/" + odd
 		for _, path := range []string{url.PathEscape(name), strings.ReplaceAll(url.PathEscape(name), "%2F", "/")} {
 			lease := k.want(200, "POST", "/v1/leases/"+path+"/acquire", `{"holder":"h","ttl_ms":600000}`)
@@ -219,7 +222,7 @@ func TestEdgeProxyTheShippedNginxRepeatsNoWrite(t *testing.T) {
 	c, at := &processes{t: t}, &process{url: "http://127.0.0.1/fencepost"}
 	for method, want := range map[string]int{"GET": 200, "PUT": 502, "DELETE": 502, "POST": 502} {
 		got.Store(0)
-		if a := c.do(at, method, "/v1/kv/a/../../b", "v"); a.status != want {
+		if a := c.do(at, method, "/v1/kv/k", "v"); a.status != want {
 			t.Errorf("%s: got %d after %d attempts, want %d", method, a.status, got.Load(), want)
 		}
 	}
