@@ -153,6 +153,25 @@ func TestARelayedRequestGoesNoFurtherThanOneMoreNode(t *testing.T) {
 	}
 }
 
+// A released relay answers by itself, however far behind it is.
+func TestABackupFromARelayThatLagsIsRefused(t *testing.T) {
+	c := newDetourCluster(t)
+	c.leaderRefuses.Store(true)
+	var backups atomic.Int32
+	c.peer.before = func(r *http.Request) {
+		if r.URL.Path == "/v1/snapshot" {
+			backups.Add(1)
+			r.RequestURI, r.URL.RawQuery = "/v1/snapshot?consistency=stale", "consistency=stale"
+		}
+	}
+	c.acquire().is(200, "") // which the relay never applies
+	for deadline := time.Now().Add(time.Minute); backups.Load() == 0; {
+		if got := c.do("GET", "/v1/snapshot", ""); got.status != 503 || time.Now().After(deadline) {
+			t.Fatalf("got %d, and the relay was asked %d times", got.status, backups.Load())
+		}
+	}
+}
+
 func TestNoDetourLeadsToAnotherCluster(t *testing.T) {
 	c := newDetourCluster(t)
 	c.cutOff.status.ClusterID = "c2"

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fencepost/cluster"
 	"fencepost/cluster/certs"
 	"fencepost/httpapi/wire"
 )
@@ -156,6 +157,10 @@ func (x *exchange) forwardTo(to hop, mutation bool) (answered bool) {
 
 // passStream passes on the answer to a read as it comes.
 func (x *exchange) passStream(resp *http.Response) {
+	if index, _ := wholeNumber(resp.Header.Get(wire.HeaderIndex)); index < x.leastIndex && resp.StatusCode == http.StatusOK {
+		x.failed(cluster.ErrCatchingUp, false)
+		return
+	}
 	x.passHeader(resp)
 	if resp.ContentLength >= 0 {
 		x.w.Header()["Content-Length"] = []string{strconv.FormatInt(resp.ContentLength, 10)}
@@ -170,20 +175,6 @@ func (x *exchange) passStream(resp *http.Response) {
 	if _, err := io.Copy(to, resp.Body); err != nil {
 		panic(http.ErrAbortHandler) // so that half an answer does not look whole
 	}
-}
-
-// elsewhereIfCutOff forwards a read that this node answers itself as long as it follows a leader.
-// False: it does, or there is no way to one.
-func (x *exchange) elsewhereIfCutOff() bool {
-	if x.status.LeaderURL != "" || x.forwarded() || len(x.r.Header[wire.HeaderRoute]) > 0 {
-		return false
-	}
-	next := x.nextHop()
-	if x.status = x.h.node.Status(); next.url == "" || x.status.LeaderURL != "" {
-		return false
-	}
-	x.forwardOrDetour(next, false)
-	return true
 }
 
 func (x *exchange) notForwarded(unknown bool) {

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"net/http"
 	"time"
 
@@ -60,6 +61,29 @@ func (x *exchange) otherHop(failed hop) hop {
 		return hop{}
 	}
 	return next
+}
+
+// elsewhereIfCutOff forwards a read that this node answers itself as long as it follows a leader.
+// False: it does, or there is no way to one. A whole answer has all that was acknowledged before.
+func (x *exchange) elsewhereIfCutOff(whole bool) bool {
+	if x.status.LeaderURL != "" || x.forwarded() || len(x.r.Header[wire.HeaderRoute]) > 0 {
+		return false
+	}
+	next := x.nextHop()
+	if x.status = x.h.node.Status(); next.url == "" || x.status.LeaderURL != "" {
+		return false
+	}
+	if whole { // a released node answers without catching up
+		ctx, cancel := context.WithTimeout(x.r.Context(), catchUpBound)
+		defer cancel()
+		var err error
+		if x.leastIndex, err = x.askIndex(ctx, next); err != nil {
+			x.failed(err, false)
+			return true
+		}
+	}
+	x.forwardOrDetour(next, false)
+	return true
 }
 
 // hopInUse is the URL at which forwarded requests are on the right way. It is asked for as long

@@ -25,7 +25,7 @@ const uploadsAtOnce = 4
 // backup answers GET /v1/snapshot with what this node has applied. Unless a stale
 // one is asked for, that includes every write that was acknowledged before.
 func (x *exchange) backup() {
-	if !x.query.stale && x.elsewhereIfCutOff() {
+	if !x.query.stale && x.elsewhereIfCutOff(true) {
 		return
 	}
 	if err := x.h.node.Ready(); err != nil && !x.query.stale {

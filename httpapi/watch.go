@@ -99,7 +99,7 @@ func (x *exchange) watch() {
 	}
 	defer end()
 	q := x.query.watch
-	if x.elsewhereIfCutOff() || !q.follow && !x.catchUp() {
+	if x.elsewhereIfCutOff(!q.follow) || !q.follow && !x.catchUp() {
 		return
 	}
 	w, err := x.h.node.Watch(q.from, q.renewals && (q.kinds == 0 || q.kinds&leaseEvents != 0))
