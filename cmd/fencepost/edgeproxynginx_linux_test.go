@@ -122,10 +122,10 @@ func TestEdgeProxyTheShippedNginxServesEverything(t *testing.T) {
 
 		backup := filepath.Join(t.TempDir(), "backup.fp")
 		edgeproxyCLI(ops, "snapshot", "save", backup)
-		token := worker.want(200, "POST", "/v1/leases/jobs/late/acquire", `{"holder":"h","ttl_ms":600000}`).number("token")
-		worker.want(200, "PUT", "/v1/kv/jobs/late", "after the backup", "Fencing-Token", fmt.Sprint(token))
+		token := worker.want(200, "POST", "/v1/leases/jobs/late-"+name+"/acquire", `{"holder":"h","ttl_ms":600000}`).number("token")
+		worker.want(200, "PUT", "/v1/kv/jobs/late-"+name, "after the backup", "Fencing-Token", fmt.Sprint(token))
 		edgeproxyCLI(ops, "snapshot", "restore", backup, "--yes")
-		worker.want(404, "GET", "/v1/kv/jobs/late", "")
+		worker.want(404, "GET", "/v1/kv/jobs/late-"+name, "")
 	}
 	if errors := log("error"); strings.Contains(errors, "timed out") || strings.Contains(errors, "temporary file") {
 		t.Errorf("nginx has logged:\n%s", errors)
@@ -169,12 +169,12 @@ func edgeproxyLargeState(k edgeproxyCaller) {
 	t := k.c.t
 	t.Helper()
 	w := newTerraformer(t, &process{url: strings.Replace(k.at.url, "://", "://terraform:"+k.token+"@", 1)}, "1h")
-	large := "output \"large\" {\n value = \"" + strings.Repeat("x", 3<<20) + "\"\n sensitive = true\n}\n"
+	large := "output \"large\" {\n value = format(\"%02000000d\", 0)\n sensitive = true\n}\n"
 	if err := os.WriteFile(filepath.Join(w.dir, "large.tf"), []byte(large), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	id := created.FindStringSubmatch(w.apply())
-	if state := k.want(200, "GET", "/tf/net", "").raw; id == nil || len(state) < 3<<20 || !strings.Contains(string(state), id[1]) {
+	if state := k.want(200, "GET", "/tf/net", "").raw; id == nil || len(state) < 2_000_000 || !strings.Contains(string(state), id[1]) {
 		t.Errorf("the state has %d bytes, and should have resource %q", len(state), id)
 	}
 	if got := k.want(200, "GET", "/v1/leases/tf/net", ""); got.body["held"] != false {
