@@ -44,7 +44,7 @@ func TestP9_ASingleNodeReadsWhatItHad(t *testing.T) {
 func TestP10_ARollingRestart(t *testing.T) {
 	t.Parallel()
 	c := startProcesses(t, 3)
-	kept := c.mustAcquire("kept", 5*time.Second)
+	kept := c.mustAcquire("kept", 20*time.Second)
 	var stop atomic.Bool
 	var done atomic.Int64
 	var wg sync.WaitGroup

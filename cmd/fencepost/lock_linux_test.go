@@ -48,7 +48,7 @@ func TestCommandOnATerminal(t *testing.T) {
 	c := startProcesses(t, 1)
 	token := c.mustAcquire("tty", time.Hour)
 	s := startScreen(t, exec.Command(c.bin, "lock", "tty", "--wait", "1h", "--endpoints", c.urls(), "--", "sh", "-c", `read line; echo "got $line"; read line`))
-	s.see("waiting for lease tty")
+	s.see("waiting for lease tty, held by test with token")
 	s.press("hello\n")
 	c.release("tty", token)
 	s.see("got lease tty with token")

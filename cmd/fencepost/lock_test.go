@@ -185,7 +185,6 @@ func TestExitStatusAndArguments(t *testing.T) {
 			want: []string{"[-v]", "[--ttl]", "[two words]", `["quoted"]`, "[$HOME]", "[]", "[--]", "[*]"},
 		},
 		{name: "held", args: []string{"held", "--wait", "0s", "--", "echo", "ran"}, code: exitNotAcquired, errs: "test holds it with token"},
-		{name: "whom it waits for", args: []string{"held", "--wait", "4s", "--", "echo", "ran"}, code: exitNotAcquired, errs: "waiting for lease held, held by test with token"},
 		{name: "held for longer than the wait", args: []string{"held", "--wait", "200ms", "--", "echo", "ran"}, code: exitNotAcquired, errs: "not acquired"},
 		{name: "no node", args: []string{"a", "--wait", "0s", "--timeout", "300ms", "--endpoints", "http://127.0.0.1:1", "--", "echo", "ran"}, code: exitNotAcquired, errs: "nothing was changed"},
 		{name: "not found and held", args: []string{"held", "--", "no-such-command"}, code: 127},
