@@ -143,6 +143,7 @@ func (c *Client) cluster(ctx context.Context, n *endpoint) (*wire.Cluster, error
 	if err != nil {
 		return nil, err
 	}
+	req.Header.Set(wire.HeaderPrefer, wire.PreferMinimal)
 	resp, body, err := c.exchange(n, req)
 	if err != nil {
 		return nil, err

@@ -260,6 +260,13 @@ func (ms *membership) knownMembers(ctx context.Context, mb *member) []*fsmpb.Nod
 	return nodes
 }
 
+type withoutProbes struct{}
+
+// WithoutProbes has Members answer from this node's records. The other nodes' health is then unknown.
+func WithoutProbes(ctx context.Context) context.Context {
+	return context.WithValue(ctx, withoutProbes{}, true)
+}
+
 // Members lists the nodes of the cluster. A leader asks each how far it is.
 func (ms *membership) Members(ctx context.Context) ([]Member, error) {
 	mb := ms.member.Load()
@@ -279,6 +286,9 @@ func (ms *membership) Members(ctx context.Context) ([]Member, error) {
 		if node.Id == status.ID {
 			list[i].Healthy, list[i].AppliedIndex, list[i].LastContact = ms.lead.Ready() == nil, status.Index, status.LastContact
 			list[i].Permissions, list[i].Condition = ms.cfg.Permissions(), ms.condition()
+			continue
+		}
+		if ctx.Value(withoutProbes{}) != nil {
 			continue
 		}
 		wg.Go(func() {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"strconv"
 
+	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/wire"
@@ -20,7 +21,12 @@ func (x *exchange) cluster() {
 	if !local && x.elsewhere(false) {
 		return
 	}
-	members, err := x.h.node.Members(x.r.Context())
+	ctx := x.r.Context()
+	// Every client in use asks for the members. Waiting for a dead peer, they would fill admission control.
+	if x.r.Header.Get(wire.HeaderPrefer) == wire.PreferMinimal {
+		ctx = cluster.WithoutProbes(ctx)
+	}
+	members, err := x.h.node.Members(ctx)
 	if err != nil {
 		x.failed(err, false)
 		return

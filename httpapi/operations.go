@@ -186,7 +186,8 @@ func operations() []operation {
 		{
 			method: http.MethodGet, path: "/v1/cluster", query: readQuery, need: known, run: (*exchange).cluster,
 			id: "cluster", tag: "Cluster", summary: "Status of the cluster",
-			description: "As the leader sees it; without a leader, or with consistency=stale, as the node asked does.",
+			description: "As the leader sees it; without a leader, or with consistency=stale, as the node asked does. " +
+				"With consistency=stale and the header Prefer: return=minimal, it only lists the other members and does not probe them, which is cheap enough to poll.",
 			answer: wire.Cluster{
 				ClusterID: "6f1d09aa", Leader: "n1", Term: 4, Index: 57, ClockMS: 3600000,
 				Nodes: []wire.Node{{Name: "n1", ID: "n1-6f1d", RaftAddr: "10.0.0.1:7101", HTTPAddr: "10.0.0.1:7001", Role: wire.RoleVoter, Leader: true, Healthy: true, AppliedIndex: 57}},

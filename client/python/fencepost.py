@@ -402,7 +402,7 @@ class _Nodes:
             try:
                 with contextlib.closing(_Connection(address, self.tls, ATTEMPT_SECONDS)) as connection:
                     connection.open()
-                    response = connection.get("/v1/cluster?consistency=stale", self.credentials)
+                    response = connection.get("/v1/cluster?consistency=stale", {"Prefer": "return=minimal", **self.credentials})
             except _NETWORK_ERRORS as e:
                 self.failed(address, CONNECT_SECONDS if isinstance(e, socket.timeout) else 0.0)
                 continue

@@ -140,3 +140,9 @@ type Transferred struct {
 type Joined struct {
 	Joined bool `json:"joined"`
 }
+
+// GET /v1/cluster with this header and value (RFC 7240) lists the members without asking them how they are.
+const (
+	HeaderPrefer  = "Prefer"
+	PreferMinimal = "return=minimal"
+)
