@@ -122,7 +122,8 @@ Exit codes:
 
 func (k *lock) run(ctx context.Context) error {
 	var err error
-	if k.path, err = exec.LookPath(k.argv[0]); err != nil {
+	// A "." in PATH counts, as it does for the shell.
+	if k.path, err = exec.LookPath(k.argv[0]); err != nil && !errors.Is(err, exec.ErrDot) {
 		return cannotRun(err) // before a lease is taken for nothing
 	}
 	if k.holder == "" {

@@ -160,6 +160,13 @@ func TestExitStatusAndArguments(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Run("environment", func(t *testing.T) { lockEnvironment(t, c) })
+	t.Run("dot in PATH", func(t *testing.T) {
+		cmd := exec.Command(c.bin, "lock", "dot", "--endpoints", c.urls(), "--", "script")
+		cmd.Dir, cmd.Env = filepath.Dir(script), []string{"PATH=."}
+		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 5 {
+			t.Errorf("%s: %s", cmd.ProcessState, out)
+		}
+	})
 	t.Run("stdin", func(t *testing.T) { lockPassesStdin(t, c) })
 	c.mustAcquire("held", time.Hour)
 	echo := `for a; do printf "[%s]\n" "$a"; done`
