@@ -7,7 +7,7 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 TOOL_TESTS := ^Test(Terraform|P4_TerraformWhileLeadersAreKilled|WebPage.*|DebianPackage|ReleaseIsReproducible)$$
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 
-.PHONY: help build run cluster kill-leaders test test-long race lint lint-all fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations compat
+.PHONY: help build run cluster kill-leaders test test-long race lint lint-all fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations edges compat
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -39,15 +39,19 @@ integrations: build ## the Python client, Kubernetes controllers, gocron, goose,
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
 	FENCEPOST_TEST_TOOLS=all $(GO) test -count 1 -timeout 20m -run '$(TOOL_TESTS)' ./cmd/fencepost ./scripts
 
+# These tests mostly wait for timeouts of other programs, so many run at once.
+edges: ## clients and recipes with nginx, DNS and a packet filter, in network namespaces (needs root)
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags edges -count 1 -vet=off -ldflags=-w -parallel 10 -timeout 20m -run '^TestEdge' ./cmd/fencepost
+
 race: ## all tests at full size, with the race detector wherever there is concurrency (slow)
 	GO=$(GO) scripts/test.sh race -skip '$(TOOL_TESTS)' $(TESTFLAGS)
 
 lint: ## gofmt, go vet, staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go' | grep -v '\.pb\.go$$')); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
-	$(GO) vet -tags compat ./...
+	$(GO) vet -tags compat,edges ./...
 	cd guard/databases && $(GO) vet
 	cd deploy/schemas && $(GO) vet
-	$(GO) run $(STATICCHECK) -tags compat ./...
+	$(GO) run $(STATICCHECK) -tags compat,edges ./...
 
 lint-all: lint ## also shellcheck, ruff, mypy and eslint, which have to be installed
 	STATICCHECK=$(STATICCHECK) scripts/lint.sh

@@ -106,6 +106,7 @@
 //	hooks.go           functions of the program that are called
 //	instant.go         the two clocks
 //	election.go        choosing a leader
+//	once.go            once per period; onceperiod.go periods; oncerecord.go the record
 //	members.go         changes of the cluster
 //	leases.go, keys.go the other calls; watch.go, stream.go events
 //	documents.go       what calls take and return

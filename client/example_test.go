@@ -27,53 +27,6 @@ func endpoints() (urls []string, stop func()) {
 	return urls, stop
 }
 
-// A job that cron starts on three machines at the same time, of which one shall
-// run it. Who comes second finds it held, and has nothing to do. The last run is
-// kept under the job's own lease, so that a machine whose cron is late does not do
-// it again.
-func Example_cronJob() {
-	urls, stop := endpoints()
-	defer stop()
-	const today = "2024-05-01"
-
-	nightly := func(machine string) error {
-		c, err := client.New(urls)
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		err = c.Do(ctx, "cron/nightly", func(ctx context.Context, l *client.Lease) error {
-			last, err := c.Get(ctx, "cron/nightly/last")
-			if err != nil && !errors.Is(err, client.ErrNotFound) {
-				return err
-			}
-			if err == nil && string(last.Value) == today {
-				return nil // done by a machine that was faster
-			}
-			fmt.Println("the job runs") // and stops when ctx ends
-			_, err = c.Put(ctx, "cron/nightly/last", []byte(today), l.Guard(client.Held))
-			return err
-		}, client.Holder(machine), client.TTL(10*time.Second))
-		if errors.Is(err, client.ErrHeld) {
-			return nil
-		}
-		return err
-	}
-
-	var machines sync.WaitGroup
-	for _, name := range []string{"a", "b", "c"} {
-		machines.Go(func() {
-			if err := nightly(name); err != nil {
-				fmt.Println(err)
-			}
-		})
-	}
-	machines.Wait()
-	// Output: the job runs
-}
-
 // Workers of which one leads at a time. What the leader does carries its token; who
 // has been replaced without having noticed is refused.
 func ExampleElection() {

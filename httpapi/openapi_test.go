@@ -41,7 +41,7 @@ func TestOpenAPIDocumentIsUpToDate(t *testing.T) {
 }
 
 const apiDescription = "Every answer is one of: done; refused, and nothing changed; or unknown (504), it may have happened. " +
-	"503 means surely not accepted: repeat it. Followers forward to the leader; watches and stale reads are answered by the node asked.\n\n" +
+	"503 means surely not accepted: repeat it. Followers forward to the leader; watches and stale reads are answered by the node asked. A node without a leader forwards through its peers, watches and backups too.\n\n" +
 	"Paths that are not listed answer 404 not_found, methods that are not listed 405 method_not_allowed with Allow. HEAD works where GET does. " +
 	"Unknown or repeated fields and parameters, numbers that are not whole, and bytes after the document answer 400 with the field. " +
 	"So does a Connection header that names another header of the request, such as If-Match. " +

@@ -37,7 +37,7 @@ const exitCodesHelp = `Scripts can tell by the exit code what happened:
      names: it is applied only once, and you get the outcome
 
 A server exits with 70 if its disk hangs or fails, or if it cannot apply an entry of
-its log. 'fencepost lock' exits with the code of its command, or with 75 or 76: see
+its log. 'fencepost lock' exits with the code of its command, or with 75, 76 or 77: see
 its help.`
 
 func newExitCodesTopic() *cobra.Command {
