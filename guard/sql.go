@@ -12,15 +12,16 @@ import (
 // A Dialect is a kind of database.
 type Dialect string
 
-// The databases that the tests use. MariaDB's statements are not tested with MySQL.
+// The supported databases.
 const (
 	Postgres Dialect = "postgres"
 	MariaDB  Dialect = "mariadb"
+	MySQL    Dialect = "mysql"
 	SQLite   Dialect = "sqlite"
 )
 
 // Dialects are all of them.
-func Dialects() []Dialect { return []Dialect{Postgres, MariaDB, SQLite} }
+func Dialects() []Dialect { return []Dialect{Postgres, MariaDB, MySQL, SQLite} }
 
 //go:embed schema
 var schemas embed.FS
@@ -91,6 +92,7 @@ func (d DB) Fence(ctx context.Context, resource string, t Token) error {
 var guards = map[Dialect]string{
 	Postgres: "SELECT fencepost_guard($1, $2, $3)",
 	MariaDB:  "CALL fencepost_guard(?, ?, ?)",
+	MySQL:    "CALL fencepost_guard(?, ?, ?)",
 	SQLite:   "INSERT INTO fencepost_guard VALUES (?, ?, ?)",
 }
 

@@ -34,7 +34,7 @@ type server struct {
 }
 
 // drivers of database/sql, by dialect.
-var drivers = map[guard.Dialect]string{guard.Postgres: "pgx", guard.MariaDB: "mysql", guard.SQLite: "sqlite"}
+var drivers = map[guard.Dialect]string{guard.Postgres: "pgx", guard.MariaDB: "mysql", guard.MySQL: "mysql", guard.SQLite: "sqlite"}
 
 // installed finds a program that belongs to a database server.
 func installed(t *testing.T, what, pattern string) string {
@@ -48,6 +48,23 @@ func installed(t *testing.T, what, pattern string) string {
 	}
 	return found[len(found)-1]
 }
+
+// mysqlProgram is a program of MySQL. MariaDB installs programs of the same names, so it looks
+// through the PATH for the directory with MySQL's own mysqld.
+func mysqlProgram(t testing.TB, name string) string {
+	t.Helper()
+	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+		mysqld, err := filepath.EvalSymlinks(filepath.Join(dir, "mysqld"))
+		if err == nil && filepath.Base(mysqld) != "mariadbd" {
+			return filepath.Join(dir, name)
+		}
+	}
+	t.Fatal("MySQL is not installed: add the directory with its mysqld and mysql to the end of PATH")
+	return ""
+}
+
+// isMySQL is true for MariaDB, too.
+func (s *server) isMySQL() bool { return s.dialect == guard.MariaDB || s.dialect == guard.MySQL }
 
 // open starts a database with the schema of the guard.
 func open(t *testing.T, d guard.Dialect) *server {
@@ -72,12 +89,17 @@ func open(t *testing.T, d guard.Dialect) *server {
 		s.port = testtools.Ports(t, 1)[0]
 		s.must(s.as("mysql", "/usr/bin/mariadb-install-db", "--no-defaults", "--datadir="+dir+"/data", "--auth-root-authentication-method=normal", "--skip-test-db"))
 		s.start = []string{program, "--no-defaults", "--datadir=" + dir + "/data", "--port=" + strconv.Itoa(s.port), "--socket=" + dir + "/sql", "--bind-address=127.0.0.1", "--innodb-flush-log-at-trx-commit=2", "--idle-transaction-timeout=1"}
+	case guard.MySQL:
+		s.port = testtools.Ports(t, 1)[0]
+		s.start = []string{mysqlProgram(t, "mysqld"), "--no-defaults", "--datadir=" + dir + "/data", "--innodb-flush-log-at-trx-commit=2", "--innodb-redo-log-capacity=16M", "--innodb-doublewrite=off"}
+		s.must(s.as("mysql", append(s.start, "--initialize-insecure")...))
+		s.start = append(s.start, "--port="+strconv.Itoa(s.port), "--socket="+dir+"/sql", "--bind-address=127.0.0.1", "--mysqlx=off", "--log-bin=binlog", "--sync-binlog=0")
 	case guard.SQLite:
 		testtools.Need(t, "sqlite3")
 	}
 	s.run()
 	t.Cleanup(s.kill)
-	if d == guard.MariaDB {
+	if s.isMySQL() {
 		s.client("CREATE DATABASE shop", "")
 	}
 	schema, err := d.Schema()
@@ -127,7 +149,7 @@ func (s *server) run() {
 	defer db.Close()
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
 		name := "postgres"
-		if s.dialect == guard.MariaDB {
+		if s.isMySQL() {
 			name = "mysql"
 		}
 		s.cmd = s.as(name, s.start...)
@@ -174,7 +196,7 @@ func (s *server) source(port int) string {
 	switch s.dialect {
 	case guard.Postgres:
 		return fmt.Sprintf("postgres://postgres@127.0.0.1:%d/postgres?sslmode=disable&connect_timeout=5", port)
-	case guard.MariaDB:
+	case guard.MariaDB, guard.MySQL:
 		return fmt.Sprintf("root@tcp(127.0.0.1:%d)/shop?timeout=5s", port)
 	}
 	return "file:" + s.dir + "/shop?_pragma=busy_timeout(60000)&_pragma=journal_mode(wal)"
@@ -183,7 +205,7 @@ func (s *server) source(port int) string {
 func (s *server) db(port int) *sql.DB {
 	s.t.Helper()
 	source := s.source(port)
-	if s.dialect == guard.MariaDB && s.cmd == nil {
+	if s.isMySQL() && s.cmd == nil {
 		source = strings.Replace(source, "/shop", "/", 1) // which is not there yet
 	}
 	db, err := sql.Open(drivers[s.dialect], source)
@@ -202,6 +224,8 @@ func (s *server) client(text, database string) string {
 		cmd = exec.Command("psql", "-h", "127.0.0.1", "-p", strconv.Itoa(s.port), "-U", "postgres", "-q", "-v", "ON_ERROR_STOP=1")
 	case guard.MariaDB:
 		cmd = exec.Command("mariadb", "--no-defaults", "-h", "127.0.0.1", "-P", strconv.Itoa(s.port), "-u", "root", database)
+	case guard.MySQL:
+		cmd = exec.Command(mysqlProgram(s.t, "mysql"), "--no-defaults", "-h", "127.0.0.1", "-P", strconv.Itoa(s.port), "-u", "root", "--database="+database)
 	case guard.SQLite:
 		cmd = exec.Command("sqlite3", "-bail", s.dir+"/shop")
 	}

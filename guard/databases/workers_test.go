@@ -267,6 +267,7 @@ const workers = 32
 var tables = map[guard.Dialect]string{
 	guard.Postgres: "CREATE TABLE history (id bigserial PRIMARY KEY, token bigint NOT NULL, worker int NOT NULL);",
 	guard.MariaDB:  "CREATE TABLE history (id bigint AUTO_INCREMENT PRIMARY KEY, token bigint NOT NULL, worker int NOT NULL);",
+	guard.MySQL:    "CREATE TABLE history (id bigint AUTO_INCREMENT PRIMARY KEY, token bigint NOT NULL, worker int NOT NULL);",
 	guard.SQLite:   "CREATE TABLE history (id INTEGER PRIMARY KEY AUTOINCREMENT, token INTEGER NOT NULL, worker INTEGER NOT NULL);",
 }
 
