@@ -36,6 +36,7 @@ func (t Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 // Require calls next for requests with a token, which is in the request's context then
 // (FromContext). Others get 428. The token is not compared with anything yet: next does that
 // in the transaction that makes the change, with DB.Do, and answers a refusal with WriteError.
+// A token is no credential: authenticate the client first.
 func Require(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		t := Token{Lease: r.Header.Get(headerLease)}
@@ -45,7 +46,7 @@ func Require(next http.Handler) http.Handler {
 			return
 		}
 		var err error
-		if t.Number, err = strconv.ParseUint(text, 10, 63); err != nil || t.validate() != nil {
+		if t.Number, err = strconv.ParseUint(text, 10, 63); err != nil || t.validate() != nil || len(r.Header.Values(headerLease)) > 1 {
 			writeProblem(w, problem{Status: http.StatusBadRequest, Code: "invalid_request", Title: headerToken + " must be a number, and " + headerLease + " the name of its lease"})
 			return
 		}
@@ -71,7 +72,8 @@ func WriteError(w http.ResponseWriter, err error) {
 		return
 	}
 	p := problem{
-		Status: http.StatusPreconditionFailed, Code: "stale_token", Title: ErrStale.Error(), Detail: refused.Error(),
+		Status: http.StatusPreconditionFailed, Code: "stale_token", Title: ErrStale.Error(),
+		Detail:    strings.TrimPrefix(refused.Error(), refused.Resource+": "), // which may be a path on the server
 		Watermark: refused.Accepted.Number, Lease: refused.Accepted.Lease,
 	}
 	if errors.Is(refused, ErrWrongLease) {
