@@ -35,7 +35,8 @@ var ErrBypassed = errors.New("its token is older than that of the command before
 type Dispatcher struct {
 	Outbox
 	// Send carries out a command. If it fails, or Timeout is over, the same command is sent
-	// again, later and later, and those behind it wait. It has to return when its context ends.
+	// again, later and later, and those behind it wait. No error of it stops other resources, not
+	// even a guard.ErrStale. It has to return when its context ends.
 	// The receiver should ignore a Sequence that is not greater than the last one of its resource.
 	Send    func(context.Context, Command) error
 	Timeout time.Duration // of one Send; 0: 30 s
@@ -45,14 +46,15 @@ type Dispatcher struct {
 
 // Run sends commands until ctx ends. Run it under a lease, with the lease's context and token:
 // a dispatcher that has lost its lease can still send what it was sending, but change nothing
-// in the outbox. Run then returns a *guard.RefusedError.
+// in the outbox. Run then returns a *guard.RefusedError. It also fails if it can't read the
+// outbox when it starts.
 func (d *Dispatcher) Run(ctx context.Context, t guard.Token) error {
 	if err := d.DB.Fence(ctx, Self, t); err != nil {
 		return err
 	}
 	r := &run{
 		Dispatcher: d, token: t, log: d.Logger, ended: make(chan outcome), retries: make(map[string]retry),
-		active: make(map[string]bool), timeout: cmp.Or(max(d.Timeout, 0), 30*time.Second),
+		inLine: make(map[string]bool), timeout: cmp.Or(max(d.Timeout, 0), 30*time.Second),
 	}
 	if r.log == nil {
 		r.log = slog.New(slog.DiscardHandler)
@@ -66,8 +68,10 @@ type run struct {
 	timeout time.Duration
 	log     *slog.Logger
 	ended   chan outcome
-	// Used by loop only:
-	active  map[string]bool // resources that are sent for
+	// Used by loop only. Resources take turns, with one command each, so busy ones starve nobody.
+	queue   []string
+	inLine  map[string]bool // resources that are queued or being sent for
+	sending int
 	retries map[string]retry
 }
 
@@ -76,59 +80,85 @@ type retry struct {
 	pause time.Duration
 }
 
-// An outcome says how sending for a resource ended: nil when nothing was left to send.
+// An outcome says how the turn of a resource ended.
 type outcome struct {
 	resource string
-	err      error
+	empty    bool  // there was nothing to send
+	deposed  bool  // the outbox has refused the dispatcher's token
+	err      error // may be a receiver's refusal, which concerns this resource only
 }
 
 func (r *run) loop(ctx context.Context, poll time.Duration) error {
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
-		cancel(nil)
-		for range r.active {
+		cancel()
+		for range r.sending {
 			<-r.ended
 		}
 	}()
+	if err := r.enqueue(ctx); err != nil {
+		return cmp.Or(context.Cause(ctx), fmt.Errorf("read the outbox: %w", err))
+	}
 	t := time.NewTicker(poll)
 	defer t.Stop()
 	for {
-		waiting, err := r.waiting(ctx)
-		if err != nil && ctx.Err() == nil {
-			r.log.Warn("the outbox can't be read", "error", err)
-		}
-		for _, resource := range waiting {
-			if !r.active[resource] && len(r.active) < atATime && !time.Now().Before(r.retries[resource].at) {
-				r.active[resource] = true
-				go func() { r.ended <- outcome{resource, r.drain(ctx, resource)} }()
-			}
+		for ; len(r.queue) > 0 && r.sending < atATime; r.sending++ {
+			resource := r.queue[0]
+			r.queue = r.queue[1:]
+			go func() { r.ended <- r.turn(ctx, resource) }()
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-t.C:
-		case o := <-r.ended:
-			delete(r.active, o.resource)
-			if err := r.settle(ctx, o); err != nil {
-				return err
+			if err := r.enqueue(ctx); err != nil && ctx.Err() == nil {
+				r.log.Warn("the outbox can't be read", "error", err)
 			}
+			t.Reset(poll) // from now, or a slow query would leave no time to send
+		case o := <-r.ended:
+			if r.sending--; o.deposed {
+				return o.err
+			}
+			r.settle(ctx, o)
 		}
 	}
 }
 
-// settle plans the next attempt. An error ends the run.
-func (r *run) settle(ctx context.Context, o outcome) error {
-	switch {
-	case o.err == nil:
+// enqueue lines up the resources with commands that are due.
+func (r *run) enqueue(ctx context.Context) error {
+	waiting, err := r.waiting(ctx)
+	if err != nil {
+		return err
+	}
+	retries := make(map[string]retry) // without those whose commands were skipped
+	for _, resource := range waiting {
+		next, failed := r.retries[resource]
+		if failed {
+			retries[resource] = next
+		}
+		if !r.inLine[resource] && !time.Now().Before(next.at) {
+			r.inLine[resource] = true
+			r.queue = append(r.queue, resource)
+		}
+	}
+	r.retries = retries
+	return nil
+}
+
+// settle plans the next turn of a resource.
+func (r *run) settle(ctx context.Context, o outcome) {
+	if o.err == nil {
 		delete(r.retries, o.resource)
-	case errors.Is(o.err, guard.ErrStale), errors.Is(o.err, guard.ErrWrongLease):
-		return o.err
-	case ctx.Err() == nil:
+	} else if ctx.Err() == nil {
 		pause := min(max(firstPause, 2*r.retries[o.resource].pause), maxPause)
 		r.retries[o.resource] = retry{time.Now().Add(pause), pause}
 		r.log.Warn("a command was not sent", "resource", o.resource, "again_in", pause, "error", o.err)
 	}
-	return nil
+	if o.err == nil && !o.empty {
+		r.queue = append(r.queue, o.resource)
+	} else {
+		delete(r.inLine, o.resource)
+	}
 }
 
 // waiting are the resources with commands.
@@ -148,29 +178,31 @@ func (r *run) waiting(ctx context.Context) (resources []string, err error) {
 	return resources, rows.Err()
 }
 
-// drain sends the commands of a resource, one after the other, until none is left or one fails.
-func (r *run) drain(ctx context.Context, resource string) error {
-	for ctx.Err() == nil {
-		c, sent, err := r.first(ctx, resource)
-		if errors.Is(err, sql.ErrNoRows) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("read the next command of %s: %w", resource, err)
-		}
-		if c.Token.Lease == sent.Lease && c.Token.Number < sent.Number {
-			err = ErrBypassed
-		} else {
-			err = r.send(ctx, c)
-		}
-		if noted := r.note(ctx, c, err); noted != nil {
-			return noted
-		}
-		if err != nil {
-			return fmt.Errorf("command %d of %s: %w", c.Sequence, resource, err)
-		}
+// turn sends the oldest command of a resource.
+func (r *run) turn(ctx context.Context, resource string) outcome {
+	c, sent, err := r.first(ctx, resource)
+	if errors.Is(err, sql.ErrNoRows) {
+		return outcome{resource: resource, empty: true}
 	}
-	return ctx.Err()
+	if err != nil {
+		return outcome{resource: resource, err: fmt.Errorf("read the next command of %s: %w", resource, err)}
+	}
+	if c.Token.Lease == sent.Lease && c.Token.Number < sent.Number {
+		err = ErrBypassed
+	} else {
+		err = r.send(ctx, c)
+	}
+	if noted := r.note(ctx, c, err); noted != nil {
+		return outcome{resource: resource, err: noted, deposed: refused(noted)}
+	}
+	if err != nil {
+		err = fmt.Errorf("command %d of %s: %w", c.Sequence, resource, err)
+	}
+	return outcome{resource: resource, err: err}
+}
+
+func refused(err error) bool {
+	return errors.Is(err, guard.ErrStale) || errors.Is(err, guard.ErrWrongLease)
 }
 
 func (r *run) send(ctx context.Context, c Command) (err error) {
@@ -202,7 +234,7 @@ func (r *run) note(ctx context.Context, c Command, failed error) error {
 	defer cancel()
 	for {
 		err := r.noteOnce(ctx, c, failed)
-		if err == nil || errors.Is(err, guard.ErrStale) || errors.Is(err, guard.ErrWrongLease) {
+		if err == nil || refused(err) {
 			return err
 		}
 		select {
@@ -223,25 +255,8 @@ func (r *run) noteOnce(ctx context.Context, c Command, failed error) error {
 		if _, err := tx.ExecContext(ctx, r.q("DELETE FROM fencepost_outbox WHERE resource = ? AND sequence = ?"), c.Resource, c.Sequence); err != nil {
 			return err
 		}
-		if _, err := tx.ExecContext(ctx, r.q("DELETE FROM fencepost_outbox_sent WHERE resource = ?"), c.Resource); err != nil {
-			return err
-		}
-		_, err := tx.ExecContext(ctx, r.q("INSERT INTO fencepost_outbox_sent (resource, lease, token) VALUES (?, ?, ?)"), c.Resource, c.Token.Lease, c.Token.Number)
+		_, err := tx.ExecContext(ctx, r.upsert("fencepost_outbox_sent (resource, lease, token) VALUES (?, ?, ?)", "lease = ?, token = ?"),
+			c.Resource, c.Token.Lease, c.Token.Number, c.Token.Lease, c.Token.Number)
 		return err
 	})
-}
-
-// q writes the placeholders of a statement as the database has them.
-func (o Outbox) q(statement string) string {
-	if o.DB.Dialect != guard.Postgres {
-		return statement
-	}
-	var b strings.Builder
-	for i, part := range strings.Split(statement, "?") {
-		if i > 0 {
-			fmt.Fprintf(&b, "$%d", i)
-		}
-		b.WriteString(part)
-	}
-	return b.String()
 }

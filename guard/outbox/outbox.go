@@ -25,8 +25,8 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"embed"
-	"errors"
 	"fmt"
+	"strings"
 
 	"fencepost/guard"
 )
@@ -61,7 +61,9 @@ type Command struct {
 // Add adds a command in a transaction that changes the resource. A *guard.RefusedError says
 // that a newer token was accepted before: roll back.
 func (o Outbox) Add(ctx context.Context, tx *sql.Tx, resource string, t guard.Token, body []byte) error {
-	// The guard also makes others wait, so the order of the numbers is that of the commits.
+	if resource == Self {
+		return fmt.Errorf("add a command for %s: that resource is the dispatcher's", resource)
+	}
 	if err := o.DB.Guard(ctx, tx, resource, t); err != nil {
 		return err
 	}
@@ -80,18 +82,15 @@ func (o Outbox) Add(ctx context.Context, tx *sql.Tx, resource string, t guard.To
 	return nil
 }
 
-// next is the next sequence number of a resource. It changes the row before it reads it: a plain
-// read could be of the past, where the transaction has read something before.
+// next is the next sequence number of a resource. Its row stays locked, so the order of the
+// numbers is that of the commits.
 func (o Outbox) next(ctx context.Context, tx *sql.Tx, resource string) (sequence uint64, err error) {
-	r, err := tx.ExecContext(ctx, o.q("UPDATE fencepost_outbox_resources SET added = added + 1 WHERE resource = ?"), resource)
-	if err != nil {
-		return 0, err
+	count := o.upsert("fencepost_outbox_resources (resource, added) VALUES (?, 1)", "added = fencepost_outbox_resources.added + 1")
+	if o.DB.Dialect == guard.Postgres { // under SERIALIZABLE, a SELECT would conflict with other resources
+		err = tx.QueryRowContext(ctx, count+" RETURNING added", resource).Scan(&sequence)
+	} else if _, err = tx.ExecContext(ctx, count, resource); err == nil {
+		err = tx.QueryRowContext(ctx, "SELECT added FROM fencepost_outbox_resources WHERE resource = ?", resource).Scan(&sequence)
 	}
-	if n, err := r.RowsAffected(); err != nil || n == 0 {
-		_, insert := tx.ExecContext(ctx, o.q("INSERT INTO fencepost_outbox_resources (resource, added) VALUES (?, 1)"), resource)
-		return 1, errors.Join(err, insert)
-	}
-	err = tx.QueryRowContext(ctx, o.q("SELECT added FROM fencepost_outbox_resources WHERE resource = ?"), resource).Scan(&sequence)
 	return sequence, err
 }
 
@@ -106,4 +105,29 @@ func (o Outbox) Skip(ctx context.Context, resource string, sequence uint64) erro
 		return fmt.Errorf("skip command %d of %s: there is none", sequence, resource)
 	}
 	return nil
+}
+
+// upsert inserts or updates the row of a resource. With two statements, InnoDB would lock the gap
+// of a missing row, and transactions that add different resources would deadlock.
+func (o Outbox) upsert(into, set string) string {
+	conflict := " ON CONFLICT (resource) DO UPDATE SET "
+	if o.DB.Dialect == guard.MariaDB || o.DB.Dialect == guard.MySQL {
+		conflict = " ON DUPLICATE KEY UPDATE "
+	}
+	return o.q("INSERT INTO " + into + conflict + set)
+}
+
+// q writes the placeholders of a statement as the database has them.
+func (o Outbox) q(statement string) string {
+	if o.DB.Dialect != guard.Postgres {
+		return statement
+	}
+	var b strings.Builder
+	for i, part := range strings.Split(statement, "?") {
+		if i > 0 {
+			fmt.Fprintf(&b, "$%d", i)
+		}
+		b.WriteString(part)
+	}
+	return b.String()
 }
