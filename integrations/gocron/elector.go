@@ -7,6 +7,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"fencepost/client"
+	"fencepost/integrations/internal/leasename"
 )
 
 // An Elector has one scheduler run all jobs, until it fails or resigns.
@@ -24,7 +25,7 @@ var _ gocron.Elector = (*Elector)(nil)
 // NewElector makes an Elector for gocron.WithDistributedElector. The schedulers that name the same
 // lease have one leader.
 func NewElector(c *client.Client, name string, opts ...client.AcquireOption) *Elector {
-	return &Elector{client: c, name: name, opts: opts, asking: make(chan struct{}, 1)}
+	return &Elector{client: c, name: leasename.Of(name), opts: opts, asking: make(chan struct{}, 1)}
 }
 
 // IsLeader is called before each run. An error skips the run. The leader asks nobody, the others try to
@@ -42,10 +43,12 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 		return nil
 	}
 	lease, err := e.client.Acquire(ctx, e.name, e.opts...)
-	if err == nil {
-		e.lease.Store(lease)
+	if err != nil {
+		logSkip(ctx, e.name, err)
+		return err
 	}
-	return err
+	e.lease.Store(lease)
+	return nil
 }
 
 // Lease is that of this scheduler as the leader; nil if it has never led. Jobs write with its token. Read it

@@ -4,19 +4,23 @@ package gocron
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
 
 	"fencepost/client"
+	"fencepost/integrations/internal/leasename"
 )
 
 // answerTime is how long a scheduler tries to reach the cluster before a run, and after it.
 const answerTime = 5 * time.Second
 
 // A Locker has each run of a job made by one scheduler only. The lease of a run has the job's name, so
-// applications that share a cluster need different names for their jobs.
+// applications that share a cluster need different names for their jobs. A name that no lease can have, such
+// as "GET /api/", is made valid and gets a checksum.
 type Locker struct {
 	client *client.Client
 	least  time.Duration
@@ -45,14 +49,22 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	lease, err := l.client.Acquire(ctx, job, l.opts...)
+	lease, err := l.client.Acquire(ctx, leasename.Of(job), l.opts...)
 	if err != nil {
+		logSkip(ctx, job, err)
 		return nil, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.runs[job] = lease
 	return run{l, job, lease, time.Now().Add(l.least)}, nil
+}
+
+// logSkip reports why a run is skipped, unless that is normal: gocron drops the error.
+func logSkip(ctx context.Context, name string, err error) {
+	if !errors.Is(err, client.ErrHeld) && !errors.Is(ctx.Err(), context.Canceled) {
+		slog.WarnContext(ctx, "skipping a run: acquiring its lease failed", "name", name, "error", err)
+	}
 }
 
 // Lease is that of the newest run of a job in this process, or nil. The job writes with its token. Read it

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
 	"fencepost/client"
+	"fencepost/integrations/internal/leasename"
 )
 
 // A Lock is a resourcelock.Interface. The TTL of its lease is the LeaseDuration of the election.
@@ -38,8 +39,9 @@ type term struct {
 var _ resourcelock.Interface = (*Lock)(nil)
 
 // New is one candidate for the lease of this name. Its identity is shown to the others.
+// A name that no lease can have, such as "/controller", is made valid and gets a checksum.
 func New(c *client.Client, name, identity string) *Lock {
-	return &Lock{client: c, name: name, identity: identity}
+	return &Lock{client: c, name: leasename.Of(name), identity: identity}
 }
 
 // Name is the lease's.
@@ -58,6 +60,9 @@ func (l *Lock) Describe() string { return "fencepost lease " + l.name }
 // Get tells who leads. The election would wait until it has seen no change for a whole LeaseDuration.
 // But the cluster knows when the leader's time is up, so each answer counts as a change.
 func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+	if l.name == "" {
+		return nil, nil, errors.New("the lease's name is empty")
+	}
 	ctx, cancel := l.current().limit(ctx)
 	defer cancel()
 	lease, err := l.client.GetLease(ctx, l.name)

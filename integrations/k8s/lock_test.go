@@ -81,6 +81,23 @@ func TestALostLeaseEndsTheElection(t *testing.T) {
 	}
 }
 
+func TestEveryNameWorksOrFailsClearly(t *testing.T) {
+	t.Parallel()
+	c := trial.Start(t).Client
+	for name, kept := range map[string]bool{"kube-system/controller": true, "a/acquire": true, "/controller": false, "default/": false, "a\n": false} {
+		lock := New(c, name, "pod")
+		trial.Eventually(t, "leading "+name, func() bool {
+			return lock.Create(t.Context(), resourcelock.LeaderElectionRecord{HolderIdentity: "pod", LeaseDurationSeconds: 3600}) == nil
+		})
+		if r, _, err := lock.Get(t.Context()); err != nil || r.HolderIdentity != "pod" || (lock.Name() == name) != kept {
+			t.Errorf("%q: lease %q has %+v, %v", name, lock.Name(), r, err)
+		}
+	}
+	if _, _, err := New(c, "", "pod").Get(t.Context()); err == nil {
+		t.Error("an empty name was accepted")
+	}
+}
+
 // client-go tries to release the lease before it stops a leader that can't renew it.
 func TestALeaderThatCantRenewStopsBeforeTheNextOne(t *testing.T) {
 	for _, test := range []struct {
