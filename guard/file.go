@@ -28,6 +28,9 @@ func WriteFile(ctx context.Context, path string, data []byte, perm os.FileMode, 
 		if info, err := os.Lstat(target); err == nil && !info.Mode().IsRegular() {
 			return errors.New("it is not a regular file: use Hold")
 		}
+		if err := checkNotOurs(target); err != nil {
+			return err
+		}
 		staged, err := newClaim(target, t)
 		if err != nil {
 			return err

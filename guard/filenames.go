@@ -55,7 +55,7 @@ func namesOf(path string) (n fileNames, err error) {
 				n.guarded = append(n.guarded, name+"/.")
 			}
 			n.guarded = append(n.guarded, name)
-			return n, checkNotOurs(name)
+			return n, nil
 		}
 		if err != nil {
 			return n, err

@@ -138,6 +138,17 @@ func TestFilesPassBodiesOn(t *testing.T) {
 	}
 }
 
+func TestSimilarResourcesHaveTheirOwnWatermarks(t *testing.T) {
+	s := httptest.NewServer(Files(t.TempDir(), func(r *http.Request) string { return r.URL.Query().Get("r") }, http.NotFoundHandler()))
+	defer s.Close()
+	long := strings.Repeat("a", 300)
+	for i, resource := range []string{"a", "a.lock", "a.fence", "a.claims", "a/", "a/b", "a%2Fb", "", ".", "..", "a\x00", long, long + "b"} {
+		if status, answer := filesPut(t.Context(), s.URL+"?r="+url.QueryEscape(resource), uint64(100-i), nil); status != http.StatusNotFound {
+			t.Errorf("%q did not reach the handler: %d %s", resource, status, answer)
+		}
+	}
+}
+
 func TestAnUnauthorizedRequestMovesNoWatermark(t *testing.T) {
 	dir := t.TempDir()
 	s := httptest.NewServer(filesHandler(dir, func(w http.ResponseWriter, r *http.Request) {
