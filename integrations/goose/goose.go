@@ -5,8 +5,10 @@ package goose
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"io/fs"
+	"sync/atomic"
 	"time"
 
 	"github.com/pressly/goose/v3"
@@ -14,59 +16,85 @@ import (
 
 	"fencepost/client"
 	"fencepost/guard"
+	"fencepost/integrations/internal/leasename"
 )
 
 // dialects are those of databases that can undo a migration. MariaDB commits each change of a table at once.
 var dialects = map[goose.Dialect]guard.Dialect{goose.DialectPostgres: guard.Postgres, goose.DialectSQLite3: guard.SQLite}
 
 // NewProvider is goose.NewProvider for processes that share a lease. Whoever does not hold it waits.
-// The database needs the schema of package guard.
+// The database needs the schema of package guard. Each table of versions (goose.WithTableName, or one in
+// each schema) can have a lease of its own.
 func NewProvider(c *client.Client, lease string, dialect goose.Dialect, db *sql.DB, migrations fs.FS, opts ...goose.ProviderOption) (*goose.Provider, error) {
 	guarded, ok := dialects[dialect]
 	if !ok {
 		return nil, fmt.Errorf("migrations of %s can't be guarded: only those of PostgreSQL and SQLite can", dialect)
 	}
-	store, err := database.NewStore(dialect, goose.DefaultTablename)
+	if lease == "" {
+		return nil, errors.New("the lease's name is empty")
+	}
+	table, opts, err := takeTableName(opts)
 	if err != nil {
 		return nil, err
 	}
-	m := &migrator{Store: store, client: c, name: lease, db: guard.DB{Dialect: guarded}}
+	store, err := database.NewStore(dialect, table)
+	if err != nil {
+		return nil, err
+	}
+	m := &migrator{Store: store, client: c, name: leasename.Of(lease), db: guard.DB{Dialect: guarded}, turn: make(chan struct{}, 1)}
 	return goose.NewProvider(goose.DialectCustom, db, migrations, append(opts, goose.WithStore(m), goose.WithSessionLocker(m))...)
 }
 
 // A migrator holds the lease while goose migrates. It also is the store of the versions, since that is
-// called in the transaction of each migration. goose makes one call at a time.
+// called in the transaction of each migration.
 type migrator struct {
 	database.Store
 	client *client.Client
 	name   string
 	db     guard.DB
-	held   *client.Lease // nil: goose does not migrate
+
+	// turn has room for one session: goose begins the next one before it has unlocked the last.
+	turn    chan struct{}
+	session atomic.Pointer[session] // nil: goose does not migrate
+}
+
+type session struct {
+	lease     *client.Lease
+	resources []string
+	limited   bool // by limitPauses
 }
 
 // limitPauses has PostgreSQL end the transaction of a process that is paused, or cut off, in a migration:
 // the tables that it has locked would hold up the next one.
-const limitPauses = `SELECT set_config('idle_in_transaction_session_timeout', '10s', false)
+const limitPauses = `SELECT count(set_config('idle_in_transaction_session_timeout', '10s', false)) > 0
 	WHERE current_setting('idle_in_transaction_session_timeout') = '0'`
 
 // SessionLock waits for the lease, and has the database refuse earlier holders before goose looks which
 // migrations are missing.
 func (m *migrator) SessionLock(ctx context.Context, conn *sql.Conn) error {
-	if m.db.Dialect == guard.Postgres {
-		if _, err := conn.ExecContext(ctx, limitPauses); err != nil {
-			return err
-		}
+	select {
+	case m.turn <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 	lease, err := m.client.Acquire(ctx, m.name, client.Wait(client.Forever))
 	if err != nil {
+		<-m.turn
 		return err
 	}
-	m.held = lease
-	if err := m.guarded(ctx, conn, func(database.DBTxConn) error { return nil }); err != nil {
+	s := &session{lease: lease}
+	m.session.Store(s)
+	s.resources, err = m.resources(ctx, conn)
+	if err == nil && m.db.Dialect == guard.Postgres {
+		err = conn.QueryRowContext(ctx, limitPauses).Scan(&s.limited)
+	}
+	if err == nil {
+		err = m.guarded(ctx, conn, func(database.DBTxConn) error { return nil })
+	}
+	if err != nil {
 		m.SessionUnlock(context.WithoutCancel(ctx), conn)
-		return err
 	}
-	return nil
+	return err
 }
 
 // answerTime is how long goose waits at most for the cluster, and then for the database, when it has finished.
@@ -75,14 +103,15 @@ const answerTime = 5 * time.Second
 // SessionUnlock gives the lease back. A failure is no error, because goose would return it although all
 // migrations were made. The lease ends by its TTL then.
 func (m *migrator) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
+	defer func() { <-m.turn }()
+	s := m.session.Swap(nil)
 	releasing, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
-	m.held.Release(releasing)
-	m.held = nil
-	if m.db.Dialect == guard.Postgres {
+	s.lease.Release(releasing)
+	if s.limited {
 		resetting, cancel := context.WithTimeout(ctx, answerTime)
 		defer cancel()
-		conn.ExecContext(resetting, "RESET idle_in_transaction_session_timeout") // if it fails, the connection is closed
+		conn.ExecContext(resetting, "SET idle_in_transaction_session_timeout = 0") // if it fails, the connection is closed
 	}
 	return nil
 }
@@ -99,7 +128,8 @@ func (m *migrator) Delete(ctx context.Context, db database.DBTxConn, version int
 
 // guarded calls work in a transaction that checks the token: that of the migration, if it has one.
 func (m *migrator) guarded(ctx context.Context, db database.DBTxConn, work func(database.DBTxConn) error) error {
-	if m.held == nil { // the table of versions is made, perhaps by somebody who only asks for the status
+	s := m.session.Load()
+	if s == nil { // the table of versions is made, perhaps by somebody who only asks for the status
 		return work(db)
 	}
 	tx, ok := db.(*sql.Tx)
@@ -113,8 +143,10 @@ func (m *migrator) guarded(ctx context.Context, db database.DBTxConn, work func(
 		defer own.Rollback() // after a commit it does nothing
 		tx = own
 	}
-	if err := m.db.Guard(ctx, tx, goose.DefaultTablename, guard.Of(m.held)); err != nil {
-		return err
+	for _, resource := range s.resources {
+		if err := m.db.Guard(ctx, tx, resource, guard.Of(s.lease)); err != nil {
+			return err
+		}
 	}
 	if err := work(tx); err != nil || ok {
 		return err
