@@ -16,5 +16,6 @@
 //		// somebody else has the lease now
 //	}
 //
-// It needs the standard library only, and a database driver of your choice.
+// [Dialect.Schema] is the SQL that the database needs; docs/guide/databases.md has the rules and limits.
+// The package needs the standard library only, and a database driver of your choice.
 package guard

@@ -3,119 +3,149 @@ package guard
 import (
 	"context"
 	"database/sql"
-	"embed"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
 )
-
-// A Dialect is a kind of database.
-type Dialect string
-
-// The supported databases.
-const (
-	Postgres Dialect = "postgres"
-	MariaDB  Dialect = "mariadb"
-	MySQL    Dialect = "mysql"
-	SQLite   Dialect = "sqlite"
-)
-
-// Dialects are all of them.
-func Dialects() []Dialect { return []Dialect{Postgres, MariaDB, MySQL, SQLite} }
-
-//go:embed schema
-var schemas embed.FS
-
-// Schema is the SQL that a database needs once, for its command line (psql, mariadb, sqlite3).
-func (d Dialect) Schema() (string, error) {
-	text, err := schemas.ReadFile("schema/" + string(d) + ".sql")
-	if err != nil {
-		return "", fmt.Errorf("there is no schema for %q: use one of %v", d, Dialects())
-	}
-	return string(text), nil
-}
-
-var identifier = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
-
-// Protect is the SQL after which a table can be changed only by transactions that have guarded
-// the resource of the same name.
-func (d Dialect) Protect(table string) (string, error) {
-	if !identifier.MatchString(table) {
-		return "", fmt.Errorf("%q is not a table name of letters, digits and underscores", table)
-	}
-	text, err := schemas.ReadFile("schema/" + string(d) + "-table.sql")
-	if err != nil {
-		return "", fmt.Errorf("%s can't protect a table: its triggers can't see what a transaction has done before", d)
-	}
-	return strings.ReplaceAll(string(text), "{table}", table), nil
-}
 
 // A DB runs transactions that are refused if their token is outdated. Its database has the
 // Schema of the dialect. Those who only call [DB.Guard] can leave SQL out.
 type DB struct {
 	SQL     *sql.DB
 	Dialect Dialect
+	// Concurrent lets transactions with the same token run at the same time. A newer token
+	// still waits for all of them. SQLite has one writer at a time either way.
+	Concurrent bool
 }
+
+// guardRetries limits how often Do repeats a guard that failed before work was called.
+const guardRetries = 5
 
 // Do runs work in a transaction that changes the resource, and commits it. The error is a
 // *RefusedError if a newer token was accepted before; then work was not called.
 //
 // Transactions that guard the same resource wait for each other. With several resources, call
-// [DB.Guard] for the others before you read anything. An error of the database that
-// asks for a repetition (a deadlock, a serialization failure) is returned as it is. If the
+// [DB.Guard] for the others before you read anything. Do calls work at most once: if it ends in a
+// deadlock or a serialization failure, that error is returned as it is. If the
 // connection breaks during the commit, nobody knows whether it was done: look before you repeat.
 func (d DB) Do(ctx context.Context, resource string, t Token, work func(*sql.Tx) error) error {
-	tx, err := d.SQL.BeginTx(ctx, nil)
-	if err != nil {
-		return fmt.Errorf("guard %s: %w", resource, err)
+	tx, err := d.begin(ctx, resource, t, nil)
+	for range guardRetries {
+		if !isSerializationFailure(err) {
+			break
+		}
+		// The snapshot may miss the former holder's last commit. The next one is taken behind the fence.
+		if err = d.Fence(ctx, resource, t); err == nil {
+			tx, err = d.begin(ctx, resource, t, nil)
+		}
 	}
-	defer tx.Rollback() // after a commit it does nothing
-	if err := d.Guard(ctx, tx, resource, t); err != nil {
+	if err != nil {
 		return err
 	}
+	defer tx.Rollback() // after a commit it does nothing
 	if err := work(tx); err != nil {
 		return err
 	}
+	return commit(tx, resource)
+}
+
+// Fence refuses all older tokens from now on. A new holder calls it before it reads: what it
+// reads afterwards can't be changed by a former holder any more.
+func (d DB) Fence(ctx context.Context, resource string, t Token) error {
+	var options sql.TxOptions
+	if d.Dialect == Postgres {
+		options.Isolation = sql.LevelReadCommitted // which has no serialization failures
+	}
+	tx, err := d.begin(ctx, resource, t, &options)
+	if err != nil {
+		return err
+	}
+	return commit(tx, resource)
+}
+
+// begin starts a guarded transaction.
+func (d DB) begin(ctx context.Context, resource string, t Token, options *sql.TxOptions) (*sql.Tx, error) {
+	tx, err := d.SQL.BeginTx(ctx, options)
+	if err != nil {
+		return nil, fmt.Errorf("guard %s: %w", resource, err)
+	}
+	if err := d.Guard(ctx, tx, resource, t); err != nil {
+		tx.Rollback()
+		return nil, err
+	}
+	return tx, nil
+}
+
+func commit(tx *sql.Tx, resource string) error {
 	if err := tx.Commit(); err != nil {
 		return fmt.Errorf("commit the change of %s: %w", resource, err)
 	}
 	return nil
 }
 
-// Fence refuses all older tokens from now on. A new holder calls it before it reads: what it
-// reads afterwards can't be changed by a former holder any more.
-func (d DB) Fence(ctx context.Context, resource string, t Token) error {
-	return d.Do(ctx, resource, t, func(*sql.Tx) error { return nil })
+// isSerializationFailure recognizes the errors of pgx, lib/pq and go-sql-driver/mysql.
+func isSerializationFailure(err error) bool {
+	var state interface{ SQLState() string }
+	if errors.As(err, &state) {
+		return state.SQLState() == "40001"
+	}
+	return err != nil && strings.Contains(err.Error(), "Error 1213 (40001)")
 }
 
-// guards are the statements that the schemas describe.
-var guards = map[Dialect]string{
-	Postgres: "SELECT fencepost_guard($1, $2, $3)",
-	MariaDB:  "CALL fencepost_guard(?, ?, ?)",
-	MySQL:    "CALL fencepost_guard(?, ?, ?)",
-	SQLite:   "INSERT INTO fencepost_guard VALUES (?, ?, ?)",
-}
+// refusal finds the code that starts the database's message. Names come later, and may contain another.
+var refusal = regexp.MustCompile(`(stale_token|wrong_lease|permission denied): `)
 
 // Guard is the first statement of a transaction of your own that changes the resource. After an
-// error, roll it back.
+// error, roll it back. Above READ COMMITTED, PostgreSQL may answer a new token with a serialization
+// failure: retry, or call [DB.Fence] before you begin.
 func (d DB) Guard(ctx context.Context, tx *sql.Tx, resource string, t Token) error {
 	if err := t.validate(); err != nil {
 		return fmt.Errorf("guard %s: %w", resource, err)
 	}
-	if guards[d.Dialect] == "" {
-		return fmt.Errorf("guard %s: dialect %q is none of %v", resource, d.Dialect, Dialects())
+	call, err := d.call(ctx, tx)
+	if err != nil {
+		return fmt.Errorf("guard %s: %w", resource, err)
 	}
-	_, err := tx.ExecContext(ctx, guards[d.Dialect], resource, t.Lease, int64(t.Number))
-	if err == nil {
+	if _, err = tx.ExecContext(ctx, call, resource, t.Lease, int64(t.Number)); err == nil {
 		return nil
 	}
-	for code, reason := range map[string]error{"stale_token: ": ErrStale, "wrong_lease: ": ErrWrongLease} {
-		if strings.Contains(err.Error(), code) {
-			tx.Rollback() // or its lock would keep us from reading
-			return &RefusedError{Resource: resource, Token: t, Accepted: d.accepted(ctx, resource), Reason: reason}
-		}
+	code := refusal.FindStringSubmatch(err.Error())
+	if code == nil || code[1] == "permission denied" {
+		return fmt.Errorf("guard %s: %w", resource, err)
 	}
-	return fmt.Errorf("guard %s: %w", resource, err)
+	refused := &RefusedError{Resource: resource, Token: t, Reason: ErrStale}
+	if code[1] == "wrong_lease" {
+		refused.Reason = ErrWrongLease
+	}
+	tx.Rollback() // or its lock would keep us from reading
+	if accepted := d.accepted(ctx, resource); check(resource, accepted, t) != nil {
+		refused.Accepted = accepted
+	}
+	return refused
+}
+
+// call is the statement that guards a resource.
+func (d DB) call(ctx context.Context, tx *sql.Tx) (string, error) {
+	name := "fencepost_guard"
+	if d.Concurrent {
+		name += "_concurrent"
+	}
+	switch d.Dialect {
+	case Postgres:
+		// The qualified name works with every search_path, but the schema of 0.1.0 lacks it.
+		var qualified bool
+		err := tx.QueryRowContext(ctx, "SELECT pg_catalog.to_regproc('fencepost.guard') IS NOT NULL").Scan(&qualified)
+		if qualified {
+			return fmt.Sprintf("SELECT fencepost.guard($1, $2, $3, %t)", d.Concurrent), nil
+		}
+		return "SELECT " + name + "($1, $2, $3)", err
+	case MariaDB, MySQL:
+		return "CALL " + name + "(?, ?, ?)", nil
+	case SQLite:
+		return "INSERT INTO fencepost_guard VALUES (?, ?, ?)", nil
+	}
+	return "", fmt.Errorf("dialect %q is none of %v", d.Dialect, Dialects())
 }
 
 // accepted is the newest token that a resource has accepted, as far as that can be read.
@@ -123,12 +153,17 @@ func (d DB) accepted(ctx context.Context, resource string) (t Token) {
 	if d.SQL == nil {
 		return t
 	}
-	query := "SELECT lease, token FROM fencepost_watermarks WHERE resource = ?"
+	queries := []string{"SELECT lease, token FROM fencepost_watermarks WHERE resource = ?"}
 	if d.Dialect == Postgres {
-		query = "SELECT lease, token FROM fencepost.watermarks WHERE resource = $1"
+		queries = []string{
+			"SELECT lease, token FROM fencepost.watermarks WHERE resource = fencepost.resolve($1, current_schemas(false))",
+			"SELECT lease, token FROM fencepost.watermarks WHERE resource = $1", // the schema of 0.1.0
+		}
 	}
-	if err := d.SQL.QueryRowContext(ctx, query, resource).Scan(&t.Lease, &t.Number); err != nil {
-		return Token{} // it is refused all the same
+	for _, query := range queries {
+		if d.SQL.QueryRowContext(ctx, query, resource).Scan(&t.Lease, &t.Number) == nil {
+			return t
+		}
 	}
-	return t
+	return Token{} // it is refused all the same
 }

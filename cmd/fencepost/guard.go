@@ -3,6 +3,9 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,11 +18,9 @@ func newGuardCommand(env *environment) *cobra.Command {
 }
 
 func newGuardSQLCommand(env *environment) *cobra.Command {
-	var dialect string
-	var protect []string
-	var withOutbox bool
+	var setup guardSetup
 	c := &cobra.Command{
-		Use:   "sql --dialect {postgres | mariadb | sqlite}",
+		Use:   "sql --dialect {postgres | mariadb | mysql | sqlite}",
 		Short: "Print the SQL that makes your database check tokens",
 		Long: `Print the SQL that makes your database check tokens. Run it once:
 
@@ -33,36 +34,82 @@ fails if a newer token was used before:
   UPDATE orders SET ...;
   COMMIT;
 
-For MariaDB it is CALL fencepost_guard(...), for SQLite INSERT INTO fencepost_guard
-VALUES (...). With --protect, the table can't be changed without that call. The rules are
-in docs/guide/databases.md.`,
-		Args: arguments(0),
-		RunE: func(*cobra.Command, []string) error {
-			if dialect == "" {
-				return usageError(fmt.Errorf("--dialect is missing: use one of %v", guard.Dialects()))
+For MariaDB and MySQL it is CALL fencepost_guard(...), for SQLite INSERT INTO
+fencepost_guard VALUES (...). With --protect, the table can't be changed without that call.
+With --protect orders:tenant, the rows of tenant 7 are the resource 'orders/7'. The rules
+are in docs/guide/databases.md.`,
+		Args: func(c *cobra.Command, args []string) error { return failPipe(env, arguments(0)(c, args)) },
+		RunE: func(c *cobra.Command, _ []string) error {
+			setup.hasTimeout = c.Flags().Changed("takeover-timeout")
+			if c.Flags().Changed("protect") && len(setup.protect) == 0 {
+				return failPipe(env, usageError(errors.New("--protect is empty: name a table")))
 			}
-			d := guard.Dialect(dialect)
-			text, err := d.Schema()
-			for _, table := range protect {
-				more, failed := d.Protect(table)
-				text, err = text+more, errors.Join(err, failed)
-			}
-			if withOutbox && err == nil {
-				var more string
-				more, err = outbox.Schema(d)
-				text += "\n" + more
-			}
+			text, err := setup.script()
 			if err != nil {
-				return usageError(err)
+				return failPipe(env, usageError(err))
 			}
 			_, err = fmt.Fprint(env.stdout, text)
 			return err
 		},
 	}
-	c.Flags().StringVar(&dialect, "dialect", "", "the database: postgres, mariadb or sqlite")
-	c.Flags().StringSliceVar(&protect, "protect", nil, "also refuse changes of this table by transactions without the guard (postgres and mariadb)")
-	c.Flags().BoolVar(&withOutbox, "outbox", false, "also make the tables of the Go package fencepost/guard/outbox")
+	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return failPipe(env, c.Parent().FlagErrorFunc()(c, err)) })
+	c.Flags().StringVar(&setup.dialect, "dialect", "", "the database: postgres, mariadb, mysql or sqlite")
+	c.Flags().StringSliceVar(&setup.protect, "protect", nil, "also refuse changes of this table by transactions without the guard; table:column has a resource for each value (not sqlite)")
+	c.Flags().BoolVar(&setup.outbox, "outbox", false, "also make the tables of the Go package fencepost/guard/outbox")
+	c.Flags().DurationVar(&setup.timeout, "takeover-timeout", 0, "how long a newer token waits before it ends a former holder's session (10s in a new database; not sqlite)")
+	c.Flags().BoolVar(&setup.plain, "plain", false, "for migration tools: leave out psql's commands, BEGIN and COMMIT")
 	return c
+}
+
+// guardSetup is the flags of 'guard sql'.
+type guardSetup struct {
+	dialect                   string
+	protect                   []string
+	timeout                   time.Duration
+	hasTimeout, outbox, plain bool
+}
+
+func (s guardSetup) script() (string, error) {
+	if s.dialect == "" {
+		return "", fmt.Errorf("--dialect is missing: use one of %v", guard.Dialects())
+	}
+	d := guard.Dialect(s.dialect)
+	text, failures := d.Schema()
+	if failures != nil {
+		return "", failures
+	}
+	add := func(more string, err error) { text, failures = text+more, errors.Join(failures, err) }
+	if s.hasTimeout {
+		add(d.TakeoverTimeout(s.timeout))
+	}
+	for _, name := range s.protect {
+		if table, column, ok := strings.Cut(name, ":"); ok {
+			add(d.ProtectBy(table, column))
+		} else {
+			add(d.Protect(table))
+		}
+	}
+	if s.outbox {
+		text += "\n"
+		add(outbox.Schema(d))
+	}
+	if !s.plain {
+		text = d.Script(text)
+	}
+	return text, failures
+}
+
+// failPipe makes the database's command line fail too, if there is an error. A pipeline has the
+// exit code of its last command, and all of them accept empty input.
+func failPipe(env *environment, err error) error {
+	out, ok := env.stdout.(*os.File)
+	if err == nil || !ok {
+		return err
+	}
+	if info, failed := out.Stat(); failed == nil && info.Mode()&os.ModeCharDevice == 0 {
+		fmt.Fprint(out, "\\set ON_ERROR_STOP on\nfencepost_guard_sql_failed;\n")
+	}
+	return err
 }
 
 func dialects() (names []string) {

@@ -1,172 +1,395 @@
 package databases
 
 import (
-	"context"
 	"database/sql"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
-	"time"
 
 	"fencepost/guard"
-	"fencepost/guard/outbox"
 )
 
-// The rule, in each database, through its own statements.
-func TestRules(t *testing.T) {
-	each(t, func(t *testing.T, s *server) {
-		s.client("CREATE TABLE orders (n int NOT NULL); INSERT INTO orders VALUES (0);", "shop")
-		db := guard.DB{SQL: s.db(s.port), Dialect: s.dialect}
-		defer db.SQL.Close()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		n := 0
-		for _, tt := range []struct {
-			token guard.Token
-			want  error
-		}{
-			{guard.Token{Lease: "payroll", Number: 7}, nil},
-			{guard.Token{Lease: "payroll", Number: 7}, nil},
-			{guard.Token{Lease: "payroll", Number: 6}, guard.ErrStale},
-			{guard.Token{Lease: "mailer", Number: 9}, guard.ErrWrongLease},
-			{guard.Token{Lease: "payroll ", Number: 9}, guard.ErrWrongLease},
-			{guard.Token{Lease: "PAYROLL", Number: 9}, guard.ErrWrongLease},
-			{guard.Token{Lease: "payroll", Number: 10}, nil},
-			{guard.Token{Lease: "payroll", Number: 9}, guard.ErrStale},
-		} {
-			called := false
-			err := db.Do(ctx, "orders", tt.token, func(tx *sql.Tx) error {
-				called = true
-				_, err := tx.ExecContext(ctx, "UPDATE orders SET n = n + 1")
-				return err
-			})
-			if !errors.Is(err, tt.want) || called != (tt.want == nil) {
-				t.Errorf("%s: got %v, called: %t; want %v", tt.token, err, called, tt.want)
-			}
-			var refused *guard.RefusedError
-			if errors.As(err, &refused) && (refused.Accepted.Lease != "payroll" || refused.Accepted.Number < 7) {
-				t.Errorf("%s: the error tells that %s was accepted", tt.token, refused.Accepted)
-			}
-			if tt.want == nil {
-				n++
-			}
-		}
-		if got := s.count(ctx, db.SQL, "SELECT n FROM orders"); got != n {
-			t.Errorf("%d changes were made, want %d", got, n)
-		}
-	})
+var (
+	all      = guard.Dialects()
+	servers  = []guard.Dialect{guard.Postgres, guard.MariaDB, guard.MySQL}
+	postgres = []guard.Dialect{guard.Postgres}
+	innodb   = []guard.Dialect{guard.MariaDB, guard.MySQL}
+)
+
+// A rule is a case of one of the five rules in docs/guide/databases.md. That page's table of
+// limits says why a dialect is left out.
+type rule struct {
+	name     string
+	dialects []guard.Dialect
+	database string // of takeoverTimeouts
+	check    func(*shop)
 }
 
-// A protected table can't be changed without the guard, not even before its first use, and not
-// with a token that is stale meanwhile.
-func TestProtectedTable(t *testing.T) {
-	some(t, []guard.Dialect{guard.Postgres, guard.MariaDB}, func(t *testing.T, s *server) {
-		d := s.dialect
-		protect, err := d.Protect("order") // a reserved word
-		if err != nil {
-			t.Fatal(err)
-		}
-		quoted := map[guard.Dialect]string{guard.Postgres: `"order"`, guard.MariaDB: "`order`"}[d]
-		s.client("CREATE TABLE "+quoted+" (n int NOT NULL); INSERT INTO "+quoted+" VALUES (0);"+protect, "shop")
-		db := guard.DB{SQL: s.db(s.port), Dialect: d}
-		defer db.SQL.Close()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		change := func(token uint64) error {
-			work := func(tx *sql.Tx) error { _, err := tx.ExecContext(ctx, "UPDATE "+quoted+" SET n = n + 1"); return err }
-			if token > 0 {
-				return db.Do(ctx, "order", guard.Token{Lease: "l", Number: token}, work)
-			}
-			tx, err := db.SQL.BeginTx(ctx, nil)
-			if err != nil {
-				return err
-			}
-			defer tx.Rollback()
-			return errors.Join(work(tx), tx.Commit())
-		}
-		wantRefused := func(when string) {
-			t.Helper()
-			if err := change(0); err == nil || !strings.Contains(err.Error(), "token_required") {
-				t.Errorf("%s, without the guard: %v", when, err)
-			}
-		}
-		wantRefused("at first")
-		if err := change(5); err != nil {
-			t.Error(err)
-		}
-		if d == guard.Postgres { // MariaDB checks the connection's last token again
-			wantRefused("after a guarded change")
-		}
-		other := guard.DB{SQL: s.db(s.port), Dialect: d}
-		defer other.SQL.Close()
-		if err := other.Fence(ctx, "order", guard.Token{Lease: "l", Number: 6}); err != nil {
-			t.Error(err)
-		}
-		wantRefused("with a token that is stale")
-	})
+var rules = []rule{
+	{"safe/older tokens and other leases are refused", all, "patient", refusals},
+	{"safe/the successor sees the last commit", all, "patient", seesLastCommit},
+	{"safe/the successor sees the last concurrent commit", all, "patient", concurrently(seesLastCommit)},
+	{"safe/an old snapshot does not hide the fence", servers, "patient", oldSnapshot},
+	{"safe/an old snapshot does not hide the fence from a concurrent one", servers, "patient", concurrently(oldSnapshot)},
+	{"safe/a client that carries on writes nothing", servers, "patient", carriesOn},
+	{"safe/a protected table needs the guard in each transaction", servers, "patient", needsGuard},
+	{"safe/and in each concurrent one", servers, "patient", concurrently(needsGuard)},
+	{"safe/partitions", postgres, "patient", partitions},
+	{"safe/one holder's transactions take turns", all, "patient", takeTurns},
+	{"safe/concurrent transactions overlap", servers, "patient", concurrently(overlap)},
+
+	{"live/idle", servers, "hasty", paused(idle)},
+	{"live/in a slow statement", servers, "hasty", paused(slowStatement)},
+	{"live/receiving rows", servers, "hasty", paused(receivingRows)},
+	{"live/sending rows", servers, "hasty", paused(sendingRows)},
+	{"live/in a batch", postgres, "hasty", paused(inBatch)},
+	{"live/in the first transaction, with a queue behind it", servers, "hasty", pausedQueue},
+	{"live/in concurrent transactions", servers, "hasty", concurrently(pausedConcurrent)},
+	{"live/after another resource", servers, "hasty", secondResource},
+	{"live/busy", all, "patient", busy},
+	{"live/busy and concurrent", servers, "patient", concurrently(busy)},
+	{"live/a commit before each attempt", postgres, "patient", commitBeforeEachAttempt},
+	{"live/only older tokens are ended", servers, "hasty", sparesTheInnocent},
+
+	{"identity/similar names", all, "patient", similarNames},
+	{"identity/one resource for each tenant", servers, "patient", tenants},
+	{"identity/resources don't wait for each other", servers, "patient", independent},
+	{"identity/schemas", postgres, "patient", schemas},
+
+	{"privilege/a reader moves nothing", servers, "patient", reader},
+	{"privilege/nor does the writer of another table", postgres, "patient", otherWriter},
+
+	{"residue/none on the connection", servers, "patient", noResidue},
+	{"residue/a rollback leaves the watermark", all, "patient", rolledBack},
 }
 
-// Programs connect with roles that own nothing. Their search_path, or a table of the same name,
-// does not lead the guard astray.
-func TestPostgresRoles(t *testing.T) {
-	s := open(t, guard.Postgres)
-	s.client(`CREATE ROLE app LOGIN; CREATE TABLE orders (n int); GRANT ALL ON orders TO app;
-SELECT fencepost_guard('orders', 'l', 7);`, "")
-	out := s.client(`SET ROLE app; CREATE TEMP TABLE watermarks (LIKE fencepost.watermarks); SET search_path = pg_temp, public;
-BEGIN; SELECT public.fencepost_guard('orders', 'l', 7); INSERT INTO orders VALUES (1); COMMIT;
-\set ON_ERROR_STOP 0
-SELECT public.fencepost_guard('orders', 'l', 6);`, "")
-	if !strings.Contains(out, "stale_token: token 6 is too old, orders has accepted token 7") {
-		t.Errorf("got %s", out)
+func TestFiveRules(t *testing.T) {
+	for _, d := range all {
+		t.Run(string(d), func(t *testing.T) {
+			s := newStore(t, d)
+			ports := map[string]int{"direct": s.port}
+			if d == guard.Postgres {
+				ports["pgbouncer"] = s.bouncer(append(levels(d), "keeper", "reader")...)
+			}
+			// Most cases only wait, so more of them run at once than -parallel would allow.
+			var running sync.WaitGroup
+			for _, level := range levels(d) {
+				for database := range takeoverTimeouts {
+					running.Go(func() { runRules(t, s, ports, level, database) })
+				}
+			}
+			running.Wait()
+		})
 	}
 }
 
-// The sequence numbers are those of now, also in a transaction that has read something before.
-func TestCommandsOfALongTransaction(t *testing.T) {
-	some(t, []guard.Dialect{guard.Postgres, guard.MariaDB}, func(t *testing.T, s *server) { // SQLite has one writer at a time
-		box := openOutbox(t, s)
-		db := box.DB
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		token := guard.Token{Lease: "l", Number: 5}
-		quick := func() error {
-			return db.Do(ctx, "mail", token, func(tx *sql.Tx) error { return box.Add(ctx, tx, "mail", token, nil) })
-		}
-		err := errors.Join(quick(), db.Do(ctx, "orders", token, func(tx *sql.Tx) error {
-			var n int
-			if err := tx.QueryRowContext(ctx, "SELECT count(*) FROM fencepost_outbox").Scan(&n); err != nil {
-				return err
+// runRules runs one database's cases in turn: PostgreSQL's SERIALIZABLE transactions would fail each other.
+func runRules(t *testing.T, s store, ports map[string]int, level, database string) {
+	for route, port := range ports {
+		s.port, s.level = port, level
+		for _, r := range rules {
+			if r.database == database && slices.Contains(r.dialects, s.dialect) {
+				t.Run(route+"/"+level+"/"+r.name, func(t *testing.T) { r.check(s.shop(t, database)) })
 			}
-			return errors.Join(quick(), box.Add(ctx, tx, "mail", token, nil))
-		}))
-		if err != nil {
-			t.Fatal(err)
 		}
-		if n := s.count(ctx, db.SQL, "SELECT max(sequence) FROM fencepost_outbox"); n != 3 {
-			t.Errorf("the third command has number %d", n)
-		}
-	})
+	}
 }
 
-// What was sent is written down, also if the dispatcher is to end just then. And a resource can
-// be given to another lease, whose tokens are not compared with the former's.
-func TestASentCommandIsNotSentAgain(t *testing.T) {
-	each(t, func(t *testing.T, s *server) {
-		box := openOutbox(t, s)
-		db := box.DB
-		for _, token := range []guard.Token{{Lease: "old", Number: 50}, {Lease: "new", Number: 7}} {
-			s.client("DELETE FROM "+map[bool]string{true: "fencepost.", false: "fencepost_"}[s.dialect == guard.Postgres]+"watermarks WHERE resource = 'mail';", "shop")
-			if err := db.Do(t.Context(), "mail", token, func(tx *sql.Tx) error { return box.Add(t.Context(), tx, "mail", token, nil) }); err != nil {
-				t.Fatal(err)
-			}
-			ctx, stop := context.WithTimeout(t.Context(), time.Minute)
-			d := outbox.Dispatcher{Outbox: box, Poll: time.Millisecond, Send: func(context.Context, outbox.Command) error { stop(); return nil }}
-			if err := d.Run(ctx, guard.Token{Lease: "d", Number: 1}); !errors.Is(err, context.Canceled) {
-				t.Errorf("%s: %v", token, err)
-			}
-			if n := s.count(t.Context(), db.SQL, "SELECT count(*) FROM fencepost_outbox"); n != 0 {
-				t.Errorf("%s: the command is still there", token)
-			}
+func concurrently(check func(*shop)) func(*shop) {
+	return func(p *shop) {
+		p.db.Concurrent = true
+		check(p)
+	}
+}
+
+const (
+	addToFirst  = "UPDATE @ SET n = n + 1 WHERE tenant = 1"
+	addToSecond = "UPDATE @ SET n = n + 1 WHERE tenant = 2"
+)
+
+func refusals(p *shop) {
+	const large = 1 << 62
+	accepted, made := payroll(0), 0
+	for _, tt := range []struct {
+		token guard.Token
+		want  error
+	}{
+		{payroll(7), nil},
+		{payroll(7), nil},
+		{payroll(6), guard.ErrStale},
+		{guard.Token{Lease: "stale_token: ", Number: 9}, guard.ErrWrongLease},
+		{guard.Token{Lease: "payroll ", Number: 9}, guard.ErrWrongLease},
+		{guard.Token{Lease: "PAYROLL", Number: 7}, guard.ErrWrongLease},
+		{payroll(large + 1), nil},
+		{payroll(large), guard.ErrStale},
+	} {
+		called := false
+		err := p.db.Do(p.ctx, p.table, tt.token, func(tx *sql.Tx) error { called = true; return p.exec(tx, addToFirst) })
+		if !errors.Is(err, tt.want) || called != (tt.want == nil) {
+			p.t.Fatalf("%s: got %v, called: %t; want %v", tt.token, err, called, tt.want)
 		}
-	})
+		if refused, ok := errors.AsType[*guard.RefusedError](err); !ok {
+			accepted, made = tt.token, made+1
+		} else if refused.Accepted != accepted {
+			p.t.Errorf("%s: the error says that %s was accepted, want %s", tt.token, refused.Accepted, accepted)
+		}
+	}
+	p.wantSum(made)
+	p.want(p.exec(p.begin(), p.call("@", 0)), "a number above 0")
+}
+
+// The successor begins while the former holder's transaction runs: its first one on a new
+// connection, and then a later one.
+func seesLastCommit(p *shop) {
+	for round := range uint64(2) {
+		old, made := 10*round+1, int(round)+1
+		p.want(p.do("@", old), "")
+		former := p.begin()
+		if round == 1 {
+			p.want(p.exec(former, p.call("@", old), "COMMIT", "BEGIN"), "")
+		}
+		p.want(p.exec(former, p.call("@", old), addToFirst), "")
+		successor := p.begin()
+		guarded := p.waiting(successor, p.call("@", old+1))
+		p.want(p.exec(former, "COMMIT"), "")
+		err := <-guarded
+		if retryable(err) && p.dialect == guard.Postgres && p.level != "read_committed" {
+			err = p.exec(successor, "ROLLBACK", "BEGIN", p.call("@", old+1))
+		}
+		p.want(err, "")
+		if got := p.number(successor, "SELECT sum(n) FROM @"); got != made {
+			p.t.Fatalf("the successor sees %d of %d changes", got, made)
+		}
+		p.want(p.exec(successor, "COMMIT"), "")
+	}
+}
+
+func oldSnapshot(p *shop) {
+	former := p.begin(p.call("@", 1), "COMMIT", "BEGIN", "SELECT n FROM @ WHERE tenant = 2")
+	p.want(p.do("@", 2, addToFirst), "")
+	if err := p.exec(former, p.call("@", 1)); !retryable(err) {
+		p.want(err, "stale_token")
+	}
+}
+
+// The connection has used the newer token before, as in a pool. The table is not protected.
+func carriesOn(p *shop) {
+	c := p.begin(p.call("@", 2), "COMMIT", "BEGIN", addToFirst)
+	p.want(p.exec(c, p.call("@", 1)), "stale_token")
+	p.exec(c, addToSecond)
+	p.exec(c, "COMMIT")
+	p.wantSum(0)
+	p.want(p.exec(c, "BEGIN", p.call("@", 2), addToFirst, "COMMIT"), "")
+	p.wantSum(1)
+}
+
+func needsGuard(p *shop) {
+	p.protect("@", "")
+	c := p.begin("COMMIT")
+	writes := []string{addToFirst, "INSERT INTO @ VALUES (3, 1)", "DELETE FROM @", "REPLACE INTO @ VALUES (1, 9)"}
+	if p.dialect == guard.Postgres {
+		writes[3] = "TRUNCATE @"
+	}
+	for _, before := range [][]string{
+		{},
+		{"BEGIN", p.call("@", 1), addToFirst, "COMMIT"},
+		{"BEGIN", p.call("@", 1), addToFirst, "COMMIT"},
+		{"BEGIN", p.call("@", 1), "ROLLBACK"},
+	} {
+		p.want(p.exec(c, before...), "")
+		for _, write := range writes {
+			p.want(p.exec(c, write), "token_required")
+		}
+		p.want(p.exec(c, "BEGIN", p.call("other @", 1), addToFirst), "token_required")
+		p.want(p.exec(c, "ROLLBACK", "BEGIN", "SAVEPOINT s", p.call("@", 1), "ROLLBACK TO SAVEPOINT s"), "")
+		p.want(p.exec(c, addToFirst), "token_required")
+		p.want(p.exec(c, "ROLLBACK"), "")
+	}
+	p.wantSum(2)
+}
+
+func partitions(p *shop) {
+	p.create("ev@", "(tenant int, n int) PARTITION BY LIST (tenant)")
+	p.create("ev@_1", "PARTITION OF ev@ FOR VALUES IN (1)")
+	p.create("ev@_2", "PARTITION OF ev@ FOR VALUES IN (2) PARTITION BY LIST (n)")
+	p.create("ev@_2a", "PARTITION OF ev@_2 DEFAULT")
+	p.protect("ev@_1", "")
+	p.want(p.exec(p.db.SQL, "INSERT INTO ev@ VALUES (1, 0)"), "token_required")
+	p.want(p.do("ev@_1", 20, "INSERT INTO ev@ VALUES (1, 0)"), "")
+	p.protect("ev@", "")
+	p.protect("ev@_2", "")
+	p.create("ev@_3", "PARTITION OF ev@ FOR VALUES IN (3)")
+	for table, tenant := range map[string]int{"ev@": 1, "ev@_1": 1, "ev@_2": 2, "ev@_2a": 2, "public.ev@_3": 3} {
+		insert := fmt.Sprintf("INSERT INTO %s VALUES (%d, 0)", table, tenant)
+		p.want(p.exec(p.db.SQL, insert), "token_required")
+		p.want(p.do(table, 10, insert), "stale")
+		p.want(p.do(table, 20, insert, "UPDATE ev@ SET n = 1"), "")
+	}
+	p.want(p.exec(p.db.SQL, "TRUNCATE ev@_2a"), "token_required")
+
+	p.create("child@", "() INHERITS (@)")
+	p.protect("@", "")
+	p.want(p.exec(p.db.SQL, "INSERT INTO child@ VALUES (3, 0)"), "token_required")
+}
+
+// Waiting for its own turn is no serialization failure.
+func takeTurns(p *shop) {
+	p.want(p.do("@", 1), "")
+	warm := []string{p.call("@", 1), "COMMIT", "BEGIN"} // at SERIALIZABLE, the first calls of connections can conflict
+	second, first := p.begin(warm...), p.begin(append(warm, p.call("@", 1), addToFirst)...)
+	p.want(p.exec(second, "SELECT 1"), "")
+	guarded := p.waiting(second, p.call("@", 1))
+	p.want(p.exec(first, "COMMIT"), "")
+	p.want(<-guarded, "")
+	p.want(p.exec(second, "COMMIT"), "")
+}
+
+func overlap(p *shop) {
+	p.protect("@", "")
+	p.want(p.do("@", 1), "")
+	first, second := p.begin(p.call("@", 1), addToFirst), p.begin(p.call("@", 1), addToSecond)
+	successor := p.begin()
+	guarded := p.waiting(successor, p.call("@", 2))
+	p.want(p.exec(first, "ROLLBACK"), "")
+	if len(guarded) > 0 {
+		p.t.Fatalf("the successor did not wait for both: %v", <-guarded)
+	}
+	p.want(p.exec(second, "ROLLBACK"), "")
+	p.want(<-guarded, "")
+}
+
+func similarNames(p *shop) {
+	long := strings.Repeat("ü", 240)
+	for i, name := range []string{"@", "@ ", strings.ToUpper(p.table), "@é", "@e", "@'; --", "@.a.b.c", "@/", long + "@a", long + "@b"} {
+		p.want(p.do(name, uint64(100-i)), "")
+	}
+	if p.isMySQL() {
+		p.want(p.exec(p.begin("SET sql_mode = ''"), p.call(long+long, 1)), "up to 255 characters")
+	}
+}
+
+func tenants(p *shop) {
+	p.protect("@", "tenant")
+	p.want(p.do("@/1", 20, addToFirst), "")
+	p.want(p.db.Do(p.ctx, p.table+"/2", guard.Token{Lease: "second", Number: 5}, func(tx *sql.Tx) error { return p.exec(tx, addToSecond) }), "")
+	p.want(p.do("@/1", 19, addToFirst), "stale")
+	for _, write := range []string{addToSecond, "UPDATE @ SET n = 9", "UPDATE @ SET tenant = 3 WHERE tenant = 1", "INSERT INTO @ VALUES (10, 1)", "DELETE FROM @"} {
+		p.want(p.do("@/1", 20, write), "token_required")
+	}
+	p.want(p.do("@/3", 1, "UPDATE @ SET tenant = 3 WHERE tenant = 1"), "token_required")
+	p.want(p.do("@", 30, addToFirst), "token_required")
+	p.want(p.do("@/1", 20, p.call("@/3", 1), "UPDATE @ SET tenant = 3 WHERE tenant = 1"), "")
+	if p.dialect == guard.Postgres {
+		p.want(p.do("public.@/1", 19), "stale")
+		p.want(p.do("@/1", 20, "TRUNCATE @"), "token_required")
+	}
+	p.wantSum(2)
+
+	p.create("named@", "(tenant varchar(20))")
+	p.protect("named@", "tenant")
+	p.want(p.do("named@/o'neil/x", 1, "INSERT INTO named@ VALUES ('o''neil/x')"), "")
+	p.want(p.do("named@/", 1, "INSERT INTO named@ VALUES (NULL)"), "token_required")
+}
+
+func independent(p *shop) {
+	p.protect("@", "tenant")
+	var open []session
+	for _, tenant := range []int{5, 3, 4, 6} {
+		p.db.Concurrent = tenant%2 == 1
+		open = append(open, p.begin(p.call(fmt.Sprint("@/", tenant), 1), fmt.Sprintf("INSERT INTO @ VALUES (%d, 1)", tenant)))
+	}
+	for _, c := range open {
+		p.want(p.exec(c, "ROLLBACK"), "")
+	}
+}
+
+func schemas(p *shop) {
+	for _, schema := range []string{"east@", "west@"} {
+		p.own("CREATE SCHEMA " + schema + "; GRANT USAGE ON SCHEMA " + schema + " TO PUBLIC")
+		p.create(schema+".items@", "(n int)")
+		p.protect(schema+".items@", "")
+	}
+	const east, west = "INSERT INTO east@.items@ VALUES (1)", "INSERT INTO west@.items@ VALUES (1)"
+	p.want(p.do("east@.items@", 20, east), "")
+	p.want(p.do("west@.items@", 10, west), "")
+	p.want(p.do("east@.items@", 20, west), "token_required")
+	p.want(p.do("items@", 30), "several protected tables")
+	c := p.begin("SET LOCAL search_path = east@", p.call("items@", 20), east, "SET LOCAL search_path = west@")
+	p.want(p.exec(c, "INSERT INTO items@ VALUES (1)"), "token_required")
+	p.want(p.exec(c, "ROLLBACK", "BEGIN", "SET LOCAL search_path = west@", p.call("items@", 9)), "stale_token")
+
+	// The watermarks from before the protection count, and so does a new name.
+	p.want(p.do("public.@", 8), "")
+	p.want(p.do("@", 5), "")
+	p.protect("@", "")
+	p.own("ALTER TABLE @ RENAME TO renamed@")
+	for _, name := range []string{"@", "renamed@", "public.renamed@"} {
+		p.want(p.do(name, 7), "stale")
+	}
+	tx := must(p.db.SQL.BeginTx(p.ctx, nil))
+	defer tx.Rollback()
+	p.want(p.exec(tx, "SET LOCAL search_path = ''"), "")
+	p.want(p.db.Guard(p.ctx, tx, p.table, payroll(8)), "")
+}
+
+func reader(p *shop) {
+	p.create("open@", "(n int)")
+	p.protect("@", "")
+	db := guard.DB{SQL: p.connect("reader"), Dialect: p.dialect}
+	for _, resource := range []string{"@", "@/1", "open@", "no table @"} {
+		p.want(db.Fence(p.ctx, p.sql(resource), payroll(1<<62)), "denied")
+		p.want(p.do(resource, 1), "")
+	}
+	if p.dialect == guard.Postgres {
+		p.want(p.exec(db.SQL, "SELECT fencepost.enter('@', 'payroll', 99, false, 'keeper', '{}', 1, '{}')"), "violates check constraint")
+		p.want(p.exec(db.SQL, "SELECT fencepost.raise('@', 'payroll', 99, 0, 1)"), "denied")
+		p.want(p.exec(db.SQL, "BEGIN; CREATE TEMP TABLE @ (n int) ON COMMIT DROP;"+p.call("@", 99)), "denied")
+	}
+}
+
+func otherWriter(p *shop) {
+	p.own("CREATE TABLE secret@ (n int); CREATE TABLE open@ (n int)")
+	p.protect("secret@", "")
+	for _, resource := range []string{"secret@", "public.secret@", "secret@/1", "open@"} {
+		p.want(p.do(resource, 99), "permission denied")
+	}
+	p.own("GRANT UPDATE (n) ON secret@ TO writers")
+	p.want(p.do("secret@", 1), "")
+
+	// The privileges of a user's own SECURITY DEFINER function count.
+	p.own("CREATE FUNCTION pay@() RETURNS void LANGUAGE sql SECURITY DEFINER AS $$" + p.call("open@", 1) + "$$")
+	p.want(p.exec(p.connect("reader"), "SELECT pay@()"), "")
+}
+
+func noResidue(p *shop) {
+	p.protect("@", "")
+	query := map[guard.Dialect]string{
+		guard.Postgres: `SELECT string_agg(name || setting, ' ' ORDER BY name) || (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid())
+			FROM pg_settings WHERE name NOT LIKE 'plpgsql.%'`,
+		guard.MariaDB: `SELECT concat(group_concat(variable_value ORDER BY variable_name), (SELECT count(*) FROM information_schema.user_variables), RELEASE_ALL_LOCKS())
+			FROM information_schema.session_variables WHERE variable_name RLIKE 'timeout|isolation|read_only|autocommit|in_transaction'`,
+		guard.MySQL: `SELECT concat(group_concat(variable_value ORDER BY variable_name), RELEASE_ALL_LOCKS())
+			FROM performance_schema.session_variables WHERE variable_name RLIKE 'timeout|isolation|read_only|autocommit'`,
+	}[p.dialect]
+	c := p.begin("COMMIT")
+	var before, after string
+	p.want(c.QueryRowContext(p.ctx, query).Scan(&before), "")
+	p.want(p.exec(c, "BEGIN", p.call("@", 2), addToFirst, "COMMIT", "BEGIN"), "")
+	p.want(p.exec(c, p.call("@", 1)), "stale_token")
+	p.want(p.exec(c, "ROLLBACK"), "")
+	p.want(c.QueryRowContext(p.ctx, query).Scan(&after), "")
+	if before != after {
+		p.t.Errorf("the session had\n%s\nand now has\n%s", before, after)
+	}
+	p.want(p.exec(c, addToFirst), "token_required")
+}
+
+func rolledBack(p *shop) {
+	p.want(p.do("@", 1), "")
+	p.begin(p.call("@", 9), addToFirst, "ROLLBACK")
+	p.want(p.do("@", 1, addToFirst), "")
+	p.wantSum(1)
 }

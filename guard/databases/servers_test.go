@@ -5,12 +5,14 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"os/user"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -24,7 +26,7 @@ import (
 
 // A server is a database of a test's own, in a temporary directory.
 type server struct {
-	t       *testing.T
+	t       testing.TB
 	dialect guard.Dialect
 	dir     string
 	port    int // 0: there is no process, only a file
@@ -37,7 +39,7 @@ type server struct {
 var drivers = map[guard.Dialect]string{guard.Postgres: "pgx", guard.MariaDB: "mysql", guard.MySQL: "mysql", guard.SQLite: "sqlite"}
 
 // installed finds a program that belongs to a database server.
-func installed(t *testing.T, what, pattern string) string {
+func installed(t testing.TB, what, pattern string) string {
 	t.Helper()
 	found, err := filepath.Glob(pattern)
 	if err != nil {
@@ -69,6 +71,21 @@ func (s *server) isMySQL() bool { return s.dialect == guard.MariaDB || s.dialect
 // open starts a database with the schema of the guard.
 func open(t *testing.T, d guard.Dialect) *server {
 	t.Helper()
+	s := start(t, d)
+	s.client(must(d.Schema()), "shop")
+	return s
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// start starts an empty database.
+func start(t testing.TB, d guard.Dialect) *server {
+	t.Helper()
 	if d != guard.SQLite && !testtools.All() {
 		t.Skip("'make databases' runs it")
 	}
@@ -82,18 +99,18 @@ func open(t *testing.T, d guard.Dialect) *server {
 	case guard.Postgres:
 		bin := filepath.Dir(installed(t, "PostgreSQL", "/usr/lib/postgresql/*/bin/postgres"))
 		s.port = testtools.Ports(t, 1)[0]
-		s.must(s.as("postgres", filepath.Join(bin, "initdb"), "-D", dir+"/data", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--no-sync"))
-		s.start = []string{filepath.Join(bin, "postgres"), "-D", dir + "/data", "-p", strconv.Itoa(s.port), "-k", dir, "-c", "listen_addresses=127.0.0.1", "-c", "fsync=off", "-c", "idle_in_transaction_session_timeout=500"}
+		s.initialize("postgres", filepath.Join(bin, "initdb"), "-D", dir+"/data", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--no-sync")
+		s.start = []string{filepath.Join(bin, "postgres"), "-D", dir + "/data", "-p", strconv.Itoa(s.port), "-k", dir, "-c", "listen_addresses=127.0.0.1", "-c", "fsync=off", "-c", "max_connections=300", "-c", "idle_in_transaction_session_timeout=500"}
 	case guard.MariaDB:
 		program := installed(t, "MariaDB", "/usr/sbin/mariadbd")
 		s.port = testtools.Ports(t, 1)[0]
-		s.must(s.as("mysql", "/usr/bin/mariadb-install-db", "--no-defaults", "--datadir="+dir+"/data", "--auth-root-authentication-method=normal", "--skip-test-db"))
-		s.start = []string{program, "--no-defaults", "--datadir=" + dir + "/data", "--port=" + strconv.Itoa(s.port), "--socket=" + dir + "/sql", "--bind-address=127.0.0.1", "--innodb-flush-log-at-trx-commit=2", "--idle-transaction-timeout=1"}
+		s.initialize("mysql", "/usr/bin/mariadb-install-db", "--no-defaults", "--datadir="+dir+"/data", "--auth-root-authentication-method=normal", "--skip-test-db", "--innodb-log-file-size=16M")
+		s.start = []string{program, "--no-defaults", "--datadir=" + dir + "/data", "--port=" + strconv.Itoa(s.port), "--socket=" + dir + "/sql", "--bind-address=127.0.0.1", "--innodb-flush-log-at-trx-commit=2", "--idle-transaction-timeout=1", "--innodb-log-file-size=16M", "--max-connections=300", "--log-bin=binlog", "--skip-name-resolve"}
 	case guard.MySQL:
 		s.port = testtools.Ports(t, 1)[0]
 		s.start = []string{mysqlProgram(t, "mysqld"), "--no-defaults", "--datadir=" + dir + "/data", "--innodb-flush-log-at-trx-commit=2", "--innodb-redo-log-capacity=16M", "--innodb-doublewrite=off"}
-		s.must(s.as("mysql", append(s.start, "--initialize-insecure")...))
-		s.start = append(s.start, "--port="+strconv.Itoa(s.port), "--socket="+dir+"/sql", "--bind-address=127.0.0.1", "--mysqlx=off", "--log-bin=binlog", "--sync-binlog=0")
+		s.initialize("mysql", append(s.start, "--initialize-insecure")...)
+		s.start = append(s.start, "--port="+strconv.Itoa(s.port), "--socket="+dir+"/sql", "--bind-address=127.0.0.1", "--mysqlx=off", "--log-bin=binlog", "--sync-binlog=0", "--max-connections=300", "--local-infile")
 	case guard.SQLite:
 		testtools.Need(t, "sqlite3")
 	}
@@ -102,12 +119,27 @@ func open(t *testing.T, d guard.Dialect) *server {
 	if s.isMySQL() {
 		s.client("CREATE DATABASE shop", "")
 	}
-	schema, err := d.Schema()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.client(schema, "shop")
 	return s
+}
+
+// templates keeps one fresh data directory of each dialect, since copying is faster than initializing.
+var templates struct {
+	sync.Mutex
+	dir string
+}
+
+// initialize makes the data directory.
+func (s *server) initialize(user string, command ...string) {
+	s.t.Helper()
+	templates.Lock()
+	defer templates.Unlock()
+	template := filepath.Join(templates.dir, string(s.dialect))
+	if _, err := os.Stat(template); err == nil {
+		s.must(exec.Command("cp", "-a", template, s.dir+"/data"))
+		return
+	}
+	s.must(s.as(user, command...))
+	s.must(exec.Command("cp", "-a", s.dir+"/data", template))
 }
 
 // as is a command that runs as the database's own user: the servers refuse to run as root.
@@ -215,26 +247,74 @@ func (s *server) db(port int) *sql.DB {
 	return db
 }
 
-// client runs SQL with the database's own command line, as people do.
+// client runs SQL with the database's own command line, as people do. PostgreSQL has only one database.
 func (s *server) client(text, database string) string {
 	s.t.Helper()
+	user := "root"
+	if s.dialect == guard.Postgres {
+		user, database = "postgres", "postgres"
+	}
+	out, err := s.pipe(user, database, text, map[guard.Dialect][]string{guard.Postgres: {"-v", "ON_ERROR_STOP=1"}, guard.SQLite: {"-bail"}}[s.dialect]...)
+	if err != nil {
+		s.t.Fatalf("%s: %v\n%s", s.dialect, err, out)
+	}
+	return out
+}
+
+// pipe feeds text to the database's command line, which has no flags about errors unless they are given.
+func (s *server) pipe(user, database, text string, flags ...string) (string, error) {
+	port := strconv.Itoa(s.port)
 	var cmd *exec.Cmd
 	switch s.dialect {
 	case guard.Postgres:
-		cmd = exec.Command("psql", "-h", "127.0.0.1", "-p", strconv.Itoa(s.port), "-U", "postgres", "-q", "-v", "ON_ERROR_STOP=1")
+		cmd = exec.Command("psql", append(flags, "-h", "127.0.0.1", "-p", port, "-U", user, "-qX", database)...)
 	case guard.MariaDB:
-		cmd = exec.Command("mariadb", "--no-defaults", "-h", "127.0.0.1", "-P", strconv.Itoa(s.port), "-u", "root", database)
+		cmd = exec.Command("mariadb", "--no-defaults", "-h", "127.0.0.1", "-P", port, "-u", user, database)
 	case guard.MySQL:
-		cmd = exec.Command(mysqlProgram(s.t, "mysql"), "--no-defaults", "-h", "127.0.0.1", "-P", strconv.Itoa(s.port), "-u", "root", "--database="+database)
+		cmd = exec.Command(mysqlProgram(s.t, "mysql"), "--no-defaults", "-h", "127.0.0.1", "-P", port, "-u", user, "--database="+database)
 	case guard.SQLite:
-		cmd = exec.Command("sqlite3", "-bail", s.dir+"/shop")
+		cmd = exec.Command("sqlite3", append(flags, s.dir+"/"+database)...)
 	}
 	cmd.Stdin = strings.NewReader(text)
 	out, err := cmd.CombinedOutput()
-	if err != nil {
-		s.t.Fatalf("%s: %v\n%s", cmd, err, out)
+	return string(out), err
+}
+
+// bouncer starts PgBouncer in transaction mode before the server, and returns its port.
+func (s *server) bouncer(users ...string) int {
+	s.t.Helper()
+	port := testtools.Ports(s.t, 1)[0]
+	for name, text := range map[string]string{
+		"users": `"` + strings.Join(users, "\" \"\"\n\"") + "\" \"\"\n",
+		"bouncer.ini": fmt.Sprintf("[databases]\n* = host=127.0.0.1 port=%d\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = %d\nunix_socket_dir =\n"+
+			"auth_type = trust\nauth_file = users\npool_mode = transaction\ndefault_pool_size = 100\nmax_client_conn = 300\n", s.port, port),
+	} {
+		if err := os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o644); err != nil {
+			s.t.Fatal(err)
+		}
 	}
-	return string(out)
+	cmd := s.as("postgres", installed(s.t, "PgBouncer", "/usr/sbin/pgbouncer"), "bouncer.ini")
+	if err := cmd.Start(); err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+	eventually(s.t, "PgBouncer listens", func() bool {
+		c, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
+		return err == nil && c.Close() == nil
+	})
+	return port
+}
+
+// patience ends a test that hangs.
+const patience = 2 * time.Minute
+
+func eventually(t testing.TB, what string, done func() bool) {
+	t.Helper()
+	for end := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
 }
 
 // each runs a test with every database.

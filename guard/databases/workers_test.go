@@ -47,9 +47,12 @@ func TestMain(m *testing.M) {
 	text := os.Getenv(jobVariable)
 	if text == "" {
 		if !testtools.All() {
-			fmt.Println("with SQLite only; 'make databases' also uses PostgreSQL and MariaDB")
+			fmt.Println("with SQLite only; 'make databases' also uses PostgreSQL, MariaDB and MySQL")
 		}
-		os.Exit(m.Run())
+		templates.dir = must(os.MkdirTemp("", "fencepost-templates-"))
+		defer os.RemoveAll(templates.dir)
+		m.Run()
+		return
 	}
 	var j job
 	if err := json.Unmarshal([]byte(text), &j); err != nil {

@@ -1,67 +1,32 @@
--- Refuses changes under outdated fencing tokens. Run this once, in the database of your tables.
--- The tables that you protect have to be InnoDB tables, too.
+-- Always empty. A row that is inserted here shows the id of its transaction.
+CREATE TABLE IF NOT EXISTS fencepost_transaction_ids (
+  connection_id bigint unsigned NOT NULL PRIMARY KEY,
+  began bigint unsigned GENERATED ALWAYS AS ROW START,
+  ended bigint unsigned GENERATED ALWAYS AS ROW END,
+  PERIOD FOR SYSTEM_TIME (began, ended)
+) ENGINE = InnoDB WITH SYSTEM VERSIONING //
 
-CREATE TABLE IF NOT EXISTS fencepost_watermarks (
-  resource varchar(255) NOT NULL PRIMARY KEY,
-  lease    varchar(512) NOT NULL,   -- whose tokens this resource accepts
-  token    bigint unsigned NOT NULL -- the greatest one that it has accepted
-) ENGINE = InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin;
-
-DELIMITER //
-
--- Call this first in every transaction that changes the resource:
---
---   CALL fencepost_guard('orders', 'payroll', 42);
---
--- It fails if a newer token was accepted before. After any error, roll back, and begin the whole
--- transaction again: a deadlock has ended it already. Switch automatic reconnection off. Until
--- your transaction ends, other ones that guard the same resource wait.
-CREATE OR REPLACE PROCEDURE fencepost_guard(
-  the_resource varchar(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin,
-  the_lease    varchar(512) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin,
-  the_token    bigint unsigned)
-MODIFIES SQL DATA
+-- Identifies the current transaction.
+CREATE OR REPLACE PROCEDURE fencepost_transaction(OUT id varchar(64))
 BEGIN
-  DECLARE its_lease varchar(512) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin;
-  DECLARE its_token bigint unsigned;
-  DECLARE problem text CHARACTER SET utf8mb4;
-  IF the_token = 0 THEN
-    SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'a fencing token is a number above 0';
-  END IF;
-  IF @@autocommit AND NOT @@in_transaction THEN
-    SIGNAL SQLSTATE 'LF003' SET MESSAGE_TEXT = 'token_required: call fencepost_guard inside a transaction';
-  END IF;
-  -- A client that is paused in this transaction must not block the next holder for long.
-  IF @@idle_transaction_timeout = 0 AND @@idle_write_transaction_timeout = 0 THEN
-    SET SESSION idle_write_transaction_timeout = 10;
-  END IF;
-  INSERT INTO fencepost_watermarks VALUES (the_resource, the_lease, the_token)
-    ON DUPLICATE KEY UPDATE token = IF(lease = the_lease, GREATEST(token, the_token), token);
-  SELECT lease, token INTO its_lease, its_token FROM fencepost_watermarks WHERE resource = the_resource FOR UPDATE;
-  IF its_lease <> the_lease THEN
-    SET problem = LEFT(CONCAT('wrong_lease: ', the_resource, ' accepts tokens of lease ', its_lease, ' only, not of ', the_lease), 128);
-    SIGNAL SQLSTATE 'LF002' SET MESSAGE_TEXT = problem;
-  ELSEIF its_token > the_token THEN
-    SET problem = LEFT(CONCAT('stale_token: token ', the_token, ' is too old, ', the_resource, ' has accepted token ', its_token), 128);
-    SIGNAL SQLSTATE 'LF001' SET MESSAGE_TEXT = problem;
-  END IF;
-  IF LENGTH(@fencepost_guards) > 65536 THEN -- of a long connection
-    SET @fencepost_guards = '{}';
-  END IF;
-  SET @fencepost_guards = JSON_SET(COALESCE(@fencepost_guards, '{}'), CONCAT('$.r', MD5(the_resource)), the_token);
+  DECLARE this_row bigint unsigned DEFAULT CONNECTION_ID();
+  SAVEPOINT fencepost_transaction;
+  INSERT INTO fencepost_transaction_ids (connection_id) VALUES (this_row);
+  SELECT began INTO id FROM fencepost_transaction_ids WHERE connection_id = this_row AND ended = 18446744073709551615 FOR UPDATE;
+  ROLLBACK TO SAVEPOINT fencepost_transaction;
+  RELEASE SAVEPOINT fencepost_transaction;
 END //
 
--- For triggers: checks the token again with which this connection has called fencepost_guard.
-CREATE OR REPLACE PROCEDURE fencepost_guarded(the_resource varchar(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin)
-READS SQL DATA
-BEGIN
-  DECLARE its_token bigint unsigned;
-  DECLARE problem text CHARACTER SET utf8mb4;
-  SELECT token INTO its_token FROM fencepost_watermarks WHERE resource = the_resource FOR UPDATE;
-  IF its_token IS NULL OR NOT its_token <=> JSON_VALUE(@fencepost_guards, CONCAT('$.r', MD5(the_resource))) THEN
-    SET problem = LEFT(CONCAT('token_required: call fencepost_guard(''', the_resource, ''', ...) before you change this table'), 128);
-    SIGNAL SQLSTATE 'LF003' SET MESSAGE_TEXT = problem;
-  END IF;
-END //
+CREATE OR REPLACE PROCEDURE fencepost_guard(the_resource text {exact}, the_lease text {exact}, the_token bigint unsigned)
+  CALL fencepost_enter(the_resource, the_lease, the_token, FALSE) //
+CREATE OR REPLACE PROCEDURE fencepost_guard_concurrent(the_resource text {exact}, the_lease text {exact}, the_token bigint unsigned)
+  CALL fencepost_enter(the_resource, the_lease, the_token, TRUE) //
+
+-- An owner who may not end other users' connections leaves that to the callers.
+IF NOT EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE privilege_type IN ('SUPER', 'CONNECTION ADMIN')
+    AND REPLACE(grantee, CHAR(39), '') = CURRENT_USER()) THEN
+  EXECUTE IMMEDIATE 'ALTER PROCEDURE fencepost_guard SQL SECURITY INVOKER';
+  EXECUTE IMMEDIATE 'ALTER PROCEDURE fencepost_guard_concurrent SQL SECURITY INVOKER';
+END IF //
 
 DELIMITER ;

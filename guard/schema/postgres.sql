@@ -1,4 +1,7 @@
--- Refuses changes under outdated fencing tokens. Run this once in your database.
+-- Refuses changes under outdated fencing tokens. Running this again keeps all watermarks.
+-- Begin every transaction that changes a resource with:
+--
+--   SELECT fencepost_guard('orders', 'payroll', 42);
 
 CREATE SCHEMA IF NOT EXISTS fencepost;
 GRANT USAGE ON SCHEMA fencepost TO PUBLIC;
@@ -7,53 +10,294 @@ CREATE TABLE IF NOT EXISTS fencepost.watermarks (
   resource    text   PRIMARY KEY,
   lease       text   NOT NULL, -- whose tokens this resource accepts
   token       bigint NOT NULL, -- the greatest one that it has accepted
-  transaction bigint NOT NULL  -- the last one that has called fencepost_guard
+  transaction bigint NOT NULL  -- the one that raised it
 );
-GRANT SELECT ON fencepost.watermarks TO PUBLIC;
+CREATE UNIQUE INDEX IF NOT EXISTS watermarks_of_sessions ON fencepost.watermarks (resource, lease, token);
 
--- Call this first in every transaction that changes the resource:
---
---   SELECT fencepost_guard('orders', 'payroll', 42);
---
--- It fails if a newer token was accepted before. Until your transaction ends, other ones that
--- guard the same resource wait.
-CREATE OR REPLACE FUNCTION fencepost_guard(resource text, lease text, token bigint) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-#variable_conflict use_column
-DECLARE
-  mark fencepost.watermarks;
-BEGIN
-  IF fencepost_guard.token <= 0 THEN
-    RAISE EXCEPTION 'a fencing token is a number above 0, not %', fencepost_guard.token;
+-- Each guarded transaction updates its session's row, so a holder's transactions don't conflict
+-- with each other. Raising the watermark cascades to these rows: it waits for the running
+-- transactions, and fails with 40001 if its snapshot misses one that has committed.
+CREATE UNLOGGED TABLE IF NOT EXISTS fencepost.sessions (
+  resource    text   NOT NULL,
+  lease       text   NOT NULL,
+  token       bigint NOT NULL,
+  pid         int    NOT NULL,
+  transaction bigint NOT NULL,
+  -- The call that was resolved and authorized, so that the next one need not be.
+  called      text,
+  caller      name   NOT NULL,
+  schemas     name[] NOT NULL,
+  FOREIGN KEY (resource, lease, token) REFERENCES fencepost.watermarks (resource, lease, token) ON UPDATE CASCADE ON DELETE CASCADE
+) WITH (fillfactor = 30);
+CREATE INDEX IF NOT EXISTS sessions_by_call ON fencepost.sessions (called, pid);
+CREATE INDEX IF NOT EXISTS sessions_by_resource ON fencepost.sessions (resource, pid);
+
+-- The protected tables. Partitions have the resource of their parent.
+CREATE TABLE IF NOT EXISTS fencepost.tables (
+  relation  regclass PRIMARY KEY,
+  resource  text     NOT NULL,
+  by_column name
+);
+GRANT SELECT ON fencepost.watermarks, fencepost.sessions, fencepost.tables TO PUBLIC;
+
+-- A successor that has to wait or retry announces here which token it replaces, so that a busy
+-- former holder starts no more transactions. Only a sequence survives a rollback.
+-- The upper half is a hash of the token, the lower half the second at which the notice expires.
+CREATE SEQUENCE IF NOT EXISTS fencepost.replaced MINVALUE -9223372036854775808;
+
+DO $$ BEGIN
+  IF to_regtype('fencepost.caller') IS NULL THEN
+    -- A SECURITY DEFINER function can't see who called it, but its argument is checked before it starts.
+    CREATE DOMAIN fencepost.caller AS name CHECK (VALUE = current_user);
+    CREATE FUNCTION fencepost.takeover_timeout() RETURNS interval LANGUAGE sql STABLE AS 'SELECT interval ''10s''';
   END IF;
-  -- A client that is paused in this transaction must not block the next holder for long.
-  IF current_setting('idle_in_transaction_session_timeout') = '0' THEN
-    PERFORM set_config('idle_in_transaction_session_timeout', '10s', true);
-  END IF;
-  INSERT INTO fencepost.watermarks AS w
-    VALUES (fencepost_guard.resource, fencepost_guard.lease, fencepost_guard.token, txid_current())
-    ON CONFLICT (resource) DO UPDATE SET token = excluded.token, transaction = excluded.transaction
-    WHERE w.lease = excluded.lease AND w.token <= excluded.token;
-  IF FOUND THEN
-    RETURN;
-  END IF;
-  SELECT * INTO mark FROM fencepost.watermarks w WHERE w.resource = fencepost_guard.resource;
-  IF mark.lease <> fencepost_guard.lease THEN
-    RAISE EXCEPTION 'wrong_lease: % accepts tokens of lease % only, not of %', mark.resource, mark.lease, fencepost_guard.lease
-      USING ERRCODE = 'LF002';
-  END IF;
-  RAISE EXCEPTION 'stale_token: token % is too old, % has accepted token %', fencepost_guard.token, mark.resource, mark.token
-    USING ERRCODE = 'LF001', HINT = 'Acquire the lease again, and read before you write.';
 END $$;
 
--- For triggers: refuses changes by transactions that have not called fencepost_guard.
-CREATE OR REPLACE FUNCTION fencepost_guarded() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+-- The resource that a name means. All names of a protected table mean the same one.
+CREATE OR REPLACE FUNCTION fencepost.resolve(called text, schemas name[]) RETURNS text
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  head text := split_part(called, '/', 1);
+  tail text := substr(called, length(head) + 1);
+  hit  record;
 BEGIN
-  PERFORM FROM fencepost.watermarks w WHERE w.resource = TG_ARGV[0] AND w.transaction = txid_current();
+  SELECT t.resource, t.by_column, n.nspname = ANY (schemas) OR head <> c.relname AS certain,
+         count(t.resource) OVER () AS candidates INTO hit
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    LEFT JOIN LATERAL (SELECT * FROM fencepost.tables t WHERE t.relation = c.oid
+      OR c.relispartition AND t.relation IN (SELECT pg_partition_ancestors(c.oid)) LIMIT 1) t ON true
+    WHERE c.relname = regexp_replace(head, '^.*\.', '')::name AND c.relkind IN ('r', 'p', 'f')
+      AND head IN (c.relname::text, n.nspname || '.' || c.relname) AND (t.resource IS NOT NULL OR n.nspname = ANY (schemas))
+    ORDER BY array_position(schemas, n.nspname) LIMIT 1;
+  IF hit.resource IS NULL OR tail <> '' AND hit.by_column IS NULL
+     OR NOT hit.certain AND EXISTS (SELECT FROM fencepost.tables t WHERE t.resource = head) THEN
+    RETURN called;
+  ELSIF NOT hit.certain AND hit.candidates > 1 THEN
+    RAISE EXCEPTION 'several protected tables are named %: write schema.%', head, called USING ERRCODE = 'ambiguous_alias';
+  END IF;
+  RETURN hit.resource || tail;
+END $$;
+
+-- Refuses a role that may not write the resource's tables. If its name is that of no table,
+-- the role must be able to write or create some table.
+CREATE OR REPLACE FUNCTION fencepost.authorize(caller name, id text) RETURNS void
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  head   text := split_part(id, '/', 1);
+  tables oid[];
+BEGIN
+  IF has_table_privilege(caller, 'fencepost.watermarks'::regclass, 'UPDATE') THEN
+    RETURN;
+  END IF;
+  SELECT array_agg(c.oid) INTO tables FROM fencepost.tables t JOIN pg_class c ON c.oid = t.relation WHERE t.resource IN (head, id);
+  IF tables IS NULL THEN
+    SELECT array_agg(c.oid) INTO tables FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+      WHERE c.relname = regexp_replace(head, '^.*\.', '')::name AND head IN (c.relname::text, n.nspname || '.' || c.relname)
+        AND c.relkind IN ('r', 'p', 'f', 'v') AND n.nspname !~ '^(pg_|information_schema$|fencepost$)';
+  END IF;
+  IF NOT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+       WHERE (c.oid = ANY (tables) OR tables IS NULL AND c.relkind IN ('r', 'p', 'f', 'v') AND n.nspname !~ '^(pg_|information_schema$)')
+         AND (has_any_column_privilege(caller, c.oid, 'INSERT, UPDATE') OR has_table_privilege(caller, c.oid, 'DELETE, TRUNCATE')))
+     AND NOT EXISTS (SELECT FROM pg_namespace n WHERE tables IS NULL AND n.nspname !~ '^pg_'
+       AND has_schema_privilege(caller, n.oid, 'CREATE') AND NOT has_schema_privilege('public', n.oid, 'CREATE')) THEN
+    RAISE EXCEPTION 'permission denied: role % may not write %, so it may not guard it', caller, id USING ERRCODE = 'insufficient_privilege';
+  END IF;
+END $$;
+
+-- Fails unless the watermark admits the token.
+CREATE OR REPLACE FUNCTION fencepost.admit(mark fencepost.watermarks, lease text, token bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+  IF mark.lease <> lease THEN
+    RAISE EXCEPTION 'wrong_lease: % accepts tokens of lease % only, not of %', mark.resource, mark.lease, lease USING ERRCODE = 'LF002';
+  ELSIF mark.token > token THEN
+    RAISE EXCEPTION 'stale_token: token % is too old, % has accepted token %', token, mark.resource, mark.token
+      USING ERRCODE = 'LF001', HINT = 'Acquire the lease again, and read before you write.';
+  END IF;
+END $$;
+
+-- Raises the watermark, or returns false after waiting wait_ms for a lock.
+CREATE OR REPLACE FUNCTION fencepost.raise(id text, new_lease text, new_token bigint, notice bigint, wait_ms int) RETURNS boolean
+LANGUAGE plpgsql SET lock_timeout = 0 AS $$
+BEGIN
+  PERFORM set_config('lock_timeout', wait_ms::text, true);
+  INSERT INTO fencepost.watermarks VALUES (id, new_lease, new_token, txid_current()) ON CONFLICT DO NOTHING;
+  PERFORM FROM fencepost.watermarks WHERE resource = id AND lease = new_lease AND token < new_token FOR UPDATE;
+  IF FOUND THEN
+    DELETE FROM fencepost.sessions WHERE resource = id;
+    UPDATE fencepost.watermarks SET token = new_token, transaction = txid_current() WHERE resource = id;
+  END IF;
+  RETURN true;
+EXCEPTION WHEN lock_not_available OR serialization_failure THEN
+  PERFORM setval('fencepost.replaced', notice | extract(epoch FROM clock_timestamp() + fencepost.takeover_timeout() + interval '2s')::bigint);
+  IF SQLSTATE = '40001' THEN
+    RAISE;
+  END IF;
+  RETURN false;
+END $$;
+
+-- The running transactions that have guarded the resource with an older token. Each shows its
+-- token in two shared advisory locks, which end with it and which nobody waits for.
+CREATE OR REPLACE FUNCTION fencepost.former_holders(id text, lease text, token bigint) RETURNS TABLE (pid int, transaction text)
+LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+  SELECT l.pid, l.virtualtransaction
+    FROM pg_locks l, hashtextextended(id || ' ' || lease, 0) key
+    WHERE l.locktype = 'advisory' AND l.objsubid = 2 AND l.pid <> pg_backend_pid()
+      AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+    GROUP BY 1, 2
+    HAVING max(l.objid::bigint) FILTER (WHERE l.classid::bigint = (key >> 32) & 4294967295) << 32
+         | max(l.objid::bigint) FILTER (WHERE l.classid::bigint = key & 4294967295) < token
+$$;
+
+-- Ends the sessions that are still in one of these transactions; false if that is not permitted.
+-- Behind a pooler, a session's next transaction may be somebody else's.
+CREATE OR REPLACE FUNCTION fencepost.evict(id text, lease text, token bigint, transactions text[]) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  one       text;
+  permitted boolean := true;
+BEGIN
+  FOREACH one IN ARRAY transactions LOOP
+    BEGIN
+      PERFORM pg_terminate_backend(f.pid) FROM fencepost.former_holders(id, lease, token) f WHERE f.transaction = one;
+    EXCEPTION WHEN insufficient_privilege THEN
+      permitted := false;
+    END;
+  END LOOP;
+  RETURN permitted;
+END $$;
+
+-- Forgets the sessions that have ended.
+CREATE OR REPLACE FUNCTION fencepost.sweep(id text) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+  DELETE FROM fencepost.sessions WHERE resource = id AND ctid = ANY (ARRAY (SELECT ctid FROM fencepost.sessions
+    WHERE resource = id AND pid NOT IN (SELECT a.pid FROM pg_stat_get_activity(NULL) a) FOR UPDATE SKIP LOCKED));
+EXCEPTION WHEN serialization_failure THEN -- somebody else was faster
+END $$;
+
+-- One attempt to guard. It returns NULL on success, and the resource if its watermark is locked.
+-- It first ends the overdue transactions, as far as the guard's owner may.
+-- (A sequential scan would make all SERIALIZABLE transactions conflict.)
+CREATE OR REPLACE FUNCTION fencepost.enter(the_name text, the_lease text, the_token bigint, concurrent boolean,
+  the_caller fencepost.caller, the_schemas name[], wait_ms int, overdue text[]) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+  idle   interval := current_setting('idle_in_transaction_session_timeout')::interval;
+  notice bigint := pg_sequence_last_value('fencepost.replaced');
+  id     text;
+  known  boolean;
+  key    bigint;
+  done   boolean; -- assigning to it is faster than PERFORM
+  mark   fencepost.watermarks;
+BEGIN
+  IF the_token IS NULL OR the_token <= 0 THEN
+    RAISE EXCEPTION 'a fencing token is a number above 0, not %', the_token;
+  ELSIF the_name IS NULL OR the_lease IS NULL OR the_caller IS NULL THEN
+    RAISE EXCEPTION 'the guard needs a resource and a lease, not NULL';
+  END IF;
+  IF concurrent THEN
+    UPDATE fencepost.sessions SET transaction = txid_current() WHERE called = the_name AND pid = pg_backend_pid()
+      AND lease = the_lease AND token = the_token AND caller = the_caller AND schemas = the_schemas RETURNING resource INTO id;
+  ELSE
+    SELECT resource INTO id FROM fencepost.sessions WHERE called = the_name AND pid = pg_backend_pid()
+      AND lease = the_lease AND token = the_token AND caller = the_caller AND schemas = the_schemas;
+  END IF;
+  known := FOUND;
+  IF NOT known THEN
+    id := fencepost.resolve(the_name, the_schemas);
+    PERFORM fencepost.authorize(the_caller, id);
+  END IF;
+
+  key := hashtextextended(id || ' ' || the_lease, 0);
+  done := pg_try_advisory_xact_lock_shared((key >> 32)::int, (the_token >> 32)::int)
+      AND pg_try_advisory_xact_lock_shared((key << 32 >> 32)::int, (the_token << 32 >> 32)::int);
+  -- A successor may lack the permission to end this session. A longer timeout stays only if it has it.
+  IF idle > fencepost.takeover_timeout() THEN
+    SELECT o.rolsuper OR NOT s.rolsuper AND (pg_has_role('pg_signal_backend', 'USAGE') OR pg_has_role(s.oid, 'USAGE')) INTO done
+      FROM pg_roles o, pg_roles s WHERE o.rolname = current_user AND s.rolname = session_user;
+  END IF;
+  IF idle = interval '0' OR idle > fencepost.takeover_timeout() AND NOT done THEN
+    done := set_config('idle_in_transaction_session_timeout', (date_part('epoch', fencepost.takeover_timeout()) * 1000)::int::text, true) IS NULL;
+  END IF;
+  IF notice >> 32 = hashint8extended(the_token, key) >> 32 AND notice & 4294967295 > date_part('epoch', clock_timestamp()) THEN
+    PERFORM fencepost.admit(w, the_lease, the_token) FROM fencepost.watermarks w WHERE resource = id;
+    RAISE EXCEPTION 'stale_token: token % is too old, a newer one is taking over %', the_token, id USING ERRCODE = 'LF001';
+  END IF;
+  IF concurrent AND known THEN
+    RETURN NULL;
+  END IF;
+
+  IF NOT known THEN
+    SELECT * INTO mark FROM fencepost.watermarks WHERE resource = id;
+    PERFORM fencepost.admit(mark, the_lease, the_token);
+    IF mark.token IS DISTINCT FROM the_token THEN
+      done := fencepost.evict(id, the_lease, the_token, overdue);
+      IF NOT fencepost.raise(id, the_lease, the_token, hashint8extended(mark.token, key) >> 32 << 32, wait_ms) THEN
+        RETURN id;
+      END IF;
+    END IF;
+  END IF;
+  IF concurrent THEN
+    SELECT * INTO mark FROM fencepost.watermarks WHERE resource = id FOR KEY SHARE;
+  ELSE
+    SELECT * INTO mark FROM fencepost.watermarks WHERE resource = id FOR NO KEY UPDATE;
+  END IF;
+  IF (mark.lease, mark.token) IS DISTINCT FROM (the_lease, the_token) THEN
+    PERFORM fencepost.admit(mark, the_lease, the_token);
+    RAISE EXCEPTION 'the watermark of % was lowered or deleted meanwhile: retry', id USING ERRCODE = 'serialization_failure';
+  END IF;
+  UPDATE fencepost.sessions SET transaction = txid_current()
+    WHERE called = the_name AND pid = pg_backend_pid() AND resource = id AND caller = the_caller AND schemas = the_schemas;
   IF NOT FOUND THEN
-    RAISE EXCEPTION 'token_required: call fencepost_guard(''%'', ...) in this transaction before you change table %', TG_ARGV[0], TG_TABLE_NAME
-      USING ERRCODE = 'LF003';
+    INSERT INTO fencepost.sessions VALUES (id, the_lease, the_token, pg_backend_pid(), txid_current(), the_name, the_caller, the_schemas);
+    IF hashint8(txid_current()) % 16 = 0 AND mark.transaction <> txid_current() THEN
+      PERFORM fencepost.sweep(id);
+    END IF;
   END IF;
   RETURN NULL;
 END $$;
+
+-- Waits for former holders, and ends their sessions after the takeover timeout. It runs as the
+-- caller, since every role may end its own sessions.
+CREATE OR REPLACE FUNCTION fencepost.take_over(id text, called text, lease text, token bigint, concurrent boolean, schemas name[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  began    timestamptz := clock_timestamp();
+  give_up  interval := nullif(current_setting('lock_timeout')::interval, '0');
+  patience interval := least(fencepost.takeover_timeout(), give_up / 2, nullif(current_setting('statement_timeout')::interval, '0') / 2);
+  round    interval;
+  seen     text[] := '{}';
+  overdue  text[] := '{}';
+  denied   boolean := false;
+BEGIN
+  LOOP
+    IF clock_timestamp() < began + patience THEN
+      round := least(patience / 10, interval '1s', began + patience - clock_timestamp());
+    ELSE
+      round := least(2 * current_setting('deadlock_timeout')::interval, give_up / 2); -- long enough to detect a deadlock
+      overdue := seen;
+      denied := NOT fencepost.evict(id, lease, token, overdue);
+    END IF;
+    seen := ARRAY (SELECT f.transaction FROM fencepost.former_holders(id, lease, token) f);
+    EXIT WHEN fencepost.enter(called, lease, token, concurrent, current_user, schemas, greatest(1, date_part('epoch', round) * 1000)::int, overdue) IS NULL;
+    IF denied AND EXISTS (SELECT FROM fencepost.former_holders(id, lease, token) f WHERE f.transaction = ANY (overdue)) THEN
+      RAISE EXCEPTION 'a former holder blocks %, and its session could not be ended', id USING ERRCODE = 'lock_not_available',
+        HINT = 'Connect all holders as one role, or grant pg_signal_backend to the owner of schema fencepost.';
+    ELSIF clock_timestamp() > began + give_up THEN
+      RAISE EXCEPTION 'lock timeout while guarding %', id USING ERRCODE = 'lock_not_available';
+    END IF;
+  END LOOP;
+END $$;
+
+-- The guard under a name that works with every search_path.
+CREATE OR REPLACE FUNCTION fencepost.guard(resource text, lease text, token bigint, concurrent boolean DEFAULT false) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+  locked text := fencepost.enter(resource, lease, token, concurrent, current_user, pg_catalog.current_schemas(false), 50, '{}');
+BEGIN
+  IF locked IS NOT NULL THEN
+    PERFORM fencepost.take_over(locked, resource, lease, token, concurrent, pg_catalog.current_schemas(false));
+  END IF;
+END $$;
+

@@ -1,0 +1,114 @@
+package databases
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"fencepost/guard"
+)
+
+// What needs a server or a database of its own: the set-up, and other owners than TestFiveRules has.
+func TestSetUp(t *testing.T) {
+	for _, d := range servers {
+		t.Run(string(d), func(t *testing.T) {
+			t.Parallel()
+			s := newStore(t, d)
+			t.Run("fails if it protects less", func(t *testing.T) { protectsLess(s.shop(t, "patient")) })
+			t.Run("can be repeated", func(t *testing.T) { repeated(s.shop(t, "hasty")) })
+			if s.isMySQL() {
+				t.Run("the binary log replays", func(t *testing.T) { replays(s.shop(t, "hasty")) })
+			}
+			t.Run("an owner who may end no sessions", func(t *testing.T) { powerlessOwner(s.shop(t, "hasty")) })
+		})
+	}
+}
+
+func protectsLess(p *shop) {
+	p.own("CREATE VIEW view@ AS SELECT * FROM @; CREATE TABLE prices@ (price decimal(9, 2))")
+	p.protect("@", "tenant")
+	bad := [][3]string{{"mistyped", "", "mistyped"}, {"view@", "", "table"}, {"prices@", "mistyped", "no column"}, {"prices@", "price", "no column"},
+		{"@", "n", "already protected"}, {"@", "", "already protected"}}
+	if p.isMySQL() {
+		p.own("CREATE TABLE heap@ (n int) ENGINE = MyISAM; CREATE TABLE child@ (tenant int, FOREIGN KEY (tenant) REFERENCES @ (tenant) ON DELETE CASCADE)")
+		bad = append(bad, [3]string{"heap@", "", "InnoDB"}, [3]string{"child@", "", "cascading"})
+	}
+	for _, tt := range bad {
+		if out, err := p.tryProtect(tt[0], tt[1]); err == nil || !strings.Contains(out, tt[2]) {
+			p.t.Errorf("%s by %q: got %v and %q, want a failure with %q", tt[0], tt[1], err, out, tt[2])
+		}
+	}
+}
+
+// The grants, the protection and the takeover timeout stay.
+func repeated(p *shop) {
+	p.protect("@", "")
+	p.want(p.do("@", 5), "")
+	out, err := p.pipe("keeper", p.database, p.dialect.Script(must(p.dialect.Schema()), must(p.dialect.Protect(p.table))))
+	if err != nil {
+		p.t.Fatalf("%v: %s", err, out)
+	}
+	p.want(p.do("@", 4), "stale")
+	p.want(p.exec(p.db.SQL, addToFirst), "token_required")
+	p.want(p.do("@", 5, addToFirst), "")
+	query := "SELECT extract(epoch FROM fencepost.takeover_timeout())::int"
+	if p.isMySQL() {
+		query = "SELECT count(*) FROM information_schema.routines WHERE routine_schema = DATABASE() AND routine_definition = 'SET seconds = 1'"
+	}
+	if p.number(p.connect("keeper"), query) != 1 {
+		p.t.Error("the takeover timeout was reset")
+	}
+}
+
+// A replica applies the same log, where the triggers must not refuse anything.
+func replays(p *shop) {
+	p.protect("@", "")
+	p.client("FLUSH BINARY LOGS", p.database)
+	p.want(p.do("@", 1, "UPDATE @ SET n = n + 1", "INSERT INTO @ VALUES (3, 1), (4, 1)", "DELETE FROM @ WHERE tenant = 1"), "")
+	logs := strings.Fields(string(must(os.ReadFile(p.dir + "/data/binlog.index"))))
+	program := "mariadb-binlog"
+	if p.dialect == guard.MySQL {
+		program = mysqlProgram(p.t, "mysqlbinlog")
+	}
+	cmd := exec.Command(program, "--no-defaults", logs[len(logs)-1])
+	if p.dialect == guard.MySQL {
+		cmd.Args = append(cmd.Args, "--skip-gtids")
+	}
+	cmd.Dir = p.dir + "/data"
+	log, err := cmd.Output()
+	p.want(err, "")
+	p.want(p.do("@", 1, "DELETE FROM @", "INSERT INTO @ VALUES (1, 0), (2, 0)"), "")
+	p.own("DELETE FROM fencepost_watermarks WHERE resource = '@'; DELETE FROM fencepost_holders WHERE resource = '@'")
+	p.client(string(log), p.database)
+	p.wantSum(3)
+}
+
+func powerlessOwner(p *shop) {
+	p.client(map[guard.Dialect]string{
+		guard.Postgres: "REVOKE pg_signal_backend FROM keeper",
+		guard.MariaDB:  "REVOKE CONNECTION ADMIN ON *.* FROM keeper; GRANT EXECUTE ON hasty.* TO read_uncommitted, serializable",
+		guard.MySQL:    "REVOKE CONNECTION_ADMIN ON *.* FROM keeper",
+	}[p.dialect], "shop")
+	if out, err := p.pipe("keeper", p.database, p.dialect.Script(must(p.dialect.Schema()))); err != nil {
+		p.t.Fatalf("%v: %s", err, out)
+	}
+	// Each transaction is one message, so that PostgreSQL's idle timeout plays no part.
+	former := session{Conn: must(p.db.SQL.Conn(p.ctx))}
+	defer former.Close()
+	id, sleep := "SELECT pg_backend_pid()", "SELECT pg_sleep(3600)"
+	if p.isMySQL() {
+		id, sleep = "SELECT CONNECTION_ID()", "SELECT SLEEP(3600)"
+	}
+	former.id = p.number(former, id)
+	wait := background(func() { p.exec(former, "BEGIN;"+p.call("@", 1)+";"+sleep) })
+	p.inState(former, "wait_event = 'PgSleep'", "state = 'User sleep'")
+	takeOver := "BEGIN;" + p.call("@", 2) + "; COMMIT"
+	p.want(p.exec(p.connect("serializable"), takeOver), "be ended")
+	if p.dialect == guard.MySQL { // where only the owner counts
+		p.client("GRANT CONNECTION_ADMIN ON *.* TO keeper", "shop")
+	}
+	p.want(p.exec(p.connect(p.level), takeOver), "")
+	wait()
+	p.wantEnded(former)
+}
