@@ -80,6 +80,18 @@ func (o outboxTest) add(resource string, commands int) error {
 	})
 }
 
+func (o outboxTest) addAt(level sql.IsolationLevel, resource string) error {
+	tx, err := o.box.DB.SQL.BeginTx(o.ctx, &sql.TxOptions{Isolation: level})
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	if err := o.box.Add(o.ctx, tx, resource, outboxWorker, nil); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
 // dispatch runs a dispatcher until so many commands are left.
 func (o outboxTest) dispatch(left int, send func(context.Context, outbox.Command) error) {
 	o.Helper()
@@ -144,13 +156,10 @@ func (o outboxTest) newResources() {
 			for worker := range 4 {
 				workers.Go(func() {
 					resource := fmt.Sprintf("new/%d/%d/%d", level, round, worker)
-					tx, err := o.box.DB.SQL.BeginTx(o.ctx, &sql.TxOptions{Isolation: level})
-					if err == nil {
-						defer tx.Rollback()
-						err = o.box.Add(o.ctx, tx, resource, outboxWorker, nil)
-					}
-					if err == nil {
-						err = tx.Commit()
+					err := o.addAt(level, resource)
+					// At this level, PostgreSQL may ask any transaction to retry. Its deadlocks are 40P01.
+					for err != nil && level == sql.LevelSerializable && strings.Contains(err.Error(), "SQLSTATE 40001") {
+						err = o.addAt(level, resource)
 					}
 					if err != nil {
 						o.Errorf("%s: %v", level, err)

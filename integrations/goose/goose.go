@@ -134,9 +134,13 @@ func (m *migrator) guarded(ctx context.Context, db database.DBTxConn, work func(
 	}
 	tx, ok := db.(*sql.Tx)
 	if !ok {
+		var options sql.TxOptions
+		if m.db.Dialect == guard.Postgres { // above this, a former holder's commit could fail the takeover
+			options.Isolation = sql.LevelReadCommitted
+		}
 		own, err := db.(interface {
 			BeginTx(context.Context, *sql.TxOptions) (*sql.Tx, error)
-		}).BeginTx(ctx, nil)
+		}).BeginTx(ctx, &options)
 		if err != nil {
 			return err
 		}
