@@ -20,6 +20,9 @@ func TestSetUp(t *testing.T) {
 			if s.isMySQL() {
 				t.Run("the binary log replays", func(t *testing.T) { replays(s.shop(t, "hasty")) })
 			}
+			if d == guard.MariaDB {
+				t.Run("with an Aria table", func(t *testing.T) { withAria(s.shop(t, "hasty")) })
+			}
 			t.Run("an owner who may end no sessions", func(t *testing.T) { powerlessOwner(s.shop(t, "hasty")) })
 		})
 	}
@@ -81,6 +84,19 @@ func replays(p *shop) {
 	p.want(p.do("@", 1, "DELETE FROM @", "INSERT INTO @ VALUES (1, 0), (2, 0)"), "")
 	p.own("DELETE FROM fencepost_watermarks WHERE resource = '@'; DELETE FROM fencepost_holders WHERE resource = '@'")
 	p.client(string(log), p.database)
+	p.wantSum(3)
+}
+
+// The guard uses savepoints, which a transaction lacks once it has read such a table.
+func withAria(p *shop) {
+	if n := p.number(p.observer, "SELECT count(*) FROM mysql.transaction_registry"); n != 0 {
+		p.t.Errorf("the earlier transactions left %d rows in the registry", n)
+	}
+	p.create("aria@", "(n int) ENGINE = Aria")
+	p.protect("@", "")
+	const read = "SELECT * FROM aria@"
+	c := p.begin(read, p.call("@", 1), addToFirst, addToSecond, "COMMIT", "BEGIN", p.call("@", 1), read, addToFirst, "COMMIT", "BEGIN", read)
+	p.want(p.exec(c, addToFirst), "token_required")
 	p.wantSum(3)
 }
 

@@ -150,6 +150,8 @@ type crowd struct {
 	lease   *httptest.Server
 	workers []*worker
 	faults  map[string]int
+	// nextKill keeps a server that starts slowly up for most of the test.
+	nextKill time.Time
 }
 
 type worker struct {
@@ -243,11 +245,13 @@ func (c *crowd) disturb() {
 		c.workers = slices.Delete(c.workers, i, i+1)
 		c.start(w.job)
 		c.faults["database killed"]++
-	case kind < 19:
+	case kind < 19 || time.Now().Before(c.nextKill):
 		c.faults["connection cut"] += c.proxy.cut()
 	default:
+		killed := time.Now()
 		c.s.kill()
 		c.s.run()
+		c.nextKill = time.Now().Add(2 * time.Since(killed))
 		c.faults["database killed"]++
 	}
 }

@@ -68,7 +68,10 @@ BEGIN
     IF queues AND accepted THEN
       SET the_slot = 1 + CONNECTION_ID() % 256;
     ELSE
-      ROLLBACK TO SAVEPOINT fencepost; -- frees the shared locks if the guard came first; upgrading them can deadlock
+      BEGIN
+        DECLARE EXIT HANDLER FOR 1305 BEGIN END;
+        ROLLBACK TO SAVEPOINT fencepost; -- frees the shared locks if the guard came first; upgrading them can deadlock
+      END;
     END IF;
   END IF;
   INSERT INTO fencepost_holders VALUES (the_resource, the_slot, CONNECTION_ID(), NULL, the_lease, the_token, 1)
@@ -149,7 +152,7 @@ SQL SECURITY INVOKER
 guard: BEGIN
   DECLARE own_timeout int DEFAULT @@innodb_lock_wait_timeout;
   DECLARE patience, waited int DEFAULT 0;
-  DECLARE in_transaction, came_first bool DEFAULT TRUE;
+  DECLARE in_transaction, came_first, has_savepoint bool DEFAULT TRUE;
   -- An error ends only the statement. So a client that carries on is left in a transaction that can't write.
   DECLARE EXIT HANDLER FOR SQLEXCEPTION
   BEGIN
@@ -165,6 +168,7 @@ guard: BEGIN
   END;
   BEGIN
     DECLARE EXIT HANDLER FOR 1305 SET in_transaction = FALSE;
+    DECLARE EXIT HANDLER FOR 1178 SET has_savepoint = FALSE; -- the transaction has used an Aria table
     SAVEPOINT fencepost;
     RELEASE SAVEPOINT fencepost;
   END;
@@ -179,11 +183,15 @@ guard: BEGIN
   SET patience = LEAST(patience, own_timeout);
   LOOP
     SET SESSION innodb_lock_wait_timeout = patience;
-    SAVEPOINT fencepost;
+    IF has_savepoint THEN
+      SAVEPOINT fencepost;
+    END IF;
     BEGIN
       DECLARE EXIT HANDLER FOR 1205 IF waited >= own_timeout THEN RESIGNAL; END IF;
       CALL fencepost_lock(the_resource, the_lease, the_token, is_concurrent);
-      RELEASE SAVEPOINT fencepost;
+      IF has_savepoint THEN
+        RELEASE SAVEPOINT fencepost;
+      END IF;
       SET SESSION innodb_lock_wait_timeout = own_timeout;
       LEAVE guard;
     END;

@@ -10,11 +10,17 @@ CREATE TABLE IF NOT EXISTS fencepost_transaction_ids (
 CREATE OR REPLACE PROCEDURE fencepost_transaction(OUT id varchar(64))
 BEGIN
   DECLARE this_row bigint unsigned DEFAULT CONNECTION_ID();
+  DECLARE can_undo bool DEFAULT TRUE;
+  DECLARE CONTINUE HANDLER FOR 1178 SET can_undo = FALSE; -- the transaction has used an Aria table
   SAVEPOINT fencepost_transaction;
   INSERT INTO fencepost_transaction_ids (connection_id) VALUES (this_row);
   SELECT began INTO id FROM fencepost_transaction_ids WHERE connection_id = this_row AND ended = 18446744073709551615 FOR UPDATE;
-  ROLLBACK TO SAVEPOINT fencepost_transaction;
-  RELEASE SAVEPOINT fencepost_transaction;
+  IF can_undo THEN -- which keeps mysql.transaction_registry from growing
+    ROLLBACK TO SAVEPOINT fencepost_transaction;
+    RELEASE SAVEPOINT fencepost_transaction;
+  ELSE
+    DELETE FROM fencepost_transaction_ids WHERE connection_id = this_row;
+  END IF;
 END //
 
 CREATE OR REPLACE PROCEDURE fencepost_guard(the_resource text {exact}, the_lease text {exact}, the_token bigint unsigned)
