@@ -48,7 +48,7 @@ func newDemoDatabase(ctx context.Context, d guard.Dialect, dir string) (b demoDa
 func (b demoDatabase) run(ctx context.Context, text string) (out string, err error) {
 	cmd := exec.CommandContext(ctx, "sqlite3", "-bail", b.Place)
 	if b.Dialect == guard.Postgres {
-		cmd = exec.CommandContext(ctx, "psql", "-qtAX", "-v", "ON_ERROR_STOP=1")
+		cmd = exec.CommandContext(ctx, "psql", "-qtAX", "-v", "ON_ERROR_STOP=1", "-v", "SHOW_CONTEXT=never")
 		if b.Place != "" {
 			cmd.Args = append(cmd.Args, "-d", b.Place)
 		}

@@ -160,6 +160,17 @@ func secondResource(p *shop) {
 	p.wantSum(2)
 }
 
+// A successor that would give up before the takeover timeout ends the former holder sooner.
+func shortLockTimeout(p *shop) {
+	former := p.begin(p.call("@", 1), addToFirst)
+	timeout := map[bool]string{true: "SET innodb_lock_wait_timeout = 1", false: "SET LOCAL lock_timeout = '1s'"}[p.isMySQL()]
+	successor := p.begin()
+	eventually(p.t, "the successor is accepted", func() bool {
+		return p.exec(successor, "ROLLBACK", "BEGIN", timeout, p.call("@", 2), "COMMIT") == nil
+	})
+	p.wantEnded(former)
+}
+
 // The former holder runs transactions back to back, until it is refused.
 func busy(p *shop) {
 	p.want(p.do("@", 1), "")

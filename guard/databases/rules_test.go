@@ -49,6 +49,7 @@ var rules = []rule{
 	{"live/in the first transaction, with a queue behind it", servers, "hasty", pausedQueue},
 	{"live/in concurrent transactions", servers, "hasty", concurrently(pausedConcurrent)},
 	{"live/after another resource", servers, "hasty", secondResource},
+	{"live/the successor has a short lock timeout", servers, "patient", shortLockTimeout},
 	{"live/busy", all, "patient", busy},
 	{"live/busy and concurrent", servers, "patient", concurrently(busy)},
 	{"live/a commit before each attempt", postgres, "patient", commitBeforeEachAttempt},
@@ -69,6 +70,7 @@ var rules = []rule{
 func TestFiveRules(t *testing.T) {
 	for _, d := range all {
 		t.Run(string(d), func(t *testing.T) {
+			t.Parallel()
 			s := newStore(t, d)
 			ports := map[string]int{"direct": s.port}
 			if d == guard.Postgres {

@@ -102,10 +102,18 @@ func (j job) work(once func(context.Context, guard.DB, guard.Token) error) error
 				return err
 			}
 			if err != nil {
-				time.Sleep(time.Millisecond) // the database may be away
+				time.Sleep(pauseAfter(err))
 			}
 		}
 	}
+}
+
+// pauseAfter is longer if the database may be away: quick retries would slow its start.
+func pauseAfter(err error) time.Duration {
+	if errors.Is(err, guard.ErrStale) {
+		return time.Millisecond
+	}
+	return 100 * time.Millisecond
 }
 
 // enter is a change: the balance counts the entries of the history.

@@ -108,13 +108,13 @@ END //
 
 -- Ends the former holders' connections, and raises the watermark in a transaction of its own,
 -- ahead of their queue. It runs as the caller, since every user may end its own connections.
-CREATE OR REPLACE PROCEDURE fencepost_take_over(the_resource text {exact}, the_lease text {exact}, the_token bigint unsigned)
+CREATE OR REPLACE PROCEDURE fencepost_take_over(the_resource text {exact}, the_lease text {exact}, the_token bigint unsigned, INOUT seconds_left int)
 SQL SECURITY INVOKER
 BEGIN
   DECLARE the_slot, evicted int;
   DECLARE survivor bigint unsigned;
   DECLARE blocked bool;
-  DECLARE CONTINUE HANDLER FOR 1205 SET blocked = TRUE;
+  DECLARE CONTINUE HANDLER FOR 1205 SET blocked = TRUE, seconds_left = seconds_left - 1;
   DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
   DECLARE EXIT HANDLER FOR 1095
     CALL fencepost_fail('45000', CONCAT('connection ', survivor, ' of a former holder can''t be ended: the guard''s owner needs {admin}'));
@@ -131,7 +131,7 @@ BEGIN
     IF evicted > 0 THEN
       CALL fencepost_raise(the_resource, the_lease, the_token);
     END IF;
-  UNTIL NOT blocked END REPEAT;
+  UNTIL NOT blocked OR seconds_left <= 0 END REPEAT;
   COMMIT AND NO CHAIN NO RELEASE;
 END //
 
@@ -150,8 +150,8 @@ END //
 CREATE OR REPLACE PROCEDURE fencepost_enter(the_resource text {exact}, the_lease text {exact}, the_token bigint unsigned, is_concurrent bool)
 SQL SECURITY INVOKER
 guard: BEGIN
-  DECLARE own_timeout int DEFAULT @@innodb_lock_wait_timeout;
-  DECLARE patience, waited int DEFAULT 0;
+  DECLARE own_timeout, seconds_left int DEFAULT @@innodb_lock_wait_timeout;
+  DECLARE patience int;
   DECLARE in_transaction, came_first, has_savepoint bool DEFAULT TRUE;
   -- An error ends only the statement. So a client that carries on is left in a transaction that can't write.
   DECLARE EXIT HANDLER FOR SQLEXCEPTION
@@ -187,7 +187,7 @@ guard: BEGIN
       SAVEPOINT fencepost;
     END IF;
     BEGIN
-      DECLARE EXIT HANDLER FOR 1205 IF waited >= own_timeout THEN RESIGNAL; END IF;
+      DECLARE EXIT HANDLER FOR 1205 IF seconds_left <= 0 THEN RESIGNAL; END IF;
       CALL fencepost_lock(the_resource, the_lease, the_token, is_concurrent);
       IF has_savepoint THEN
         RELEASE SAVEPOINT fencepost;
@@ -198,13 +198,13 @@ guard: BEGIN
     -- Only another transaction can see who holds the lock. Ours is replaced unnoticed if it was
     -- empty. Its isolation level can't be read, so the new one gets the strictest.
     CALL fencepost_came_first(came_first);
-    CALL fencepost_take_over(the_resource, the_lease, the_token);
+    SET seconds_left = seconds_left - patience;
+    CALL fencepost_take_over(the_resource, the_lease, the_token, seconds_left);
     IF came_first IS NOT TRUE THEN
       CALL fencepost_fail('40001', 'the guard had to wait too long, and rolled back; try restarting transaction');
     END IF;
     SET TRANSACTION ISOLATION LEVEL SERIALIZABLE;
     START TRANSACTION;
-    SET waited = waited + patience;
   END LOOP;
 END //
 
