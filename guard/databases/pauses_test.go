@@ -227,7 +227,8 @@ func sparesTheInnocent(p *shop) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
 	otherLease := background(func() { p.db.Fence(ctx, p.table, guard.Token{Lease: "other", Number: 9}) })
-	own, older := p.waiting(p.begin(), p.call("@", 5)+"; COMMIT"), p.waiting(p.begin(), p.call("@", 3))
+	older := p.waiting(p.begin(), p.call("@", 3)) // first, since the next one may end it
+	own := p.waiting(p.begin(), p.call("@", 5)+"; COMMIT")
 	time.Sleep(2 * takeoverTimeouts[p.database]) // a delay can hide the fault, but not fail the test
 	p.want(p.exec(holder, "COMMIT"), "")
 	p.want(p.exec(reused, "ROLLBACK"), "")

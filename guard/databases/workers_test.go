@@ -175,7 +175,11 @@ func grants() http.Handler {
 		mu.Lock()
 		defer mu.Unlock()
 		if token > 0 {
-			time.Sleep(time.Duration(rand.IntN(20)) * time.Millisecond)
+			longest := 20 * time.Millisecond
+			if rand.IntN(4) == 0 {
+				longest = 500 * time.Millisecond // long enough for many transactions of one token
+			}
+			time.Sleep(rand.N(longest))
 		}
 		token += 1 + rand.Uint64N(9)
 		json.NewEncoder(w).Encode(guard.Token{Lease: "accounts", Number: token})
