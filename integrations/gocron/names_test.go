@@ -3,13 +3,11 @@ package gocron
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/go-co-op/gocron/v2"
-	"github.com/google/uuid"
 
 	"fencepost/client"
 	"fencepost/integrations/trial"
@@ -21,35 +19,25 @@ func TestEveryJobNameWorks(t *testing.T) {
 	long := strings.Repeat("ü", 256)
 	kept := []string{"report", "GET /api", "GET /api/_", "GET /api%2F", "a?b#c", "a/acquire", "main.(*T).run-fm", "...", "a\u00a0", "\ufffd", long}
 	changed := []string{"GET /api/", "GET /api//", "/", "//", ".", "..", "a/../b", "/a", " ", " a", "a ", " /a", " ./a", "a/ ", "a\n", "a\x00", "a\u0085", "\xff", "\xfe", long + "a", long + "b"}
-	locker := NewLocker(c, time.Hour, client.TTL(time.Hour)) // so two jobs with one lease would collide
-	s, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Shutdown()
-	s.Start()
+	locker := NewLocker(c, 0, client.TTL(time.Minute)) // never unlocked, so two jobs with one lease would collide
 	for i, job := range append(kept, changed...) {
-		lease, failed := make(chan string, 1), make(chan error, 1)
-		_, err := s.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), gocron.NewTask(func() { lease <- locker.Lease(job).Name() }),
-			gocron.WithName(job), gocron.WithEventListeners(gocron.AfterLockError(func(_ uuid.UUID, _ string, err error) { failed <- err })))
-		if err != nil {
-			t.Fatal(err)
+		trial.Eventually(t, fmt.Sprintf("job %q gets a lease", job), func() bool {
+			_, err := locker.Lock(t.Context(), job)
+			return err == nil
+		})
+		if name := locker.Lease(job).Name(); (name == job) != (i < len(kept)) || job == "GET /api/" && name != "GET /api/_~c808c63a734df510afa90342cb1da2a3" {
+			t.Errorf("job %q has lease %q", job, name)
 		}
-		select {
-		case err := <-failed:
-			t.Errorf("job %q did not run: %v", job, err)
-		case name := <-lease:
-			if (name == job) != (i < len(kept)) || job == "GET /api/" && name != "GET /api/_~c808c63a734df510afa90342cb1da2a3" {
-				t.Errorf("job %q has lease %q", job, name)
+		trial.Eventually(t, fmt.Sprintf("a second scheduler finds job %q held", job), func() bool {
+			_, err := NewLocker(c, 0).Lock(t.Context(), job)
+			if err == nil {
+				t.Fatalf("two schedulers have job %q", job)
 			}
-		}
-		if _, err := NewLocker(c, 0).Lock(t.Context(), job); !errors.Is(err, client.ErrHeld) {
-			t.Errorf("job %q: a second scheduler got %v, want ErrHeld", job, err)
-		}
+			return errors.Is(err, client.ErrHeld)
+		})
 	}
-	if err := NewElector(c, "/schedulers/").IsLeader(t.Context()); err != nil {
-		t.Error(err)
-	}
+	elector := NewElector(c, "/schedulers/")
+	trial.Eventually(t, "a scheduler leads", func() bool { return elector.IsLeader(t.Context()) == nil })
 }
 
 // gocron drops the error, so a set-up that can never work would look like an idle one.

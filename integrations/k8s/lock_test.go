@@ -87,7 +87,7 @@ func TestEveryNameWorksOrFailsClearly(t *testing.T) {
 	for name, kept := range map[string]bool{"kube-system/controller": true, "a/acquire": true, "/controller": false, "default/": false, "a\n": false} {
 		lock := New(c, name, "pod")
 		trial.Eventually(t, "leading "+name, func() bool {
-			return lock.Create(t.Context(), resourcelock.LeaderElectionRecord{HolderIdentity: "pod", LeaseDurationSeconds: 3600}) == nil
+			return lock.Create(t.Context(), resourcelock.LeaderElectionRecord{HolderIdentity: "pod", LeaseDurationSeconds: 60}) == nil
 		})
 		if r, _, err := lock.Get(t.Context()); err != nil || r.HolderIdentity != "pod" || (lock.Name() == name) != kept {
 			t.Errorf("%q: lease %q has %+v, %v", name, lock.Name(), r, err)
