@@ -47,9 +47,12 @@ func TestMain(m *testing.M) {
 	text := os.Getenv(jobVariable)
 	if text == "" {
 		if !testtools.All() {
-			fmt.Println("with SQLite only; 'make databases' also uses PostgreSQL and MariaDB")
+			fmt.Println("with SQLite only; 'make databases' also uses PostgreSQL, MariaDB and MySQL")
 		}
-		os.Exit(m.Run())
+		templates.dir = must(os.MkdirTemp("", "fencepost-templates-"))
+		defer os.RemoveAll(templates.dir)
+		m.Run()
+		return
 	}
 	var j job
 	if err := json.Unmarshal([]byte(text), &j); err != nil {
@@ -99,10 +102,18 @@ func (j job) work(once func(context.Context, guard.DB, guard.Token) error) error
 				return err
 			}
 			if err != nil {
-				time.Sleep(time.Millisecond) // the database may be away
+				time.Sleep(pauseAfter(err))
 			}
 		}
 	}
+}
+
+// pauseAfter is longer if the database may be away: quick retries would slow its start.
+func pauseAfter(err error) time.Duration {
+	if errors.Is(err, guard.ErrStale) {
+		return time.Millisecond
+	}
+	return 100 * time.Millisecond
 }
 
 // enter is a change: the balance counts the entries of the history.
@@ -147,6 +158,8 @@ type crowd struct {
 	lease   *httptest.Server
 	workers []*worker
 	faults  map[string]int
+	// nextKill keeps a server that starts slowly up for most of the test.
+	nextKill time.Time
 }
 
 type worker struct {
@@ -162,7 +175,11 @@ func grants() http.Handler {
 		mu.Lock()
 		defer mu.Unlock()
 		if token > 0 {
-			time.Sleep(time.Duration(rand.IntN(20)) * time.Millisecond)
+			longest := 20 * time.Millisecond
+			if rand.IntN(4) == 0 {
+				longest = 500 * time.Millisecond // long enough for many transactions of one token
+			}
+			time.Sleep(rand.N(longest))
 		}
 		token += 1 + rand.Uint64N(9)
 		json.NewEncoder(w).Encode(guard.Token{Lease: "accounts", Number: token})
@@ -240,11 +257,13 @@ func (c *crowd) disturb() {
 		c.workers = slices.Delete(c.workers, i, i+1)
 		c.start(w.job)
 		c.faults["database killed"]++
-	case kind < 19:
+	case kind < 19 || time.Now().Before(c.nextKill):
 		c.faults["connection cut"] += c.proxy.cut()
 	default:
+		killed := time.Now()
 		c.s.kill()
 		c.s.run()
+		c.nextKill = time.Now().Add(2 * time.Since(killed))
 		c.faults["database killed"]++
 	}
 }
@@ -267,6 +286,7 @@ const workers = 32
 var tables = map[guard.Dialect]string{
 	guard.Postgres: "CREATE TABLE history (id bigserial PRIMARY KEY, token bigint NOT NULL, worker int NOT NULL);",
 	guard.MariaDB:  "CREATE TABLE history (id bigint AUTO_INCREMENT PRIMARY KEY, token bigint NOT NULL, worker int NOT NULL);",
+	guard.MySQL:    "CREATE TABLE history (id bigint AUTO_INCREMENT PRIMARY KEY, token bigint NOT NULL, worker int NOT NULL);",
 	guard.SQLite:   "CREATE TABLE history (id INTEGER PRIMARY KEY AUTOINCREMENT, token INTEGER NOT NULL, worker INTEGER NOT NULL);",
 }
 
