@@ -31,10 +31,10 @@ test: ## the tests, except the long ones (about three minutes; TESTFLAGS=-shuffl
 test-long: ## the long tests, and the race detector on whole nodes and real servers
 	GO=$(GO) scripts/test.sh long -skip '$(TOOL_TESTS)' $(TESTFLAGS)
 
-databases: ## the guard with PostgreSQL, MariaDB and SQLite: 10,000 transactions each, with workers and servers killed
+databases: ## the guard with PostgreSQL, MariaDB, MySQL and SQLite: 10,000 transactions each, with workers and servers killed
 	cd guard/databases && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_TRANSACTIONS=$${TRANSACTIONS:-10000} FENCEPOST_TEST_FAULTS=$${FAULTS:-100} $(GO) test -v -timeout 60m
 
-integrations: build ## the Python client, Kubernetes controllers, gocron, goose, Terraform, the web page and the packages
+integrations: build ## the Python client, Kubernetes controllers, gocron, goose, storage recipes, Terraform, the web page and the packages
 	cd client/python && FENCEPOST_TEST_TOOLS=all python3 -m unittest
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
 	FENCEPOST_TEST_TOOLS=all $(GO) test -count 1 -timeout 20m -run '$(TOOL_TESTS)' ./cmd/fencepost ./scripts
@@ -49,7 +49,7 @@ race: ## all tests at full size, with the race detector wherever there is concur
 lint: ## gofmt, go vet, staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go' | grep -v '\.pb\.go$$')); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
 	$(GO) vet -tags compat,edges ./...
-	cd guard/databases && $(GO) vet
+	cd guard/databases && $(GO) vet -tags compat
 	cd deploy/schemas && $(GO) vet
 	$(GO) run $(STATICCHECK) -tags compat,edges ./...
 
