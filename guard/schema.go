@@ -20,7 +20,7 @@ const (
 )
 
 // Dialects are all of them.
-func Dialects() []Dialect { return []Dialect{Postgres, MariaDB, MySQL, SQLite} }
+func Dialects() []Dialect { return []Dialect{Postgres, MariaDB, SQLite, MySQL} }
 
 //go:embed schema
 var schemas embed.FS

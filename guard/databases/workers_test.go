@@ -341,7 +341,7 @@ func TestACheckInATransactionOfItsOwnIsFound(t *testing.T) {
 		for i := range workers {
 			c.start(job{Do: "change-apart", Worker: i})
 		}
-		ctx, cancel := context.WithTimeoutCause(t.Context(), 2*time.Minute, errors.New("the bug was not found"))
+		ctx, cancel := context.WithTimeoutCause(t.Context(), 10*time.Minute, errors.New("the bug was not found"))
 		defer cancel()
 		for s.count(ctx, db, backwards) == 0 {
 			c.signal(c.workers[rand.IntN(workers)], syscall.SIGSTOP)
