@@ -76,8 +76,9 @@ sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000; a few minut
 planted: ## put known bugs into a copy of the sources: each must be found (a few minutes)
 	scripts/planted.sh
 
-compat: ## check upgrades, stored data, clients and names against the released commits (needs the git history)
+compat: ## check upgrades, stored data, clients and names against the released commits (needs the git history, and the databases)
 	$(GO) test -tags compat -count 1 -v -parallel 4 -timeout 30m ./scripts/compat
+	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags compat -vet=off -count 1 -run '^TestCompat'
 
 cuts: ## 50 times: a host under 'fencepost lock' is cut off, and the next takes over
 	FENCEPOST_TEST_CUTS=50 $(GO) test -count 1 -v -run 'P7_CutOff' ./cmd/fencepost

@@ -16,7 +16,6 @@ var (
 	all      = guard.Dialects()
 	servers  = []guard.Dialect{guard.Postgres, guard.MariaDB, guard.MySQL}
 	postgres = []guard.Dialect{guard.Postgres}
-	innodb   = []guard.Dialect{guard.MariaDB, guard.MySQL}
 )
 
 // A rule is a case of one of the five rules in docs/guide/databases.md. That page's table of
