@@ -124,12 +124,15 @@ func (d Dialect) TakeoverTimeout(timeout time.Duration) (string, error) {
 	return "", fmt.Errorf("%s has no takeover timeout: it can't end another process's transaction", d)
 }
 
-// Script joins SQL of this package for the database's command line, which then stops at the first
-// error and exits with a non-zero status. PostgreSQL applies all of it or nothing.
+//go:embed schema/postgres-script.sql
+var postgresScript string
+
+// Script joins SQL of this package for the database's command line, which after an error
+// exits with a non-zero status. PostgreSQL applies all of it or nothing.
 func (d Dialect) Script(parts ...string) string {
 	text := strings.Join(parts, "")
 	if d == Postgres {
-		return "\\set ON_ERROR_STOP on\nBEGIN;\nSET LOCAL client_min_messages = warning;\n" + text + "COMMIT;\n"
+		return strings.Replace(postgresScript, "{script}", text, 1)
 	}
 	return text
 }

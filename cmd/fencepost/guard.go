@@ -56,8 +56,8 @@ are in docs/guide/databases.md.`,
 	c.Flags().StringVar(&setup.dialect, "dialect", "", "the database: postgres, mariadb, mysql or sqlite")
 	c.Flags().StringSliceVar(&setup.protect, "protect", nil, "also refuse changes of this table by transactions without the guard; table:column has a resource for each value (not sqlite)")
 	c.Flags().BoolVar(&setup.outbox, "outbox", false, "also make the tables of the Go package fencepost/guard/outbox")
-	c.Flags().DurationVar(&setup.timeout, "takeover-timeout", 0, "how long a newer token waits before it ends a former holder's session (10s in a new database; not sqlite)")
-	c.Flags().BoolVar(&setup.plain, "plain", false, "for migration tools: leave out psql's commands, BEGIN and COMMIT")
+	durationFlag(c.Flags(), &setup.timeout, "takeover-timeout", time.Second, 24*time.Hour, "how long a newer token waits before it ends a former holder's session (10s in a new database; not sqlite)")
+	c.Flags().BoolVar(&setup.plain, "plain", false, "for migration tools: leave out PostgreSQL's BEGIN and COMMIT")
 	return c
 }
 

@@ -16,7 +16,7 @@ func TestGuardSQL(t *testing.T) {
 		code         int
 		begins, part string
 	}{
-		{"--dialect postgres --protect west.orders:tenant", 0, "\\set ON_ERROR_STOP on\nBEGIN;", `protect('"west"."orders"', 'tenant')`},
+		{"--dialect postgres --protect west.orders:tenant", 0, "BEGIN;", `protect('"west"."orders"', 'tenant')`},
 		{"--dialect postgres --plain --takeover-timeout 1m", 0, "-- Refuses", "60s"},
 		{"--dialect mysql --protect orders:tenant", 0, "-- Refuses", "CONCAT('orders/', NEW.`tenant`)"},
 		// A pipeline's exit code is that of the database's command line, so that has to fail too.

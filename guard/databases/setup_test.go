@@ -17,6 +17,9 @@ func TestSetUp(t *testing.T) {
 			s := newStore(t, d)
 			t.Run("fails if it protects less", func(t *testing.T) { protectsLess(s.shop(t, "patient")) })
 			t.Run("can be repeated", func(t *testing.T) { repeated(s.shop(t, "hasty")) })
+			if d == guard.Postgres {
+				t.Run("is plain SQL to a driver", func(t *testing.T) { throughADriver(s.shop(t, "hasty")) })
+			}
 			if s.isMySQL() {
 				t.Run("the binary log replays", func(t *testing.T) { replays(s.shop(t, "hasty")) })
 			}
@@ -42,6 +45,11 @@ func protectsLess(p *shop) {
 			p.t.Errorf("%s by %q: got %v and %q, want a failure with %q", tt[0], tt[1], err, out, tt[2])
 		}
 	}
+}
+
+func throughADriver(p *shop) {
+	p.want(p.exec(p.connect("keeper"), p.dialect.Script(must(p.dialect.Protect(p.table)))), "")
+	p.want(p.exec(p.db.SQL, addToFirst), "token_required")
 }
 
 // The grants, the protection and the takeover timeout stay.
