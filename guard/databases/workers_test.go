@@ -308,8 +308,9 @@ func TestNoOlderTokenAfterANewerOne(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeoutCause(t.Context(), 15*time.Minute, errors.New("it takes too long"))
 		defer cancel()
+		const holdersQuery = "SELECT count(DISTINCT token) FROM history"
 		made := 0
-		for made < transactions() || !c.disturbed() {
+		for made < transactions() || !c.disturbed() || s.count(ctx, db, holdersQuery) < 10 {
 			c.disturb()
 			time.Sleep(time.Duration(rand.IntN(30)) * time.Millisecond)
 			made = s.count(ctx, db, "SELECT count(*) FROM history")
@@ -318,15 +319,12 @@ func TestNoOlderTokenAfterANewerOne(t *testing.T) {
 			c.end(w)
 		}
 		made = s.count(ctx, db, "SELECT count(*) FROM history")
-		holders := s.count(ctx, db, "SELECT count(DISTINCT token) FROM history")
+		holders := s.count(ctx, db, holdersQuery)
 		if n := s.count(ctx, db, backwards); n > 0 {
 			t.Errorf("%d of %d changes were made by an older token after a newer one", n, made)
 		}
 		if n := s.count(ctx, db, "SELECT entries FROM balance"); n != made {
 			t.Errorf("the balance counts %d changes, the history %d", n, made)
-		}
-		if holders < 10 {
-			t.Errorf("the lease was taken over only %d times", holders)
 		}
 		t.Logf("%d transactions by %d holders of the lease; %v", made, holders, c.faults)
 	})
