@@ -220,7 +220,7 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	}
 	h := &holding{lease: l, group: g, signals: k.signals, killAfter: k.killAfter, ask: k.ask, say: k.env.say}
 	status, lost := h.run()
-	left := h.finish()
+	left := h.finish(status.Exited() && lost == nil)
 	g.terminal.takeBack(status)
 	result := exitOf(status)
 	recording := record != nil && result == nil && lost == nil
@@ -242,6 +242,7 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	if lost != nil && (!recording || k.once.AtMostOnce) {
 		return &statusError{exitLost, lost}
 	}
+	dieOfInterrupt(status)
 	return result
 }
 

@@ -3,7 +3,9 @@ package main
 import (
 	"bytes"
 	"os"
+	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -80,6 +82,13 @@ func inBackground(f func()) {
 	unix.PthreadSigmask(unix.SIG_BLOCK, &blocked, &before)
 	defer unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil)
 	f()
+}
+
+// calledByShell says that our parent is a shell that ends its script or loop after Ctrl-C
+// only if we die of the signal.
+func calledByShell() bool {
+	program, _ := os.Readlink("/proc/" + strconv.Itoa(os.Getppid()) + "/exe")
+	return slices.Contains([]string{"bash", "zsh", "ksh93", "mksh"}, filepath.Base(program))
 }
 
 // crashSignals would end a Go program with a stack dump.

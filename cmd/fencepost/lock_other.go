@@ -22,4 +22,6 @@ func inBackground(f func()) {
 	f()
 }
 
+func calledByShell() bool { return false }
+
 func crashSignals() []os.Signal { return portableCrashSignals() }

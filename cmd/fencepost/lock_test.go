@@ -159,6 +159,10 @@ func TestExitStatusAndArguments(t *testing.T) {
 	if err := os.WriteFile(script, []byte(`echo "$0 [$1] $FENCEPOST_LEASE"; exit 5`), 0o700); err != nil {
 		t.Fatal(err)
 	}
+	crlf := filepath.Join(t.TempDir(), "crlf")
+	if err := os.WriteFile(crlf, []byte("#!/bin/sh\r\ntrue\r\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
 	t.Run("environment", func(t *testing.T) { lockEnvironment(t, c) })
 	t.Run("dot in PATH", func(t *testing.T) {
 		cmd := exec.Command(c.bin, "lock", "dot", "--endpoints", c.urls(), "--", "script")
@@ -186,6 +190,8 @@ func TestExitStatusAndArguments(t *testing.T) {
 		{name: "no permission", args: []string{"a", "--", plain}, code: 126, errs: "permission denied"},
 		{name: "no program", args: []string{"a", "--", garbage}, code: 126, errs: "exec format error"},
 		{name: "script without #!", args: []string{"a", "--", script, "two words"}, code: 5, want: []string{script + " [two words] a"}},
+		{name: "script with CRLF", args: []string{"a", "--", crlf}, code: 127, errs: `"#!/bin/sh\r"`},
+		{name: "work left running", args: []string{"a", "--", "sh", "-c", "sleep 600 &"}, errs: "that the command left running"},
 		{name: "directory", args: []string{"a", "--", "/"}, code: 126},
 		{
 			name: "arguments", args: []string{"--ttl", "5s", "a", "--", "sh", "-c", echo, "sh", "-v", "--ttl", "two words", `"quoted"`, "$HOME", "", "--", "*"},

@@ -1,12 +1,13 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -64,23 +65,29 @@ func startGroup(path string, argv, env []string) (*group, error) {
 // startProgram runs a script without "#!" with the shell, as execvp does.
 func startProgram(path string, argv []string, attr *os.ProcAttr) (*os.Process, error) {
 	p, err := os.StartProcess(path, argv, attr)
-	if errors.Is(err, syscall.ENOEXEC) && isScript(path) {
-		return os.StartProcess("/bin/sh", append([]string{"sh", "--", path}, argv[1:]...), attr)
+	if err == nil {
+		return p, nil
 	}
-	return p, err
+	line, readable := firstLine(path)
+	switch {
+	case errors.Is(err, syscall.ENOEXEC) && readable && !strings.Contains(line, "\x00"): // as shells tell text from a foreign program
+		return os.StartProcess("/bin/sh", append([]string{"sh", "--", path}, argv[1:]...), attr)
+	case errors.Is(err, syscall.ENOENT) && strings.HasPrefix(line, "#!"):
+		return nil, fmt.Errorf("%w: check the interpreter in its first line, %q", err, line)
+	}
+	return nil, err
 }
 
-// isScript tells text from a program for another machine, by the shells' rule: no NUL in the first line.
-func isScript(path string) bool {
+func firstLine(path string) (line string, readable bool) {
 	f, err := os.Open(path)
 	if err != nil {
-		return false
+		return "", false
 	}
 	defer f.Close()
 	head := make([]byte, 128)
 	n, _ := f.Read(head) // an empty file is a script, too
-	line, _, _ := bytes.Cut(head[:n], []byte("\n"))
-	return !slices.Contains(line, 0)
+	line, _, _ = strings.Cut(string(head[:n]), "\n")
+	return line, true
 }
 
 // reap waits for the command. Others that it sees are orphans from below it.

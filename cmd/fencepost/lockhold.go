@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"syscall"
 	"time"
 
@@ -177,9 +176,23 @@ func (h *holding) pollTerminal() {
 	}
 }
 
-// finish ends what the command has left behind. An error: some of it
+// settle gives what the command has left a moment to end by itself, as a tee that writes its last lines.
+func (h *holding) settle() {
+	over := time.After(min(leftGrace, h.untilAsked()))
+	for poll := time.Tick(gonePoll); !h.group.empty(); {
+		select {
+		case <-poll:
+		case <-over:
+			return
+		case <-h.lease.Lost():
+			return
+		}
+	}
+}
+
+// finish ends what the command has left behind; exited says that no signal ended it. An error: some of it
 // may still be there, and so the lease must not be released.
-func (h *holding) finish() error {
+func (h *holding) finish(exited bool) error {
 	defer func() {
 		if h.messages != nil {
 			h.messages.flush()
@@ -188,9 +201,15 @@ func (h *holding) finish() error {
 	if h.group.empty() {
 		return nil
 	}
-	left := h.group.tree.descendants()
-	if i := slices.IndexFunc(left, func(p descendant) bool { return p.daemon }); i >= 0 {
-		h.tell("stopping process %d (%q), which the command left behind: a daemon can't outlive the lease", left[i].pid, left[i].name)
+	if exited {
+		if h.settle(); h.group.empty() {
+			return nil
+		}
+		what := "processes"
+		if left := h.group.tree.descendants(); len(left) > 0 {
+			what = fmt.Sprintf("process %d (%q)", left[0].pid, left[0].name)
+		}
+		h.tell("stopping %s that the command left running: nothing may outlive lease %s", what, h.lease.Name())
 	}
 	gone := h.lease.Lost()
 	kill := time.NewTimer(leftGrace)

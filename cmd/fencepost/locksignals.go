@@ -4,13 +4,15 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 )
 
 const jobHelp = `The job is the command, in a process group of its own, and on Linux all its descendants,
 whatever group or session they make. TERM, INT and QUIT are forwarded to the job; HUP, USR1
 and USR2 to the command's group. If it is still running --kill-after after a TERM, the job
-gets KILL. When the command has ended, what it left behind gets TERM, and KILL half a second
-later, so have a service manager start daemons. The lease is released when all have ended.
+gets KILL. When the command has exited, what it left behind gets TERM after half a second,
+and KILL after another, so have a service manager start daemons. The lease is released when
+all have ended.
 
 The command can use the terminal with any redirection. It can't be suspended: after Ctrl-Z
 it goes on. A script without #! is run by /bin/sh.
@@ -47,6 +49,16 @@ func catchSignals(signals ...os.Signal) chan os.Signal {
 		}
 	}
 	return caught
+}
+
+// dieOfInterrupt ends us as INT has ended the command. A shell reports that as 130, too.
+// Other callers would see a difference, and get the exit code.
+func dieOfInterrupt(command syscall.WaitStatus) {
+	if command.Signaled() && command.Signal() == syscall.SIGINT && calledByShell() {
+		signal.Reset(syscall.SIGINT)
+		syscall.Kill(os.Getpid(), syscall.SIGINT)
+		<-time.After(time.Second) // another thread may get the signal
+	}
 }
 
 func portableCrashSignals() []os.Signal {

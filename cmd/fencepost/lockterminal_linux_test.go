@@ -129,6 +129,21 @@ func TestJobInAnInteractiveShell(t *testing.T) {
 		})
 		run("Ctrl-C arrives once "+redirection, func(t *testing.T, s *shell) { ctrlCArrivesOnce(t, s, redirection) })
 	}
+	for _, line := range []string{
+		"for i in 1 2; do fencepost lock $L -- ./work; touch next; done",
+		"bash -c 'fencepost lock $L -- ./work; touch next'",
+		"bash -c 'fencepost lock $L -- ./work >log; touch next'",
+	} {
+		run("Ctrl-C ends the caller: "+line, func(t *testing.T, s *shell) {
+			s.press(line + "\n")
+			s.see("working")
+			s.press(ctrlC)
+			s.see("<130> ")
+			if _, err := os.Stat(filepath.Join(s.dir, "next")); err == nil {
+				t.Error("the next command ran")
+			}
+		})
+	}
 	run("in the background", func(t *testing.T, s *shell) {
 		s.press("fencepost lock $L -- ./ask &\n")
 		s.see("bring it to the foreground with fg")
