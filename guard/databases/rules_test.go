@@ -16,6 +16,7 @@ var (
 	all      = guard.Dialects()
 	servers  = []guard.Dialect{guard.Postgres, guard.MariaDB, guard.MySQL}
 	postgres = []guard.Dialect{guard.Postgres}
+	innodb   = []guard.Dialect{guard.MariaDB, guard.MySQL}
 )
 
 // A rule is a case of one of the five rules in docs/guide/databases.md. That page's table of
@@ -36,6 +37,7 @@ var rules = []rule{
 	{"safe/a client that carries on writes nothing", servers, "patient", carriesOn},
 	{"safe/a protected table needs the guard in each transaction", servers, "patient", needsGuard},
 	{"safe/and in each concurrent one", servers, "patient", concurrently(needsGuard)},
+	{"safe/a failed statement leaves nothing", innodb, "patient", failedStatement},
 	{"safe/partitions", postgres, "patient", partitions},
 	{"safe/one holder's transactions take turns", all, "patient", takeTurns},
 	{"safe/concurrent transactions overlap", servers, "patient", concurrently(overlap)},
@@ -210,6 +212,27 @@ func needsGuard(p *shop) {
 		p.want(p.exec(c, "ROLLBACK"), "")
 	}
 	p.wantSum(2)
+}
+
+// The client commits after each error.
+func failedStatement(p *shop) {
+	p.create("whole@", "(n int PRIMARY KEY)")
+	p.protect("whole@", "")
+	p.protect("@", "tenant")
+	c := p.begin(p.call("whole@", 1))
+	p.want(p.exec(c, "INSERT INTO whole@ VALUES (1), (2), (1)"), "Duplicate")
+	p.want(p.exec(c, "COMMIT"), "")
+	if n := p.number(c, "SELECT count(*) FROM whole@"); n != 0 {
+		p.t.Errorf("the failed INSERT left %d rows", n)
+	}
+	p.want(p.do("@/2", 1, addToSecond), "")
+	for _, first := range []string{"SELECT 1", p.call("@/1", 1)} {
+		for _, write := range []string{"UPDATE @ SET n = 9", "INSERT INTO @ VALUES (3, 9)", "DELETE FROM @", "REPLACE INTO @ VALUES (2, 9)"} {
+			p.want(p.exec(c, "BEGIN", first, write), "token_required")
+			p.want(p.exec(c, "COMMIT"), "")
+			p.wantSum(1)
+		}
+	}
 }
 
 func partitions(p *shop) {

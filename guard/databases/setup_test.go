@@ -25,6 +25,7 @@ func TestSetUp(t *testing.T) {
 			}
 			if d == guard.MariaDB {
 				t.Run("with an Aria table", func(t *testing.T) { withAria(s.shop(t, "hasty")) })
+				t.Run("the registry grows only as documented", func(t *testing.T) { registry(s.shop(t, "hasty")) })
 			}
 			t.Run("an owner who may end no sessions", func(t *testing.T) { powerlessOwner(s.shop(t, "hasty")) })
 		})
@@ -97,15 +98,24 @@ func replays(p *shop) {
 
 // The guard uses savepoints, which a transaction lacks once it has read such a table.
 func withAria(p *shop) {
-	if n := p.number(p.observer, "SELECT count(*) FROM mysql.transaction_registry"); n != 0 {
-		p.t.Errorf("the earlier transactions left %d rows in the registry", n)
-	}
 	p.create("aria@", "(n int) ENGINE = Aria")
 	p.protect("@", "")
 	const read = "SELECT * FROM aria@"
 	c := p.begin(read, p.call("@", 1), addToFirst, addToSecond, "COMMIT", "BEGIN", p.call("@", 1), read, addToFirst, "COMMIT", "BEGIN", read)
 	p.want(p.exec(c, addToFirst), "token_required")
 	p.wantSum(3)
+}
+
+func registry(p *shop) {
+	p.want(p.exec(p.observer, "TRUNCATE mysql.transaction_registry"), "")
+	p.want(p.do("@", 1, addToFirst), "")
+	p.protect("@", "")
+	p.want(p.do("@", 1, addToFirst, addToSecond), "")
+	for table, want := range map[string]int{"mysql.transaction_registry": 1, "fencepost_transaction_ids FOR SYSTEM_TIME ALL": 0} {
+		if n := p.number(p.observer, "SELECT count(*) FROM "+table); n != want {
+			p.t.Errorf("%s has %d rows, want %d", table, n, want)
+		}
+	}
 }
 
 func powerlessOwner(p *shop) {

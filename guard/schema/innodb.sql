@@ -76,7 +76,7 @@ BEGIN
   END IF;
   INSERT INTO fencepost_holders VALUES (the_resource, the_slot, CONNECTION_ID(), NULL, the_lease, the_token, 1)
     ON DUPLICATE KEY UPDATE connection_id = CONNECTION_ID(), lease = the_lease, token = the_token, version = version + 1;
-  CALL fencepost_transaction(this_transaction); -- it has an id only after its first write
+  CALL fencepost_transaction(TRUE, this_transaction); -- it has an id only after its first write
   UPDATE fencepost_holders SET transaction_id = this_transaction WHERE resource = the_resource AND slot = the_slot;
   IF the_slot = 0 THEN
     CALL fencepost_raise(the_resource, the_lease, the_token);
@@ -214,7 +214,7 @@ BEGIN
   DECLARE this_transaction varchar(64);
   DECLARE guarded int;
   DECLARE the_slot int DEFAULT 1 + CONNECTION_ID() % 256;
-  CALL fencepost_transaction(this_transaction);
+  CALL fencepost_transaction(FALSE, this_transaction);
   SELECT count(*) INTO guarded FROM fencepost_holders
     WHERE resource = the_resource AND slot = 0 AND connection_id = CONNECTION_ID() AND transaction_id = this_transaction {share};
   IF NOT guarded THEN
@@ -231,7 +231,7 @@ CREATE OR REPLACE PROCEDURE fencepost_check_table(the_table varchar(64), the_col
 BEGIN
   DECLARE this_transaction varchar(64);
   START TRANSACTION;
-  CALL fencepost_transaction(this_transaction);
+  CALL fencepost_transaction(TRUE, this_transaction);
   COMMIT AND NO CHAIN NO RELEASE;
   IF this_transaction IS NULL THEN
     CALL fencepost_fail('45000', 'protecting a table needs performance_schema with transaction events, and SELECT on it');

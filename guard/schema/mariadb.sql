@@ -6,20 +6,22 @@ CREATE TABLE IF NOT EXISTS fencepost_transaction_ids (
   PERIOD FOR SYSTEM_TIME (began, ended)
 ) ENGINE = InnoDB WITH SYSTEM VERSIONING //
 
--- Identifies the current transaction.
-CREATE OR REPLACE PROCEDURE fencepost_transaction(OUT id varchar(64))
+-- Identifies the current transaction. Triggers must not undo: after a rollback to a savepoint,
+-- InnoDB keeps what the statement has written so far, even if it fails.
+CREATE OR REPLACE PROCEDURE fencepost_transaction(can_undo bool, OUT id varchar(64))
 BEGIN
   DECLARE this_row bigint unsigned DEFAULT CONNECTION_ID();
-  DECLARE can_undo bool DEFAULT TRUE;
   DECLARE CONTINUE HANDLER FOR 1178 SET can_undo = FALSE; -- the transaction has used an Aria table
-  SAVEPOINT fencepost_transaction;
+  IF can_undo THEN
+    SAVEPOINT fencepost_transaction;
+  END IF;
   INSERT INTO fencepost_transaction_ids (connection_id) VALUES (this_row);
   SELECT began INTO id FROM fencepost_transaction_ids WHERE connection_id = this_row AND ended = 18446744073709551615 FOR UPDATE;
   IF can_undo THEN -- which keeps mysql.transaction_registry from growing
     ROLLBACK TO SAVEPOINT fencepost_transaction;
     RELEASE SAVEPOINT fencepost_transaction;
   ELSE
-    DELETE FROM fencepost_transaction_ids WHERE connection_id = this_row;
+    DELETE FROM fencepost_transaction_ids WHERE connection_id = this_row AND ended = 18446744073709551615;
   END IF;
 END //
 

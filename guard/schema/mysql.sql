@@ -1,5 +1,5 @@
 -- Identifies the current transaction; NULL if performance_schema does not tell.
-CREATE OR REPLACE PROCEDURE fencepost_transaction(OUT id varchar(64))
+CREATE OR REPLACE PROCEDURE fencepost_transaction(can_undo bool, OUT id varchar(64))
 BEGIN
   DECLARE EXIT HANDLER FOR 1142, 3182 SET id = NULL;
   SELECT max(CONCAT(event_id, '@', IFNULL(timer_start, ''))) INTO id FROM performance_schema.events_transactions_current
