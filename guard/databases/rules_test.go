@@ -40,6 +40,7 @@ var rules = []rule{
 	{"safe/a failed statement leaves nothing", innodb, "patient", failedStatement},
 	{"safe/partitions", postgres, "patient", partitions},
 	{"safe/one holder's transactions take turns", all, "patient", takeTurns},
+	{"safe/and see each other", servers, "patient", seeEachOther},
 	{"safe/concurrent transactions overlap", servers, "patient", concurrently(overlap)},
 
 	{"live/idle", servers, "hasty", paused(idle)},
@@ -269,6 +270,30 @@ func takeTurns(p *shop) {
 	p.want(p.exec(first, "COMMIT"), "")
 	p.want(<-guarded, "")
 	p.want(p.exec(second, "COMMIT"), "")
+}
+
+// The second transaction inserts a row unless it sees that of the first.
+func seeEachOther(p *shop) {
+	if p.dialect == guard.Postgres && p.level == "repeatable_read" {
+		p.t.Skip("a known limit: the snapshot is older than the wait")
+	}
+	p.want(p.do("@", 1), "")
+	first, second := p.begin(p.call("@", 1)), p.begin()
+	p.want(p.exec(first, "SELECT sum(n) FROM @", "INSERT INTO @ VALUES (3, 1)"), "")
+	guarded := p.waiting(second, p.call("@", 1))
+	p.want(p.exec(first, "COMMIT"), "")
+	seen, err := 0, <-guarded
+	if err == nil {
+		err = second.QueryRowContext(p.ctx, p.sql("SELECT sum(n) FROM @")).Scan(&seen)
+	}
+	if err == nil && seen == 0 {
+		err = p.exec(second, "INSERT INTO @ VALUES (4, 1)", "COMMIT")
+	}
+	if !retryable(err) {
+		p.want(err, "")
+	}
+	p.want(p.exec(second, "ROLLBACK"), "")
+	p.wantSum(1)
 }
 
 func overlap(p *shop) {

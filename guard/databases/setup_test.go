@@ -17,10 +17,16 @@ func TestSetUp(t *testing.T) {
 			s := newStore(t, d)
 			t.Run("fails if it protects less", func(t *testing.T) { protectsLess(s.shop(t, "patient")) })
 			t.Run("can be repeated", func(t *testing.T) { repeated(s.shop(t, "hasty")) })
+			t.Run("from a table to its rows", func(t *testing.T) { toRows(s.shop(t, "patient")) })
 			if d == guard.Postgres {
+				t.Run("namesakes in other schemas", func(t *testing.T) { namesakes(s.shop(t, "patient")) })
+				t.Run("indirect writers", func(t *testing.T) { indirectWriters(s.shop(t, "patient")) })
+				t.Run("default privileges", func(t *testing.T) { defaultPrivileges(t, s) })
+				t.Run("detached and attached", func(t *testing.T) { detached(s.shop(t, "patient")) })
 				t.Run("is plain SQL to a driver", func(t *testing.T) { throughADriver(s.shop(t, "hasty")) })
 			}
 			if s.isMySQL() {
+				t.Run("swapped tables", func(t *testing.T) { swapped(s.shop(t, "patient")) })
 				t.Run("the binary log replays", func(t *testing.T) { replays(s.shop(t, "hasty")) })
 			}
 			if d == guard.MariaDB {
@@ -42,9 +48,7 @@ func protectsLess(p *shop) {
 		bad = append(bad, [3]string{"heap@", "", "InnoDB"}, [3]string{"child@", "", "cascading"})
 	}
 	for _, tt := range bad {
-		if out, err := p.tryProtect(tt[0], tt[1]); err == nil || !strings.Contains(out, tt[2]) {
-			p.t.Errorf("%s by %q: got %v and %q, want a failure with %q", tt[0], tt[1], err, out, tt[2])
-		}
+		p.wantNoProtection(tt[0], tt[1], tt[2])
 	}
 }
 

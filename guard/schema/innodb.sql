@@ -248,6 +248,13 @@ BEGIN
   ELSEIF EXISTS (SELECT 1 FROM information_schema.triggers WHERE event_object_schema = DATABASE() AND event_object_table = the_table
       AND trigger_name = CONCAT(the_table, '_guarded_delete') AND INSTR(action_statement, 'OLD.') AND NOT INSTR(action_statement, CONCAT('OLD.`', IFNULL(the_column, ''), '`'))) THEN
     CALL fencepost_fail('45000', CONCAT(the_table, ' is already protected by another column: drop its triggers and delete its watermarks first'));
+  ELSEIF EXISTS (SELECT 1 FROM information_schema.triggers WHERE trigger_schema = DATABASE() AND event_object_table <> the_table
+      AND trigger_name IN (CONCAT(the_table, '_guarded_insert'), CONCAT(the_table, '_guarded_update'), CONCAT(the_table, '_guarded_delete'))) THEN
+    CALL fencepost_fail('45000', CONCAT('a renamed table kept its triggers: first drop ', the_table, '_guarded_insert, _update and _delete'));
+  ELSEIF the_column IS NOT NULL AND EXISTS (SELECT 1 FROM fencepost_watermarks WHERE resource = the_table)
+      AND NOT EXISTS (SELECT 1 FROM information_schema.triggers WHERE event_object_schema = DATABASE() AND event_object_table = the_table
+        AND trigger_name = CONCAT(the_table, '_guarded_delete') AND INSTR(action_statement, 'OLD.')) THEN
+    CALL fencepost_fail('45000', CONCAT(the_table, ' has a watermark as a whole: stop its holders, then delete it from fencepost_watermarks'));
   END IF;
 END //
 

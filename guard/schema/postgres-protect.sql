@@ -32,17 +32,27 @@ BEGIN
     CREATE OR REPLACE FUNCTION %1$s.fencepost_guard(resource text, lease text, token bigint) RETURNS void
       LANGUAGE sql AS 'SELECT fencepost.guard($1, $2, $3, false)';
     CREATE OR REPLACE FUNCTION %1$s.fencepost_guard_concurrent(resource text, lease text, token bigint) RETURNS void
-      LANGUAGE sql AS 'SELECT fencepost.guard($1, $2, $3, true)'$f$, namespace);
+      LANGUAGE sql AS 'SELECT fencepost.guard($1, $2, $3, true)';
+    GRANT EXECUTE ON FUNCTION %1$s.fencepost_guard(text, text, bigint), %1$s.fencepost_guard_concurrent(text, text, bigint) TO PUBLIC$f$, namespace);
 END $$;
 
 -- Carries the watermarks of another name over to a resource, and to its rows if by_row.
-CREATE OR REPLACE FUNCTION fencepost.inherit(id text, alias text, by_row boolean) RETURNS void
+-- If unsure, the name may have meant another table.
+CREATE OR REPLACE FUNCTION fencepost.inherit(id text, alias text, by_row boolean, unsure boolean) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-  old fencepost.watermarks;
+  old  fencepost.watermarks;
+  heir text;
 BEGIN
   FOR old IN SELECT * FROM fencepost.watermarks WHERE alias <> id AND (resource = alias OR by_row AND starts_with(resource, alias || '/')) FOR UPDATE LOOP
-    INSERT INTO fencepost.watermarks AS w VALUES (id || substr(old.resource, length(alias) + 1), old.lease, old.token, 0)
+    heir := id || substr(old.resource, length(alias) + 1);
+    IF unsure THEN
+      UPDATE fencepost.watermarks SET token = old.token WHERE resource = heir AND lease = old.lease AND token < old.token;
+      INSERT INTO fencepost.inherited SELECT heir, old.lease, old.token WHERE NOT EXISTS (SELECT FROM fencepost.watermarks WHERE resource = heir)
+        ON CONFLICT (resource) DO UPDATE SET lease = old.lease, token = old.token;
+      CONTINUE;
+    END IF;
+    INSERT INTO fencepost.watermarks AS w VALUES (heir, old.lease, old.token, 0)
       ON CONFLICT (resource) DO UPDATE SET token = greatest(w.token, old.token) WHERE w.lease = old.lease;
     IF NOT FOUND THEN
       RAISE EXCEPTION '% and % are one resource, but belong to different leases', id, old.resource
@@ -76,6 +86,11 @@ BEGIN
       USING HINT = 'To change that, drop its triggers fencepost_guarded and fencepost_guarded_row, and delete its watermarks.';
   END IF;
   target := coalesce(known.relation, target);
+  -- A detached partition has lost its parent's row trigger, and becomes a resource of its own.
+  IF (SELECT bool_and(g.tgrelid <> target) FROM fencepost.tables t JOIN pg_trigger g ON g.tgrelid = t.relation
+      WHERE t.resource = known.resource AND g.tgname = 'fencepost_guarded_row') THEN
+    known.resource := NULL;
+  END IF;
   id := coalesce(known.resource, id, (
     SELECT choice FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,
       unnest(ARRAY[CASE n.nspname WHEN 'public' THEN c.relname::text END, n.nspname || '.' || c.relname]) WITH ORDINALITY u (choice, rank)
@@ -96,9 +111,19 @@ BEGIN
       EXECUTE format('CREATE OR REPLACE TRIGGER fencepost_guarded_row AFTER INSERT OR UPDATE OR DELETE ON %s FOR EACH ROW %s', member.relation, call);
     END IF;
     CONTINUE WHEN (member.resource, member.by_column) IS NOT DISTINCT FROM (id, the_column);
-    PERFORM fencepost.inherit(id, alias, the_column IS NOT NULL)
+    PERFORM fencepost.inherit(id, alias, the_column IS NOT NULL, alias IS DISTINCT FROM member.resource AND EXISTS (
+        SELECT FROM pg_class WHERE relname = alias AND relkind IN ('r', 'p', 'f') AND relnamespace <> member.relnamespace))
       FROM unnest(ARRAY[member.relname::text, member.nspname || '.' || member.relname, member.resource]) alias
       WHERE NOT EXISTS (SELECT FROM fencepost.tables t JOIN pg_class c ON c.oid = t.relation WHERE t.resource = alias AND c.relnamespace <> member.relnamespace);
+    IF the_column IS NOT NULL AND EXISTS (SELECT FROM (SELECT resource FROM fencepost.watermarks UNION ALL SELECT resource FROM fencepost.inherited) w
+        WHERE w.resource = member.resource AND member.by_column IS NULL OR w.resource = id AND known.by_column IS NULL) THEN
+      RAISE EXCEPTION '% has a watermark as a whole, which its rows would forget', member.relation
+        USING HINT = 'Stop its holders, delete that from fencepost.watermarks (and fencepost.inherited), and run this again.';
+    END IF;
+    -- From now on, fencepost.resolve gives its unprotected namesakes resources of their own.
+    PERFORM fencepost.inherit(n.nspname || '.' || id, id, the_column IS NOT NULL, true) FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+      WHERE member.relation = target AND c.relname = id AND c.relkind IN ('r', 'p', 'f') AND n.nspname NOT IN ('public', member.nspname)
+        AND NOT EXISTS (SELECT FROM fencepost.tables WHERE relation = c.oid);
     INSERT INTO fencepost.tables VALUES (member.relation, id, the_column) ON CONFLICT (relation) DO UPDATE SET resource = id, by_column = the_column;
     UPDATE fencepost.sessions SET called = NULL WHERE split_part(called, '/', 1) IN (member.relname::text, member.nspname || '.' || member.relname);
   END LOOP;
@@ -125,7 +150,7 @@ BEGIN
           AND NOT EXISTS (SELECT FROM fencepost.tables)) found
   LOOP
     PERFORM fencepost.protect(old.relation, NULL, CASE WHEN NOT old.shared THEN old.resource END);
-    PERFORM fencepost.inherit(resource, old.resource, false) FROM fencepost.tables WHERE relation = old.relation;
+    PERFORM fencepost.inherit(resource, old.resource, false, false) FROM fencepost.tables WHERE relation = old.relation;
   END LOOP;
   -- Triggers that users wrote for that version call its function.
   FOR old IN SELECT p.oid::regproc AS name, g.prosrc FROM pg_proc p, pg_proc g WHERE p.proname = 'fencepost_guarded' AND g.oid = 'fencepost.guarded'::regproc LOOP

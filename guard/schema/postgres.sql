@@ -38,15 +38,34 @@ CREATE TABLE IF NOT EXISTS fencepost.tables (
   resource  text     NOT NULL,
   by_column name
 );
-GRANT SELECT ON fencepost.watermarks, fencepost.sessions, fencepost.tables TO PUBLIC;
+
+-- The watermark of a name that tables of several schemas had in common. Nobody knows whose it
+-- was, so it binds only its own lease, and only until the resource has a watermark.
+CREATE TABLE IF NOT EXISTS fencepost.inherited (
+  resource text   PRIMARY KEY,
+  lease    text   NOT NULL,
+  token    bigint NOT NULL
+);
+GRANT SELECT ON fencepost.watermarks, fencepost.sessions, fencepost.tables, fencepost.inherited TO PUBLIC;
 
 -- A successor that has to wait or retry announces here which token it replaces, so that a busy
 -- former holder starts no more transactions. Only a sequence survives a rollback.
 -- The upper half is a hash of the token, the lower half the second at which the notice expires.
 CREATE SEQUENCE IF NOT EXISTS fencepost.replaced MINVALUE -9223372036854775808;
 
-DO $$ BEGIN
+DO $$
+DECLARE
+  undo text;
+BEGIN
   IF to_regtype('fencepost.caller') IS NULL THEN
+    -- Default privileges may have made the new tables writable.
+    FOR undo IN SELECT format('REVOKE %s ON fencepost.%I FROM %s', a.privilege_type, c.relname, coalesce(nullif(a.grantee, 0)::regrole::text, 'PUBLIC'))
+      FROM pg_class c, aclexplode(c.relacl) a
+      WHERE c.relnamespace = 'fencepost'::regnamespace AND a.grantee <> c.relowner AND a.privilege_type <> 'SELECT'
+        AND (c.relname IN ('sessions', 'tables', 'inherited', 'replaced') OR c.relname = 'watermarks' AND NOT EXISTS (SELECT FROM fencepost.watermarks))
+    LOOP
+      EXECUTE undo;
+    END LOOP;
     -- A SECURITY DEFINER function can't see who called it, but its argument is checked before it starts.
     CREATE DOMAIN fencepost.caller AS name CHECK (VALUE = current_user);
     CREATE FUNCTION fencepost.takeover_timeout() RETURNS interval LANGUAGE sql STABLE AS 'SELECT interval ''10s''';
@@ -61,7 +80,7 @@ DECLARE
   tail text := substr(called, length(head) + 1);
   hit  record;
 BEGIN
-  SELECT t.resource, t.by_column, n.nspname = ANY (schemas) OR head <> c.relname AS certain,
+  SELECT t.resource, t.by_column, c.relnamespace, n.nspname, n.nspname = ANY (schemas) OR head <> c.relname AS certain,
          count(t.resource) OVER () AS candidates INTO hit
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     LEFT JOIN LATERAL (SELECT * FROM fencepost.tables t WHERE t.relation = c.oid
@@ -69,14 +88,39 @@ BEGIN
     WHERE c.relname = regexp_replace(head, '^.*\.', '')::name AND c.relkind IN ('r', 'p', 'f')
       AND head IN (c.relname::text, n.nspname || '.' || c.relname) AND (t.resource IS NOT NULL OR n.nspname = ANY (schemas))
     ORDER BY array_position(schemas, n.nspname) LIMIT 1;
-  IF hit.resource IS NULL OR tail <> '' AND hit.by_column IS NULL
-     OR NOT hit.certain AND EXISTS (SELECT FROM fencepost.tables t WHERE t.resource = head) THEN
+  IF hit.resource IS NULL OR tail <> '' AND hit.by_column IS NULL THEN
+    IF hit.certain AND hit.nspname <> 'public' AND strpos(head, '.') = 0 AND (
+      SELECT bool_and(c.relnamespace <> hit.relnamespace) FROM fencepost.tables t JOIN pg_class c ON c.oid = t.relation
+        WHERE t.resource = head AND (tail = '' OR t.by_column IS NOT NULL)) THEN
+      RETURN hit.nspname || '.' || called; -- the short name is the resource of another schema's table
+    END IF;
+    RETURN called;
+  ELSIF NOT hit.certain AND EXISTS (SELECT FROM fencepost.tables t WHERE t.resource = head) THEN
     RETURN called;
   ELSIF NOT hit.certain AND hit.candidates > 1 THEN
     RAISE EXCEPTION 'several protected tables are named %: write schema.%', head, called USING ERRCODE = 'ambiguous_alias';
   END IF;
   RETURN hit.resource || tail;
 END $$;
+
+CREATE OR REPLACE FUNCTION fencepost.may_write(who name, relation oid) RETURNS boolean
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
+  SELECT has_any_column_privilege(who, relation, 'INSERT, UPDATE') OR has_table_privilege(who, relation, 'DELETE, TRUNCATE')
+$$;
+
+-- The views that pass writes on to these tables with their owner's privileges. A view of several
+-- tables does not count: it may only read ours.
+CREATE OR REPLACE FUNCTION fencepost.writing_views(tables oid[]) RETURNS SETOF oid
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
+  WITH RECURSIVE up (relation) AS (
+    SELECT unnest(tables) UNION
+    SELECT v.oid FROM up JOIN pg_depend d ON d.refclassid = 'pg_class'::regclass AND d.refobjid = up.relation AND d.classid = 'pg_rewrite'::regclass
+      JOIN pg_rewrite r ON r.oid = d.objid JOIN pg_class v ON v.oid = r.ev_class
+      WHERE v.relkind = 'v' AND fencepost.may_write(pg_get_userbyid(v.relowner), up.relation) AND pg_relation_is_updatable(v.oid, true) <> 0
+        AND NOT EXISTS (SELECT FROM pg_options_to_table(v.reloptions) WHERE CASE option_name WHEN 'security_invoker' THEN option_value::boolean END)
+        AND NOT EXISTS (SELECT FROM pg_depend o WHERE (o.classid, o.objid, o.refclassid) = (d.classid, d.objid, d.refclassid) AND o.refobjid NOT IN (v.oid, up.relation)))
+  SELECT relation FROM up WHERE relation <> ALL (tables)
+$$;
 
 -- Refuses a role that may not write the resource's tables. If its name is that of no table,
 -- the role must be able to write or create some table.
@@ -97,10 +141,13 @@ BEGIN
   END IF;
   IF NOT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
        WHERE (c.oid = ANY (tables) OR tables IS NULL AND c.relkind IN ('r', 'p', 'f', 'v') AND n.nspname !~ '^(pg_|information_schema$)')
-         AND (has_any_column_privilege(caller, c.oid, 'INSERT, UPDATE') OR has_table_privilege(caller, c.oid, 'DELETE, TRUNCATE')))
+         AND fencepost.may_write(caller, c.oid))
      AND NOT EXISTS (SELECT FROM pg_namespace n WHERE tables IS NULL AND n.nspname !~ '^pg_'
        AND has_schema_privilege(caller, n.oid, 'CREATE') AND NOT has_schema_privilege('public', n.oid, 'CREATE')) THEN
-    RAISE EXCEPTION 'permission denied: role % may not write %, so it may not guard it', caller, id USING ERRCODE = 'insufficient_privilege';
+    IF NOT EXISTS (SELECT FROM fencepost.writing_views(tables) v WHERE fencepost.may_write(caller, v)) THEN
+      RAISE EXCEPTION 'permission denied: role % may not write %, so it may not guard it', caller, id USING ERRCODE = 'insufficient_privilege',
+        HINT = format('If it writes through a SECURITY DEFINER function, call the guard in there. Or let it move every watermark: GRANT UPDATE ON fencepost.watermarks TO %I', caller);
+    END IF;
   END IF;
 END $$;
 
@@ -122,6 +169,9 @@ LANGUAGE plpgsql SET lock_timeout = 0 AS $$
 BEGIN
   PERFORM set_config('lock_timeout', wait_ms::text, true);
   INSERT INTO fencepost.watermarks VALUES (id, new_lease, new_token, txid_current()) ON CONFLICT DO NOTHING;
+  IF FOUND THEN
+    DELETE FROM fencepost.inherited WHERE resource = id;
+  END IF;
   PERFORM FROM fencepost.watermarks WHERE resource = id AND lease = new_lease AND token < new_token FOR UPDATE;
   IF FOUND THEN
     DELETE FROM fencepost.sessions WHERE resource = id;
@@ -230,6 +280,9 @@ BEGIN
 
   IF NOT known THEN
     SELECT * INTO mark FROM fencepost.watermarks WHERE resource = id;
+    IF NOT FOUND THEN
+      PERFORM fencepost.admit((id, lease, token, 0), the_lease, the_token) FROM fencepost.inherited WHERE resource = id AND lease = the_lease;
+    END IF;
     PERFORM fencepost.admit(mark, the_lease, the_token);
     IF mark.token IS DISTINCT FROM the_token THEN
       done := fencepost.evict(id, the_lease, the_token, overdue);
