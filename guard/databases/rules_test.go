@@ -16,6 +16,7 @@ var (
 	all      = guard.Dialects()
 	servers  = []guard.Dialect{guard.Postgres, guard.MariaDB, guard.MySQL}
 	postgres = []guard.Dialect{guard.Postgres}
+	innodb   = []guard.Dialect{guard.MariaDB, guard.MySQL}
 )
 
 // A rule is a case of one of the five rules in docs/guide/databases.md. That page's table of
@@ -36,8 +37,10 @@ var rules = []rule{
 	{"safe/a client that carries on writes nothing", servers, "patient", carriesOn},
 	{"safe/a protected table needs the guard in each transaction", servers, "patient", needsGuard},
 	{"safe/and in each concurrent one", servers, "patient", concurrently(needsGuard)},
+	{"safe/a failed statement leaves nothing", innodb, "patient", failedStatement},
 	{"safe/partitions", postgres, "patient", partitions},
 	{"safe/one holder's transactions take turns", all, "patient", takeTurns},
+	{"safe/and see each other", servers, "patient", seeEachOther},
 	{"safe/concurrent transactions overlap", servers, "patient", concurrently(overlap)},
 
 	{"live/idle", servers, "hasty", paused(idle)},
@@ -212,6 +215,27 @@ func needsGuard(p *shop) {
 	p.wantSum(2)
 }
 
+// The client commits after each error.
+func failedStatement(p *shop) {
+	p.create("whole@", "(n int PRIMARY KEY)")
+	p.protect("whole@", "")
+	p.protect("@", "tenant")
+	c := p.begin(p.call("whole@", 1))
+	p.want(p.exec(c, "INSERT INTO whole@ VALUES (1), (2), (1)"), "Duplicate")
+	p.want(p.exec(c, "COMMIT"), "")
+	if n := p.number(c, "SELECT count(*) FROM whole@"); n != 0 {
+		p.t.Errorf("the failed INSERT left %d rows", n)
+	}
+	p.want(p.do("@/2", 1, addToSecond), "")
+	for _, first := range []string{"SELECT 1", p.call("@/1", 1)} {
+		for _, write := range []string{"UPDATE @ SET n = 9", "INSERT INTO @ VALUES (3, 9)", "DELETE FROM @", "REPLACE INTO @ VALUES (2, 9)"} {
+			p.want(p.exec(c, "BEGIN", first, write), "token_required")
+			p.want(p.exec(c, "COMMIT"), "")
+			p.wantSum(1)
+		}
+	}
+}
+
 func partitions(p *shop) {
 	p.create("ev@", "(tenant int, n int) PARTITION BY LIST (tenant)")
 	p.create("ev@_1", "PARTITION OF ev@ FOR VALUES IN (1)")
@@ -246,6 +270,30 @@ func takeTurns(p *shop) {
 	p.want(p.exec(first, "COMMIT"), "")
 	p.want(<-guarded, "")
 	p.want(p.exec(second, "COMMIT"), "")
+}
+
+// The second transaction inserts a row unless it sees that of the first.
+func seeEachOther(p *shop) {
+	if p.dialect == guard.Postgres && p.level == "repeatable_read" {
+		p.t.Skip("a known limit: the snapshot is older than the wait")
+	}
+	p.want(p.do("@", 1), "")
+	first, second := p.begin(p.call("@", 1)), p.begin()
+	p.want(p.exec(first, "SELECT sum(n) FROM @", "INSERT INTO @ VALUES (3, 1)"), "")
+	guarded := p.waiting(second, p.call("@", 1))
+	p.want(p.exec(first, "COMMIT"), "")
+	seen, err := 0, <-guarded
+	if err == nil {
+		err = second.QueryRowContext(p.ctx, p.sql("SELECT sum(n) FROM @")).Scan(&seen)
+	}
+	if err == nil && seen == 0 {
+		err = p.exec(second, "INSERT INTO @ VALUES (4, 1)", "COMMIT")
+	}
+	if !retryable(err) {
+		p.want(err, "")
+	}
+	p.want(p.exec(second, "ROLLBACK"), "")
+	p.wantSum(1)
 }
 
 func overlap(p *shop) {

@@ -17,14 +17,21 @@ func TestSetUp(t *testing.T) {
 			s := newStore(t, d)
 			t.Run("fails if it protects less", func(t *testing.T) { protectsLess(s.shop(t, "patient")) })
 			t.Run("can be repeated", func(t *testing.T) { repeated(s.shop(t, "hasty")) })
+			t.Run("from a table to its rows", func(t *testing.T) { toRows(s.shop(t, "patient")) })
 			if d == guard.Postgres {
+				t.Run("namesakes in other schemas", func(t *testing.T) { namesakes(s.shop(t, "patient")) })
+				t.Run("indirect writers", func(t *testing.T) { indirectWriters(s.shop(t, "patient")) })
+				t.Run("default privileges", func(t *testing.T) { defaultPrivileges(t, s) })
+				t.Run("detached and attached", func(t *testing.T) { detached(s.shop(t, "patient")) })
 				t.Run("is plain SQL to a driver", func(t *testing.T) { throughADriver(s.shop(t, "hasty")) })
 			}
 			if s.isMySQL() {
+				t.Run("swapped tables", func(t *testing.T) { swapped(s.shop(t, "patient")) })
 				t.Run("the binary log replays", func(t *testing.T) { replays(s.shop(t, "hasty")) })
 			}
 			if d == guard.MariaDB {
 				t.Run("with an Aria table", func(t *testing.T) { withAria(s.shop(t, "hasty")) })
+				t.Run("the registry grows only as documented", func(t *testing.T) { registry(s.shop(t, "hasty")) })
 			}
 			t.Run("an owner who may end no sessions", func(t *testing.T) { powerlessOwner(s.shop(t, "hasty")) })
 		})
@@ -41,9 +48,7 @@ func protectsLess(p *shop) {
 		bad = append(bad, [3]string{"heap@", "", "InnoDB"}, [3]string{"child@", "", "cascading"})
 	}
 	for _, tt := range bad {
-		if out, err := p.tryProtect(tt[0], tt[1]); err == nil || !strings.Contains(out, tt[2]) {
-			p.t.Errorf("%s by %q: got %v and %q, want a failure with %q", tt[0], tt[1], err, out, tt[2])
-		}
+		p.wantNoProtection(tt[0], tt[1], tt[2])
 	}
 }
 
@@ -97,15 +102,24 @@ func replays(p *shop) {
 
 // The guard uses savepoints, which a transaction lacks once it has read such a table.
 func withAria(p *shop) {
-	if n := p.number(p.observer, "SELECT count(*) FROM mysql.transaction_registry"); n != 0 {
-		p.t.Errorf("the earlier transactions left %d rows in the registry", n)
-	}
 	p.create("aria@", "(n int) ENGINE = Aria")
 	p.protect("@", "")
 	const read = "SELECT * FROM aria@"
 	c := p.begin(read, p.call("@", 1), addToFirst, addToSecond, "COMMIT", "BEGIN", p.call("@", 1), read, addToFirst, "COMMIT", "BEGIN", read)
 	p.want(p.exec(c, addToFirst), "token_required")
 	p.wantSum(3)
+}
+
+func registry(p *shop) {
+	p.want(p.exec(p.observer, "TRUNCATE mysql.transaction_registry"), "")
+	p.want(p.do("@", 1, addToFirst), "")
+	p.protect("@", "")
+	p.want(p.do("@", 1, addToFirst, addToSecond), "")
+	for table, want := range map[string]int{"mysql.transaction_registry": 1, "fencepost_transaction_ids FOR SYSTEM_TIME ALL": 0} {
+		if n := p.number(p.observer, "SELECT count(*) FROM "+table); n != want {
+			p.t.Errorf("%s has %d rows, want %d", table, n, want)
+		}
+	}
 }
 
 func powerlessOwner(p *shop) {

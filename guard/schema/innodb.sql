@@ -76,7 +76,7 @@ BEGIN
   END IF;
   INSERT INTO fencepost_holders VALUES (the_resource, the_slot, CONNECTION_ID(), NULL, the_lease, the_token, 1)
     ON DUPLICATE KEY UPDATE connection_id = CONNECTION_ID(), lease = the_lease, token = the_token, version = version + 1;
-  CALL fencepost_transaction(this_transaction); -- it has an id only after its first write
+  CALL fencepost_transaction(TRUE, this_transaction); -- it has an id only after its first write
   UPDATE fencepost_holders SET transaction_id = this_transaction WHERE resource = the_resource AND slot = the_slot;
   IF the_slot = 0 THEN
     CALL fencepost_raise(the_resource, the_lease, the_token);
@@ -214,7 +214,7 @@ BEGIN
   DECLARE this_transaction varchar(64);
   DECLARE guarded int;
   DECLARE the_slot int DEFAULT 1 + CONNECTION_ID() % 256;
-  CALL fencepost_transaction(this_transaction);
+  CALL fencepost_transaction(FALSE, this_transaction);
   SELECT count(*) INTO guarded FROM fencepost_holders
     WHERE resource = the_resource AND slot = 0 AND connection_id = CONNECTION_ID() AND transaction_id = this_transaction {share};
   IF NOT guarded THEN
@@ -231,7 +231,7 @@ CREATE OR REPLACE PROCEDURE fencepost_check_table(the_table varchar(64), the_col
 BEGIN
   DECLARE this_transaction varchar(64);
   START TRANSACTION;
-  CALL fencepost_transaction(this_transaction);
+  CALL fencepost_transaction(TRUE, this_transaction);
   COMMIT AND NO CHAIN NO RELEASE;
   IF this_transaction IS NULL THEN
     CALL fencepost_fail('45000', 'protecting a table needs performance_schema with transaction events, and SELECT on it');
@@ -248,6 +248,13 @@ BEGIN
   ELSEIF EXISTS (SELECT 1 FROM information_schema.triggers WHERE event_object_schema = DATABASE() AND event_object_table = the_table
       AND trigger_name = CONCAT(the_table, '_guarded_delete') AND INSTR(action_statement, 'OLD.') AND NOT INSTR(action_statement, CONCAT('OLD.`', IFNULL(the_column, ''), '`'))) THEN
     CALL fencepost_fail('45000', CONCAT(the_table, ' is already protected by another column: drop its triggers and delete its watermarks first'));
+  ELSEIF EXISTS (SELECT 1 FROM information_schema.triggers WHERE trigger_schema = DATABASE() AND event_object_table <> the_table
+      AND trigger_name IN (CONCAT(the_table, '_guarded_insert'), CONCAT(the_table, '_guarded_update'), CONCAT(the_table, '_guarded_delete'))) THEN
+    CALL fencepost_fail('45000', CONCAT('a renamed table kept its triggers: first drop ', the_table, '_guarded_insert, _update and _delete'));
+  ELSEIF the_column IS NOT NULL AND EXISTS (SELECT 1 FROM fencepost_watermarks WHERE resource = the_table)
+      AND NOT EXISTS (SELECT 1 FROM information_schema.triggers WHERE event_object_schema = DATABASE() AND event_object_table = the_table
+        AND trigger_name = CONCAT(the_table, '_guarded_delete') AND INSTR(action_statement, 'OLD.')) THEN
+    CALL fencepost_fail('45000', CONCAT(the_table, ' has a watermark as a whole: stop its holders, then delete it from fencepost_watermarks'));
   END IF;
 END //
 
