@@ -42,12 +42,14 @@ type detourCluster struct {
 	leaderRefuses      atomic.Bool // connections of the node that is cut off
 }
 
+func (c *detourCluster) PeerURLs() []string { return []string{c.head.url, c.peer.url, c.cutOff.url} }
+
 func newDetourCluster(t *testing.T) *detourCluster {
 	t.Parallel()
 	c := &detourCluster{}
 	start := func(name string, nodes http.RoundTripper) *detourNode {
 		n := &detourNode{memory: newMemory(name), before: func(*http.Request) {}}
-		h := New(n, Options{Nodes: nodes, Peers: func() []string { return []string{c.head.url, c.peer.url, c.cutOff.url} }})
+		h := New(n, Options{Nodes: nodes, Peers: c})
 		t.Cleanup(h.Close)
 		n.url, _ = serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasSuffix(r.URL.Path, "/acquire") {

@@ -183,7 +183,7 @@ func serveNode(ctx context.Context, listen string, cfg cluster.Config, opts http
 // serverOf is the API of a node, and what serves it.
 func serverOf(node *cluster.Node, cfg cluster.Config, opts httpapi.Options, raftMetrics prometheus.Gatherer) (*http.Server, *httpapi.Handler) {
 	opts.Logger, opts.Version, opts.TLS, opts.Address = cfg.Logger.Named("http"), cfg.Version, cfg.HTTPTLS, cfg.HTTPAddr
-	opts.Peers = node.PeerURLs
+	opts.Peers = node
 	opts.Gatherer = prometheus.Gatherers{node.Metrics(), raftMetrics}
 	handler := httpapi.New(node, opts)
 	server := httpapi.NewServer(handler)

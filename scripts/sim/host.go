@@ -95,7 +95,7 @@ func (h *host) start() error {
 		p.end()
 		return fmt.Errorf("start %s: %w", h.name, err)
 	}
-	p.handler = httpapi.New(p.node, httpapi.Options{Nodes: nodes, Peers: p.node.PeerURLs, Version: "sim"})
+	p.handler = httpapi.New(p.node, httpapi.Options{Nodes: nodes, Peers: p.node, Version: "sim"})
 	p.server = httpapi.NewServer(p.handler)
 	l := w.net.listen(h.name)
 	go func() {
