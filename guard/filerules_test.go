@@ -205,7 +205,11 @@ func TestAPausedWriterNeitherBlocksNorOverwrites(t *testing.T) {
 	fileMust(t, err, err2, cmd.Start())
 	defer func() { cancel(); cmd.Wait() }()
 	said := bufio.NewScanner(out)
-	for round, locked := uint64(0), 0; locked < 25; round++ {
+	hits := 25 // pauses while it has the lock
+	if testing.Short() {
+		hits = 5
+	}
+	for round, locked := uint64(0), 0; locked < hits; round++ {
 		fmt.Fprintln(in, round*perRound+1)
 		said.Scan()
 		time.Sleep(rand.N(5 * time.Millisecond))
@@ -218,7 +222,7 @@ func TestAPausedWriterNeitherBlocksNorOverwrites(t *testing.T) {
 			locked++
 		}
 		successor := fileToken((round + 1) * perRound)
-		if locked == 25 {
+		if locked == hits {
 			release, err := Hold(ctx, path, successor)
 			fileMust(t, err)
 			release()
