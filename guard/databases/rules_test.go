@@ -84,6 +84,9 @@ func TestFiveRules(t *testing.T) {
 				for database := range takeoverTimeouts {
 					running.Go(func() { runRules(t, s, ports, level, database) })
 				}
+				if d == guard.MariaDB { // cases in one database can deadlock each other
+					running.Wait()
+				}
 			}
 			running.Wait()
 		})
