@@ -11,6 +11,9 @@ import (
 // An error names what it is about, but not a whole megabyte of it.
 func TestP15_ErrorsAreShort(t *testing.T) {
 	long := "jobs/" + strings.Repeat("x é", 1<<18)
+	if testing.Short() {
+		long = "jobs/" + strings.Repeat("x é", 1<<12)
+	}
 	calls := map[string]func(context.Context, *Client) error{
 		"acquire": func(ctx context.Context, c *Client) error { _, err := c.Acquire(ctx, long); return err },
 		"ttl":     func(ctx context.Context, c *Client) error { _, err := c.Acquire(ctx, long, TTL(0)); return err },

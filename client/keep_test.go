@@ -229,7 +229,10 @@ func TestManyLeases(t *testing.T) {
 		for i := range 2500 {
 			mustAcquire(t, c, "a/"+string(rune('A'+i%26))+"/"+time.Duration(i).String())
 		}
-		sleep(time.Minute)
+		sleep(20 * time.Second) // two TTLs
+		if !testing.Short() {
+			sleep(40 * time.Second)
+		}
 		if held, _ := cluster.Held(); held != 2500 {
 			t.Errorf("%d leases are left", held)
 		}

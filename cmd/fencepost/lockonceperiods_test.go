@@ -19,6 +19,9 @@ var errOnceJob = errors.New("the job failed")
 type onceMachine func(machine int, now time.Time, job func(period string) error) error
 
 func TestOnceInEachPeriodWhileLeadersAreKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("200 periods take long")
+	}
 	t.Parallel()
 	c := startProcesses(t, 3)
 	var clients []*client.Client
@@ -30,11 +33,7 @@ func TestOnceInEachPeriodWhileLeadersAreKilled(t *testing.T) {
 		t.Cleanup(func() { cl.Close() })
 		clients = append(clients, cl)
 	}
-	kills := 9
-	if testing.Short() {
-		kills = 3
-	}
-	oncePeriods(t, c, kills, func(machine int, now time.Time, job func(string) error) error {
+	oncePeriods(t, c, 9, func(machine int, now time.Time, job func(string) error) error {
 		once := client.Once{Per: 24 * time.Hour, Now: func() time.Time { return now }}
 		_, _, err := clients[machine].DoOnce(t.Context(), "daily", once, func(_ context.Context, _ *client.Lease, run client.OnceRun) error {
 			return job(subjectOf(run))
