@@ -229,7 +229,7 @@ func TestManyLeases(t *testing.T) {
 		for i := range 2500 {
 			mustAcquire(t, c, "a/"+string(rune('A'+i%26))+"/"+time.Duration(i).String())
 		}
-		sleep(20 * time.Second) // two TTLs
+		sleep(4 * ttl)
 		if !testing.Short() {
 			sleep(40 * time.Second)
 		}
