@@ -160,6 +160,7 @@ type crowd struct {
 	faults  map[string]int
 	// nextKill keeps a server that starts slowly up for most of the test.
 	nextKill time.Time
+	spared   bool // the server is not to be killed now
 }
 
 type worker struct {
@@ -257,7 +258,7 @@ func (c *crowd) disturb() {
 		c.workers = slices.Delete(c.workers, i, i+1)
 		c.start(w.job)
 		c.faults["database killed"]++
-	case kind < 19 || time.Now().Before(c.nextKill):
+	case kind < 19 || c.spared || time.Now().Before(c.nextKill):
 		c.faults["connection cut"] += c.proxy.cut()
 	default:
 		killed := time.Now()
@@ -309,11 +310,19 @@ func TestNoOlderTokenAfterANewerOne(t *testing.T) {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), 15*time.Minute, errors.New("it takes too long"))
 		defer cancel()
 		const holdersQuery = "SELECT count(DISTINCT token) FROM history"
-		made := 0
+		// Faults keep pace with the transactions. By the clock alone, a slow machine would only reconnect.
+		const perFault, perKill = 10, 400
+		made, madeAtKill := 0, 0
 		for made < transactions() || !c.disturbed() || s.count(ctx, db, holdersQuery) < 10 {
-			c.disturb()
-			time.Sleep(time.Duration(rand.IntN(30)) * time.Millisecond)
-			made = s.count(ctx, db, "SELECT count(*) FROM history")
+			kills := c.faults["database killed"]
+			c.spared = made < madeAtKill+perKill
+			if c.disturb(); c.faults["database killed"] > kills {
+				madeAtKill = made
+			}
+			for goal, polls := made+perFault, 0; made < goal && polls < 30; polls++ {
+				time.Sleep(time.Duration(rand.IntN(30)) * time.Millisecond)
+				made = s.count(ctx, db, "SELECT count(*) FROM history")
+			}
 		}
 		for _, w := range c.workers {
 			c.end(w)
