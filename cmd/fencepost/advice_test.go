@@ -27,6 +27,8 @@ func TestP11_TheAdviceOnAnUnknownOutcomeWorks(t *testing.T) {
 	var lost, refuse atomic.Bool
 	between := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
+		case r.URL.Path == "/v1/cluster": // a command that learns the node's own address would go on there
+			http.NotFound(w, r)
 		case r.Method != http.MethodGet && lost.CompareAndSwap(true, false):
 			refuse.Store(true)
 			proxy.ServeHTTP(httptest.NewRecorder(), r)
