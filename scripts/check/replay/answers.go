@@ -20,12 +20,9 @@ func (r *replay) judgeDecided(a *asked, p *part, own bool) {
 	// One that queues its request decides nothing about it; but it may drop a twin
 	// whose wait is over, and whose key nobody knows either.
 	twin := a.key == "" && o.Code == fsmpb.Code_CODE_QUEUED
-	if own && !twin {
-		r.compare(a, o, o.Index != p.Index || o.Attempt > 1)
-		return
-	}
 	// An entry may decide several requests that want the same and whose keys nobody
-	// knows; a must have been told of one of them.
+	// knows; a must have been told of one of them. And the entry of a repetition may
+	// first end the wait of an earlier attempt, which is told of that moment.
 	var decided *fsmpb.Outcome
 	for _, ev := range p.events {
 		if d := ev.Decided; d != nil && a.call == callAcquire && r.waited(a, d.ID) {
@@ -33,6 +30,10 @@ func (r *replay) judgeDecided(a *asked, p *part, own bool) {
 				return
 			}
 		}
+	}
+	if own && !twin {
+		r.compare(a, o, o.Index != p.Index || o.Attempt > 1)
+		return
 	}
 	if decided != nil {
 		r.compare(a, decided, decided.Attempt > 1)
