@@ -26,8 +26,7 @@
 //
 //	state.go     the state, its indexes, what can be read from it
 //	records.go   leases, their holders, guarded keys
-//	table.go     where leases and keys are kept, as text
-//	rows.go      many texts in few pieces of memory
+//	table.go     leases, keys, tokens and deadlines as rows of internal/table
 //	replica.go   a node's copy of the state, compared with the leader's
 //	apply.go     an entry in, an outcome and events out; the clock
 //	lease.go     acquire, renew, release

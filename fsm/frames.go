@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"fencepost/fsm/fsmpb"
+	"fencepost/fsm/internal/table"
 )
 
 // maxFrameBytes is far above the largest record that the limits allow.
@@ -63,7 +64,7 @@ func (w *frameWriter) record(field protowire.Number, m proto.Message) bool {
 }
 
 // keys writes a record for each key.
-func (w *frameWriter) keys(field protowire.Number, keys *table[Key]) {
+func (w *frameWriter) keys(field protowire.Number, keys *table.Table[Key]) {
 	var r fsmpb.KeyRecord // one message for all, as in Snapshot.WriteTo
 	keys.Scan(func(_ string, k *Key) bool { return w.record(field, k.record(&r)) })
 }

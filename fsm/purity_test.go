@@ -20,22 +20,19 @@ import (
 // TestPurity reads the sources of the state machine: what could make two
 // replicas differ, or touch the world, is not in them.
 func TestPurity(t *testing.T) {
-	var files []string
-	names, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
+	internal, err := filepath.Glob("internal/*")
+	if err != nil || !slices.Contains(internal, filepath.Join("internal", "table")) {
+		t.Fatalf("found the internal packages %v, error %v", internal, err)
 	}
-	for _, name := range names {
-		if !strings.HasSuffix(name, "_test.go") {
-			files = append(files, name)
+	for _, dir := range append(internal, ".") {
+		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
+		files = slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") })
+		if err != nil || len(files) == 0 {
+			t.Fatalf("%d files in %s, error %v", len(files), dir, err)
 		}
-	}
-	if len(files) < 10 {
-		t.Fatalf("only %d files of package fsm were found", len(files))
-	}
-	p := parsePackage(t, "fencepost/fsm", files)
-	for _, found := range p.impurities() {
-		t.Error(found)
+		for _, found := range parsePackage(t, filepath.Join("fencepost/fsm", dir), files).impurities() {
+			t.Error(found)
+		}
 	}
 }
 

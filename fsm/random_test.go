@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"fencepost/fsm/fsmpb"
+	"fencepost/fsm/internal/table"
 	"fencepost/scripts/check/model"
 )
 
@@ -23,7 +24,7 @@ func TestRandomAgainstModel(t *testing.T) {
 		s, m, g := New(), model.New(), newGenerator()
 		w := newWatcher()
 		slots := pick(t, "cached records", 1, 3, cachedRecords) // with few, most records are read from their rows
-		s.leases.cache, s.keys.cache = s.leases.cache[:slots], s.keys.cache[:slots]
+		s.leases, s.keys = table.New(slots, packLease, readLease), table.New(slots, packKey, readKey)
 		for range rapid.IntRange(1, 250).Draw(t, "entries") {
 			c := throughLog(t, g.next(t))
 			before := contents(s)

@@ -4,6 +4,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"fencepost/fsm/fsmpb"
+	"fencepost/fsm/internal/table"
 )
 
 // maxStagingTTLMS bounds how long a staging waits for its next chunk.
@@ -17,7 +18,7 @@ type staging struct {
 	ttlMS       uint64
 	deadlineMS  uint64 // cluster time at which it is dropped
 
-	keys       *table[Key]
+	keys       *table.Table[Key]
 	tombstones *btree.BTreeG[due]
 	sum        uint64 // of the hashes of keys
 	dataBytes  uint64

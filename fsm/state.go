@@ -6,6 +6,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"fencepost/fsm/fsmpb"
+	"fencepost/fsm/internal/table"
 )
 
 // How long records outlive what they describe, in milliseconds of cluster clock.
@@ -64,8 +65,8 @@ type State struct {
 	lastToken uint64 // newest token ever granted
 	totals    Totals
 
-	leases   *table[Lease]
-	keys     *table[Key]
+	leases   *table.Table[Lease]
+	keys     *table.Table[Key]
 	waiters  *btree.BTreeG[*Waiter] // by name and ticket
 	requests *btree.Map[shortKey, request]
 	nodes    *btree.Map[string, *fsmpb.Node]
@@ -102,8 +103,8 @@ func New() *State {
 		waiters:    newWaiterTree(),
 		requests:   btree.NewMap[shortKey, request](0),
 		nodes:      btree.NewMap[string, *fsmpb.Node](0),
-		tokens:     tokens{newRows()},
-		deadlines:  deadlines{newRows()},
+		tokens:     tokens{table.NewRows()},
+		deadlines:  deadlines{table.NewRows()},
 		expiries:   newDueTree(),
 		removals:   newDueTree(),
 		leaving:    newTree(goneBefore),
@@ -231,7 +232,7 @@ func (s *State) Nodes() []*fsmpb.Node { return s.nodes.Values() }
 // Node is the member of that name.
 func (s *State) Node(name string) (*fsmpb.Node, bool) { return s.nodes.Get(name) }
 
-func scan[T any](t *table[T], prefix, after string, limit int, want func(*T) bool) (page []*T, more bool) {
+func scan[T any](t *table.Table[T], prefix, after string, limit int, want func(*T) bool) (page []*T, more bool) {
 	start := prefix
 	if after != "" && after >= start {
 		start = after + "\x00"

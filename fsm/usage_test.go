@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"fencepost/fsm/fsmpb"
+	"fencepost/fsm/internal/table"
 )
 
 func TestMayDeleteValues(t *testing.T) {
@@ -41,7 +42,7 @@ func TestKeyMemoryBytesCoversTheHeap(t *testing.T) {
 	for _, size := range []int{-1, 8, 260, 513, 32<<10 + 1, 500_000} { // -1: deleted
 		value := make([]byte, max(size, 0))
 		g, estimate := newStaging("id", 1<<50, 1, 1), uint64(0)
-		g.keys.cache = g.keys.cache[:1] // the cache does not grow with the backup
+		g.keys = table.New(1, packKey, readKey) // the cache does not grow with the backup
 		before := heap()
 		for i := 0; estimate < 4<<20; i++ {
 			k := &fsmpb.KeyRecord{Key: fmt.Sprintf("job/%07d/state", i), Lease: fmt.Sprint("job/", i%10), Watermark: 1 << 50}
