@@ -2,248 +2,39 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
-	"time"
 
+	"fencepost/cmd/fencepost/internal/bench"
 	"fencepost/httpapi/wire"
 )
 
-// benchNode is a leader that checks what the load sends: that a lease is released
-// with the token that was given, before it is acquired again.
-type benchNode struct {
-	tokens   atomic.Uint64
-	mu       sync.Mutex // guards held, keys and acquired
-	keys     map[string]bool
-	most     int // keys at one time
-	held     map[string]uint64
-	acquired map[string]time.Time
-	early    time.Duration // leases end by so much before their time
-	faults   atomic.Int64
-	streams  atomic.Int64
-	written  sync.Map // key: the channel of its stream
-	refuse   bool
-	address  string
-}
-
-func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	fault := func(format string, args ...any) {
-		n.faults.Add(1)
-		http.Error(w, fmt.Sprintf(format, args...), http.StatusBadRequest)
-	}
-	path := r.URL.Path
-	switch {
-	case path == "/v1/cluster":
-		jsonAnswer(wire.Cluster{Leader: "n1", Nodes: []wire.Node{{Name: "n1", Leader: true, HTTPAddr: n.address}}})(w, r)
-	case path == "/metrics":
-		fmt.Fprintf(w, "# TYPE\nprocess_resident_memory_bytes %g\n", float64(7<<20))
-	case n.refuse:
-		problemAnswer(wire.Problem{Code: wire.CodeOverloaded})(w, r)
-	case strings.HasSuffix(path, "/acquire"):
-		token := n.tokens.Add(1)
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		name := strings.TrimSuffix(path, "/acquire")
-		if n.held[name] != 0 {
-			fault("%s is held", name)
-			return
-		}
-		n.held[name], n.acquired[name] = token, time.Now()
-		jsonAnswer(wire.Acquired{Token: token, PreviousToken: 999})(w, r)
-	case strings.HasSuffix(path, "/release"), strings.HasSuffix(path, "/renew"):
-		var body wire.ReleaseRequest
-		err := json.NewDecoder(r.Body).Decode(&body)
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		name := path[:strings.LastIndex(path, "/")]
-		if err != nil || body.Token == 0 || n.held[name] != body.Token {
-			fault("token %d, held %d, %v", body.Token, n.held[name], err)
-			return
-		}
-		if strings.HasSuffix(path, "/release") {
-			n.held[name] = 0
-		}
-		jsonAnswer(wire.Released{Released: true})(w, r)
-	case r.Method == http.MethodGet && strings.Contains(path, "/"+workExpiry+"/"):
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		over := time.Since(n.acquired[path]) >= benchLeased-n.early
-		if over {
-			n.held[path] = 0
-		}
-		jsonAnswer(wire.Lease{Held: !over})(w, r)
-	case r.Method == http.MethodPut:
-		if meanwhile := strings.Contains(path, "/held/"); meanwhile != (r.ContentLength == 0) || !meanwhile && r.ContentLength != benchValueBytes || r.Header.Get("Fencing-Token") == "" {
-			fault("a write of %d bytes under %q", r.ContentLength, r.Header.Get("Fencing-Token"))
-		}
-		n.mu.Lock()
-		n.keys[path] = true
-		n.most = max(n.most, len(n.keys))
-		n.mu.Unlock()
-		index := fmt.Sprint(n.tokens.Add(1))
-		w.Header().Set("Fencepost-Index", index)
-		if c, ok := n.written.Load(strings.TrimPrefix(path, "/v1/kv/")); ok {
-			c.(chan string) <- index
-		}
-	case r.Method == http.MethodDelete:
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if name := strings.Replace(path, "/kv/", "/leases/", 1); r.Header.Get("Fencing-Token") != fmt.Sprint(n.held[name]) {
-			fault("a delete under %q, held %d", r.Header.Get("Fencing-Token"), n.held[name])
-			return
-		}
-		delete(n.keys, path)
-	case path == "/v1/watch":
-		n.streams.Add(1)
-		w.WriteHeader(http.StatusOK)
-		c := make(chan string, 1)
-		n.written.Store(r.URL.Query().Get("prefix"), c)
-		for rc := http.NewResponseController(w); rc.Flush() == nil; {
-			select {
-			case index := <-c:
-				fmt.Fprintf(w, "id: %s\nevent: put\n\n", index)
-			case <-r.Context().Done():
-				return
-			}
-		}
-	case r.Method != http.MethodGet:
-		fault("%s %s", r.Method, path)
-	}
-}
-
-func startBenchNode(t *testing.T, n *benchNode) string {
-	t.Helper()
-	n.held, n.acquired, n.keys = make(map[string]uint64), make(map[string]time.Time), make(map[string]bool)
-	s := httptest.NewUnstartedServer(n)
-	n.address = s.Listener.Addr().String()
-	s.Start()
-	t.Cleanup(s.Close)
-	return s.URL
-}
-
-func TestBench(t *testing.T) {
+func TestBenchPrintsItsCells(t *testing.T) {
 	t.Parallel()
-	n := new(benchNode)
-	url := startBenchNode(t, n)
-	code, stdout, stderr := command(t, "", "bench", "--endpoints", url, "--duration", "200ms", "--clients", "1,3", "-o", "json",
-		"--works", "acquire-release,renew,write,read", "--hold", "100")
-	if code != 0 || !strings.Contains(stderr, "100 leases") || !strings.Contains(stderr, " 7 MiB") || n.most < 100 {
-		t.Fatalf("exit %d with %d keys at the most: %s", code, n.most, stderr)
-	}
-	var got struct{ Results []benchCell }
-	if err := json.Unmarshal([]byte(stdout), &got); err != nil {
-		t.Fatal(err)
-	}
-	if len(got.Results) != 8 {
-		t.Fatalf("%d cells, want 4 works by 2 numbers of clients", len(got.Results))
-	}
-	for _, c := range got.Results {
-		if c.Ops == 0 || c.OpsPerSec <= 0 || c.Errors != 0 || c.P50MS <= 0 || c.P99MS < c.P50MS {
-			t.Errorf("%+v", c)
+	var leader string
+	n := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/v1/cluster":
+			jsonAnswer(wire.Cluster{Leader: "n1", Nodes: []wire.Node{{Name: "n1", Leader: true, HTTPAddr: leader}}})(w, r)
+		case strings.HasSuffix(r.URL.Path, "/renew"):
+			problemAnswer(wire.Problem{Code: wire.CodeOverloaded})(w, r)
+		default:
+			jsonAnswer(wire.Acquired{Token: 7})(w, r)
 		}
+	}))
+	leader = n.Listener.Addr().String()
+	n.Start()
+	defer n.Close()
+	args := []string{"bench", "--endpoints", n.URL, "--duration", "100ms", "--clients", "1,3"}
+	code, stdout, stderr := command(t, "", append(args, "--works", "read", "-o", "json")...)
+	var got struct{ Results []bench.Cell }
+	if err := json.Unmarshal([]byte(stdout), &got); err != nil || code != exitDone || len(got.Results) != 2 || got.Results[1].Clients != 3 {
+		t.Errorf("exit %d: %s%s", code, stdout, stderr)
 	}
-	if n.faults.Load() != 0 {
-		t.Errorf("%d wrong requests", n.faults.Load())
-	}
-	for name, token := range n.held {
-		if token != 0 {
-			t.Errorf("lease %s is left behind", name)
-		}
-	}
-	if len(n.keys) != 0 {
-		t.Errorf("keys are left behind: %v", n.keys)
-	}
-	code, stdout, _ = command(t, "", "bench", "--endpoints", url, "--duration", "200ms", "--clients", "1", "--works", "read")
-	if code != 0 || !strings.Contains(stdout, "OPS/S") || !strings.Contains(stdout, "read") {
-		t.Errorf("exit %d: %s", code, stdout)
-	}
-}
-
-// Each write is counted once the client's own stream has told of it, and readers
-// that do not read are there beside it.
-func TestBenchWatchBesideStoppedReaders(t *testing.T) {
-	t.Parallel()
-	n := new(benchNode)
-	url := startBenchNode(t, n)
-	code, stdout, stderr := command(t, "", "bench", "--endpoints", url, "--duration", "600ms", "--clients", "3", "-o", "json",
-		"--works", workWatch, "--stopped-readers", "4")
-	var got struct{ Results []benchCell }
-	if err := json.Unmarshal([]byte(stdout), &got); err != nil || code != 0 || len(got.Results) != 1 {
-		t.Fatalf("exit %d: %s %s", code, stdout, stderr)
-	}
-	if c := got.Results[0]; c.Ops == 0 || c.Errors != 0 || n.faults.Load() != 0 {
-		t.Errorf("%+v, %d wrong requests", c, n.faults.Load())
-	}
-	if got := n.streams.Load(); got != 3+4 {
-		t.Errorf("%d streams, want those of 3 clients and 4 stopped readers", got)
-	}
-}
-
-// A lease that is free before its time is an error, however fast it looks.
-func TestP7_BenchSeesEarlyExpiry(t *testing.T) {
-	t.Parallel()
-	n := new(benchNode)
-	url := startBenchNode(t, n)
-	code, stdout, stderr := command(t, "", "bench", "--endpoints", url, "--duration", "1s", "--clients", "2", "--works", workExpiry, "-o", "json")
-	var got struct{ Results []benchCell }
-	if err := json.Unmarshal([]byte(stdout), &got); err != nil || len(got.Results) != 1 {
-		t.Fatalf("exit %d: %s %s", code, stdout, stderr)
-	}
-	if c := got.Results[0]; c.Ops == 0 || c.Errors != 0 {
-		t.Errorf("leases that end on time: %+v", c)
-	}
-	early := &benchNode{early: benchWatched / 2}
-	url = startBenchNode(t, early)
-	synctest.Test(t, func(t *testing.T) { // in real time, a busy machine would look too late
-		c := newBenchClient(benchSetup{base: url, work: workExpiry, names: "bench/" + workExpiry}, 0)
-		c.http.Transport = early
-		if err := c.prepare(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		var tally benchTally
-		c.loop(t.Context(), time.Now(), time.Second, &tally)
-		if cell := summarize(c.setup, []benchTally{tally}); cell.Ops != 0 || !strings.Contains(cell.Error, "10ms early") {
-			t.Errorf("leases that end %s early: %+v", early.early, cell)
-		}
-	})
-}
-
-// RoundTrip answers without a network.
-func (n *benchNode) RoundTrip(r *http.Request) (*http.Response, error) {
-	w := httptest.NewRecorder()
-	n.ServeHTTP(w, r)
-	return w.Result(), nil
-}
-
-func TestBenchWithoutSuccessFails(t *testing.T) {
-	t.Parallel()
-	url := startBenchNode(t, &benchNode{refuse: true})
-	for _, work := range benchWorkNames() {
-		code, stdout, stderr := command(t, "", "bench", "--endpoints", url, "--duration", "150ms", "--clients", "2", "--works", work)
-		if code != exitRefused || !strings.Contains(stderr, "503") || !strings.Contains(stdout, work) {
-			t.Errorf("%s: exit %d: %s%s", work, code, stdout, stderr)
-		}
-	}
-}
-
-func TestPercentile(t *testing.T) {
-	hundred := make([]uint32, 100)
-	for i := range hundred {
-		hundred[i] = uint32(i + 1)
-	}
-	for _, tt := range []struct {
-		sorted []uint32
-		p      int
-		want   uint32
-	}{{hundred, 50, 50}, {hundred, 99, 99}, {[]uint32{7}, 50, 7}, {[]uint32{7}, 99, 7}, {[]uint32{1, 9}, 50, 1}, {[]uint32{1, 9}, 99, 9}} {
-		if got := percentile(tt.sorted, tt.p); got != tt.want {
-			t.Errorf("percentile %d of %d values: got %d, want %d", tt.p, len(tt.sorted), got, tt.want)
-		}
+	code, stdout, stderr = command(t, "", append(args, "--works", "renew")...)
+	if code != exitRefused || !strings.Contains(stdout, "OPS/S") || !strings.Contains(stdout, "renew") || !strings.Contains(stderr, "503") {
+		t.Errorf("without any success: exit %d: %s%s", code, stdout, stderr)
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package bench
 
 import (
 	"bufio"
@@ -23,7 +23,8 @@ const (
 	workAcquireRelease = "acquire-release"
 )
 
-func benchWorkNames() []string {
+// Works are the names of the kinds of work.
+func Works() []string {
 	return []string{workAcquireRelease, "renew", "write", "read", workWatch, workHandOff, workExpiry}
 }
 
@@ -208,10 +209,8 @@ func (c *benchClient) loop(ctx context.Context, begin time.Time, duration time.D
 // pauseAfterFailure keeps a client whose calls fail at once from eating the CPU
 // that it is there to measure.
 func pauseAfterFailure(ctx context.Context) {
-	pause := time.NewTimer(benchBackOff)
-	defer pause.Stop()
 	select {
-	case <-pause.C:
+	case <-time.After(benchBackOff):
 	case <-ctx.Done():
 	}
 }

@@ -1,10 +1,11 @@
-package main
+package bench
 
 import (
 	"bytes"
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"strconv"
 	"sync"
 	"time"
@@ -13,21 +14,7 @@ import (
 const (
 	benchHolders   = 64 // connections that take and give back the leases that are held meanwhile
 	benchHeldTTLMS = 3_600_000
-	benchMaxHeld   = 10_000_000
 )
-
-// holdMany takes n leases and writes a key under each, for others to be measured beside them.
-// end gives all back.
-func holdMany(ctx context.Context, s benchSetup, n int) (end func(context.Context) error, err error) {
-	tokens := make([]string, n)
-	end = func(ctx context.Context) error {
-		return eachHeld(ctx, s, n, func(c *benchClient, i int) error { return c.letGo(ctx, i, tokens[i]) })
-	}
-	return end, eachHeld(ctx, s, n, func(c *benchClient, i int) (err error) {
-		tokens[i], err = c.holdOne(ctx, i)
-		return err
-	})
-}
 
 // eachHeld calls do for each of n leases, over benchHolders connections. Each of these ends at its
 // first error.
@@ -103,13 +90,17 @@ func leaderMemory(ctx context.Context, s benchSetup) (bytesUsed float64, err err
 	return strconv.ParseFloat(string(value), 64)
 }
 
-// holdBeside takes n leases, and says what that has cost. end gives them back, also if ctx is over.
-func (env *environment) holdBeside(ctx context.Context, s benchSetup, n int) (end func(), err error) {
-	start := time.Now()
-	giveBack, err := holdMany(ctx, s, n)
+// holdBeside takes n leases with a key each, and says what that has cost. end gives them back, also if ctx is over.
+func holdBeside(ctx context.Context, log io.Writer, s benchSetup, n int) (end func(), err error) {
+	start, tokens := time.Now(), make([]string, n)
+	err = eachHeld(ctx, s, n, func(c *benchClient, i int) (err error) {
+		tokens[i], err = c.holdOne(ctx, i)
+		return err
+	})
 	end = func() {
-		if err := giveBack(context.WithoutCancel(ctx)); err != nil {
-			fmt.Fprintf(env.stderr, "Some keys and leases under %s are left behind: %v\n", s.names, err)
+		ctx := context.WithoutCancel(ctx)
+		if err := eachHeld(ctx, s, n, func(c *benchClient, i int) error { return c.letGo(ctx, i, tokens[i]) }); err != nil {
+			fmt.Fprintf(log, "Some keys and leases under %s are left behind: %v\n", s.names, err)
 		}
 	}
 	if err != nil {
@@ -119,7 +110,7 @@ func (env *environment) holdBeside(ctx context.Context, s benchSetup, n int) (en
 	if err != nil {
 		return end, fmt.Errorf("bench: the leader's memory: %w", err)
 	}
-	fmt.Fprintf(env.stderr, "%d leases with a key each were taken in %s. The leader uses %.0f MiB.\n",
+	fmt.Fprintf(log, "%d leases with a key each were taken in %s. The leader uses %.0f MiB.\n",
 		n, time.Since(start).Round(100*time.Millisecond), memory/(1<<20))
 	return end, nil
 }
