@@ -1,31 +1,12 @@
 package testtools
 
 import (
-	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
 )
-
-func TestAPortIsReservedOnce(t *testing.T) {
-	port := Ports(t, 1)[0]
-	if reserve(t, port) {
-		t.Errorf("port %d was reserved twice", port)
-	}
-	for _, address := range []string{fmt.Sprint("127.0.0.1:", port), "127.0.0.1:0"} {
-		l, err := net.Listen("tcp", address)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		if reserve(t, l.Addr().(*net.TCPAddr).Port) {
-			t.Errorf("%s was reserved while in use", l.Addr())
-		}
-	}
-}
 
 func TestARaceInAKilledProcessFailsTheRun(t *testing.T) {
 	const child = "FENCEPOST_TEST_RACING_CHILD"

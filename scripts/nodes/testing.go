@@ -1,0 +1,125 @@
+package nodes
+
+import (
+	"context"
+	"testing"
+	"time"
+)
+
+// testTimeout bounds each wait of a test. Only a fault exceeds it.
+const testTimeout = 2 * time.Minute
+
+// A TestCluster is a Cluster whose methods fail a test. Call them from the test's goroutine.
+type TestCluster struct {
+	*Cluster
+	t testing.TB
+}
+
+// Prepare is New for a test. The cluster is closed when the test ends.
+func Prepare(t testing.TB, config Config) *TestCluster {
+	t.Helper()
+	c, err := New(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		for _, n := range c.Nodes {
+			if t.Failed() && n.Logs() != "" {
+				t.Logf("the log of %s ends with:\n%s", n.Name, n.LogTail())
+			}
+		}
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return &TestCluster{c, t}
+}
+
+// Start starts a cluster, and waits until all nodes are healthy voters.
+func Start(t testing.TB, config Config) *TestCluster {
+	t.Helper()
+	c := Prepare(t, config)
+	c.StartAll()
+	return c
+}
+
+func (c *TestCluster) must(do func(context.Context) error) {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout) // the test's context has ended in a clean-up
+	defer cancel()
+	if err := do(ctx); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// StartAll starts the nodes that are not running, and waits until all are healthy voters.
+func (c *TestCluster) StartAll() {
+	c.t.Helper()
+	c.must(c.Cluster.Start)
+	c.must(c.WaitHealthy)
+}
+
+// Leader waits until a node leads and is ready.
+func (c *TestCluster) Leader() (leader *Node) {
+	c.t.Helper()
+	c.must(func(ctx context.Context) (err error) {
+		if leader, _, err = c.WaitLeader(ctx, 0); err != nil {
+			return err
+		}
+		return leader.WaitReady(ctx)
+	})
+	return leader
+}
+
+// Followers are the running nodes other than the leader.
+func (c *TestCluster) Followers() (followers []*Node) {
+	c.t.Helper()
+	leader := c.Leader()
+	for _, n := range c.Nodes {
+		if n != leader && n.Running() {
+			followers = append(followers, n)
+		}
+	}
+	return followers
+}
+
+// Kill ends nodes with SIGKILL. The test fails if one was not running.
+func (c *TestCluster) Kill(nodes ...*Node) {
+	c.t.Helper()
+	c.apply(nodes, func(n *Node, _ context.Context) error { return n.Kill() })
+}
+
+// Terminate ends nodes with SIGTERM. The test fails if one was not running.
+func (c *TestCluster) Terminate(nodes ...*Node) {
+	c.t.Helper()
+	c.apply(nodes, func(n *Node, _ context.Context) error { return n.Terminate() })
+}
+
+// Pause stops nodes with SIGSTOP.
+func (c *TestCluster) Pause(nodes ...*Node) {
+	c.t.Helper()
+	c.apply(nodes, (*Node).Pause)
+}
+
+// Resume continues paused nodes.
+func (c *TestCluster) Resume(nodes ...*Node) {
+	c.t.Helper()
+	c.apply(nodes, func(n *Node, _ context.Context) error { return n.Resume() })
+}
+
+func (c *TestCluster) apply(nodes []*Node, do func(*Node, context.Context) error) {
+	c.t.Helper()
+	for _, n := range nodes {
+		if !n.Running() {
+			c.t.Fatalf("%s is not running (%v)", n.Name, n.ExitState())
+		}
+	}
+	c.must(func(ctx context.Context) error { return Each(nodes, func(n *Node) error { return do(n, ctx) }) })
+}
+
+// Restart terminates those of the nodes that run, starts them all, and waits until they are ready.
+func (c *TestCluster) Restart(nodes ...*Node) {
+	c.t.Helper()
+	c.must(func(context.Context) error { return Each(nodes, (*Node).Terminate) })
+	c.must(func(ctx context.Context) error { return startAll(ctx, nodes) })
+}
