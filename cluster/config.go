@@ -109,6 +109,9 @@ func DefaultConfig() Config {
 	}
 }
 
+// ErrConfig marks the error of opening a node with a Config that is not valid.
+var ErrConfig = errors.New("configuration")
+
 // Validate says what is wrong before anything is opened.
 func (c *Config) Validate() error {
 	var errs []error

@@ -58,7 +58,7 @@ type member struct {
 // background. The caller must Close it.
 func Open(cfg Config) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
-		return nil, fmt.Errorf("configuration: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	dir, err := datadir.Open(cfg.DataDir)
 	if err != nil {

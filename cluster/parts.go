@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -103,7 +104,7 @@ func (noPeers) RoundTrip(*http.Request) (*http.Response, error) {
 // the transport.
 func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	if cfg.Exit == nil {
-		return nil, errors.New("configuration: Exit is not set")
+		return nil, fmt.Errorf("%w: Exit is not set", ErrConfig)
 	}
 	n := newNode(cfg)
 	n.id = datadir.Identity{Name: cfg.Name, ID: s.ID, ClusterID: s.ClusterID}

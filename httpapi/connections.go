@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"slices"
 	"sync"
-	"syscall"
 
 	"fencepost/cluster/certs"
+	"fencepost/cluster/datadir"
 )
 
 const (
@@ -39,11 +39,11 @@ func newConnections(limit int) *connections {
 
 // connectionLimit is what the system allows.
 func connectionLimit() int {
-	var files syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur > mostConnections {
+	files, known := datadir.MaxOpenFiles()
+	if !known || files > mostConnections {
 		return mostConnections
 	}
-	return max(int(files.Cur)-filesForOthers, int(files.Cur)/2)
+	return max(int(files)-filesForOthers, int(files)/2)
 }
 
 // changed is for the ConnState of an http.Server.

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 )
 
 // Identity says which node a data directory belongs to. It is made once, with the directory: a
@@ -67,8 +66,11 @@ func Open(path string) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the lock of the data directory: %w", err)
 	}
-	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := Lock(lock, TryExclusive); err != nil {
 		lock.Close()
+		if errors.Is(err, errors.ErrUnsupported) {
+			return nil, fmt.Errorf("lock data directory %s: %w", path, err)
+		}
 		return nil, fmt.Errorf("data directory %s is in use by another process", path)
 	}
 	return &Dir{path, lock}, nil

@@ -90,11 +90,11 @@ func CopyAccess(f *os.File, from string) error {
 	} else if err != nil {
 		return err
 	}
-	old := info.Sys().(*syscall.Stat_t)
-	if err := f.Chown(int(old.Uid), int(old.Gid)); err != nil {
+	old := StatOf(info)
+	if err := f.Chown(old.UID, old.GID); err != nil {
 		// An owner may be outside the file's group. That is harmless if the group has no rights.
-		if int(old.Uid) != os.Geteuid() || info.Mode().Perm()&0o077 != 0 {
-			return fmt.Errorf("can't keep owner %d and group %d of %s: %w", old.Uid, old.Gid, from, errors.Unwrap(err))
+		if old.UID != os.Geteuid() || info.Mode().Perm()&0o077 != 0 {
+			return fmt.Errorf("can't keep owner %d and group %d of %s: %w", old.UID, old.GID, from, errors.Unwrap(err))
 		}
 	}
 	if err := copyACL(f, from); err != nil {

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -182,8 +181,7 @@ func checkReplaceable(path string) error {
 	if err != nil {
 		return err
 	}
-	own, ok := info.Sys().(*syscall.Stat_t)
-	if ok && own.Dev != parent.Sys().(*syscall.Stat_t).Dev {
+	if datadir.StatOf(info).Device != datadir.StatOf(parent).Device {
 		return fmt.Errorf("a recovery cannot replace %s, which is a file system of its own: unmount it, copy what is in it to the directory below, and run the recovery again", snapshots)
 	}
 	return nil

@@ -1,21 +1,18 @@
 package main
 
 import (
-	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
-	"net"
-	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"fencepost/cluster"
-	"fencepost/httpapi"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/stream"
 	"fencepost/httpapi/access"
 )
 
@@ -39,8 +36,8 @@ The file also has a secret by which nodes recognize each other. Keep it private.
 Changes keep its owner, group, mode and comments, so you can make them as root.`
 	for _, sub := range c.Commands() {
 		sub.PreRunE = func(cmd *cobra.Command, _ []string) error {
-			if path := cmd.Flag("auth-file").Value.String(); path == stdio || path == "" {
-				return usageError(errors.New("--auth-file must name a file, not a stream; a file named - is ./-"))
+			if path := cmd.Flag("auth-file").Value.String(); path == stream.Stdio || path == "" {
+				return exit.UsageError(errors.New("--auth-file must name a file, not a stream; a file named - is ./-"))
 			}
 			return nil
 		}
@@ -113,9 +110,6 @@ func newAuthListCommand(env *environment) *cobra.Command {
 				return err
 			}
 			env.warnAbout(p)
-			if env.output == outputJSON {
-				return env.printJSON(map[string]any{"principals": principalDocuments(p)})
-			}
 			rows := [][]string{{"NAME", "WITH", "READ", "ACQUIRE", "WRITE", "WATCH", "ADMIN"}}
 			for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
 				one := p.Principals[name]
@@ -128,7 +122,7 @@ func newAuthListCommand(env *environment) *cobra.Command {
 				}
 				rows = append(rows, []string{name, with, prefixes(one.Read), prefixes(one.Acquire), prefixes(one.Write), prefixes(one.Watch), admin})
 			}
-			return env.table(rows...)
+			return env.table(map[string]any{"principals": principalDocuments(p)}, rows...)
 		},
 	}
 	authFileFlag(c.Flags(), &path)
@@ -175,11 +169,7 @@ func newAuthRemoveCommand(env *environment) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if env.output == outputJSON {
-				return env.printJSON(map[string]any{"name": args[0], "removed": true})
-			}
-			_, err = fmt.Fprintf(env.stdout, "removed %s\n", args[0])
-			return err
+			return env.printf(map[string]any{"name": args[0], "removed": true}, "removed %s\n", args[0])
 		},
 	}
 	authFileFlag(c.Flags(), &path)
@@ -203,7 +193,7 @@ The actions are read, acquire, write, watch and admin.`,
 			env.warnAbout(p)
 			action, prefix := access.Action(args[1]), ""
 			if !slices.Contains(access.Actions(), action) {
-				return usageError(fmt.Errorf("%q is none of %v", args[1], access.Actions()))
+				return exit.UsageError(fmt.Errorf("%q is none of %v", args[1], access.Actions()))
 			}
 			if len(args) > 2 {
 				prefix = args[2]
@@ -225,44 +215,4 @@ The actions are read, acquire, write, watch and admin.`,
 	}
 	authFileFlag(c.Flags(), &path)
 	return c
-}
-
-// usePermissions has a server follow its file until ctx ends. Without a file it returns nil:
-// everybody may do everything, if that is allowed.
-func usePermissions(ctx context.Context, path string, cfg *cluster.Config, secure *serverTLS, open bool) (*access.Source, error) {
-	if path == "" {
-		if err := mayBeOpen(cfg.HTTPAddr, cfg.RaftAddr, secure, open); err != nil {
-			return nil, err
-		}
-		cfg.Logger.Warn("everybody who reaches this node may do everything: 'fencepost auth --help' shows how to change that")
-		return nil, nil
-	}
-	s, err := access.Open(path, cfg.Logger.Named("access"))
-	if err != nil {
-		return nil, usageError(err)
-	}
-	go s.Run(ctx)
-	cfg.SignRequest = func(r *http.Request) { httpapi.SignNode(s, r) }
-	cfg.PermissionsRejected = s.Rejected
-	cfg.RaftSecret = s.Policy().NodeSecret
-	cfg.Permissions = func() string { return s.Policy().Digest() }
-	return s, nil
-}
-
-// mayBeOpen refuses to serve other machines by accident where nobody has to authenticate.
-func mayBeOpen(httpAddr, raftAddr string, secure *serverTLS, allowed bool) error {
-	for _, port := range []struct{ address, tls, flag string }{{httpAddr, secure.clientCA, "--tls-client-ca"}, {raftAddr, secure.raftCA, "--raft-tls-ca"}} {
-		if port.tls == "" && !allowed && !isLoopback(port.address) {
-			return usageError(fmt.Errorf("%s can be reached from other machines, and nobody would have to authenticate: "+
-				"set --auth-file (see 'fencepost auth --help') or %s, or allow it with --insecure-no-auth", port.address, port.flag))
-		}
-	}
-	return nil
-}
-
-// isLoopback says whether only this machine can reach an address.
-func isLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	ip := net.ParseIP(host)
-	return err != nil || host == "localhost" || ip != nil && ip.IsLoopback()
 }

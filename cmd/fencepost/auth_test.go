@@ -1,8 +1,6 @@
 package main
 
 import (
-	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -106,28 +104,5 @@ func TestServerNeedsAuthenticationBeyondLoopback(t *testing.T) {
 	code, _, stderr = command(t, "", append(server, "--insecure-no-auth")...) // then only the address is wrong
 	if code != exitRefused || !strings.Contains(stderr, "listen for HTTP") {
 		t.Errorf("allowed: %d %s", code, stderr)
-	}
-}
-
-// Profiles are for this machine alone.
-func TestProfilesAreServedOnLoopbackOnly(t *testing.T) {
-	for _, address := range []string{":6060", "0.0.0.0:6060", "192.0.2.1:6060"} {
-		if _, err := serveProfiles(address); err == nil || !strings.Contains(err.Error(), "other machines") {
-			t.Errorf("%s: %v", address, err)
-		}
-	}
-	address := fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
-	stop, err := serveProfiles(address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stop()
-	resp, err := http.Get("http://" + address + "/debug/pprof/cmdline")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		t.Errorf("got %s", resp.Status)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"fencepost/cmd/fencepost/internal/bench"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
 )
 
 const (
@@ -42,15 +44,15 @@ that it makes begin with bench/, and are removed at the end.
 		Args: arguments(0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			for _, s := range counts {
-				n, err := decimal[int](s)
+				n, err := options.Decimal[int](s)
 				if err != nil || n < 1 || n > benchMaxClients {
-					return usageError(fmt.Errorf("--clients must be whole numbers from 1 to %d, not %q", benchMaxClients, s))
+					return exit.UsageError(fmt.Errorf("--clients must be whole numbers from 1 to %d, not %q", benchMaxClients, s))
 				}
 				cfg.Clients = append(cfg.Clients, n)
 			}
 			for _, w := range cfg.Works {
 				if !slices.Contains(bench.Works(), w) {
-					return usageError(fmt.Errorf("--works: %q is none of %v", w, bench.Works()))
+					return exit.UsageError(fmt.Errorf("--works: %q is none of %v", w, bench.Works()))
 				}
 			}
 			if cfg.Leader, err = leaderURL(cmd.Context(), env); err != nil {
@@ -65,17 +67,14 @@ that it makes begin with bench/, and are removed at the end.
 		},
 	}
 	c.Flags().StringSliceVar(&counts, "clients", counts, "numbers of clients to run with")
-	durationFlag(c.Flags(), &cfg.Duration, "duration", 100*time.Millisecond, maxSpan, "of each cell")
+	options.Duration(c.Flags(), &cfg.Duration, "duration", 100*time.Millisecond, options.MaxSpan, "of each cell")
 	c.Flags().StringSliceVar(&cfg.Works, "works", cfg.Works, "which work to do")
-	numberFlag(c.Flags(), &cfg.StoppedReaders, "stopped-readers", 0, benchMaxClients, "streams of all events that are opened before each cell, and never read")
-	numberFlag(c.Flags(), &cfg.Held, "hold", 0, benchMaxHeld, "leases, with a key each, that are held meanwhile; says how much memory the leader uses then")
+	options.Number(c.Flags(), &cfg.StoppedReaders, "stopped-readers", 0, benchMaxClients, "streams of all events that are opened before each cell, and never read")
+	options.Number(c.Flags(), &cfg.Held, "hold", 0, benchMaxHeld, "leases, with a key each, that are held meanwhile; says how much memory the leader uses then")
 	return c
 }
 
 func printCells(env *environment, cells []bench.Cell) error {
-	if env.output == outputJSON {
-		return env.printJSON(map[string]any{"results": cells})
-	}
 	rows := [][]string{{"WORK", "CLIENTS", "OPS/S", "P50 MS", "P99 MS", "ERRORS"}}
 	for _, c := range cells {
 		rows = append(rows, []string{
@@ -83,7 +82,7 @@ func printCells(env *environment, cells []bench.Cell) error {
 			strconv.FormatFloat(c.P50MS, 'f', 2, 64), strconv.FormatFloat(c.P99MS, 'f', 2, 64), strconv.Itoa(c.Errors),
 		})
 	}
-	return env.table(rows...)
+	return env.table(map[string]any{"results": cells}, rows...)
 }
 
 // leaderURL asks the cluster, so that no answer is measured through a forwarding

@@ -18,6 +18,12 @@ import (
 	"fencepost/scripts/testtools"
 )
 
+// Scripts rely on these numbers, so the tests have their own copy.
+const (
+	exitDone, exitRefused, exitUsage, exitUnavailable, exitUnknown = 0, 1, 2, 3, 4
+	exitNotAcquired, exitLost, exitNotRecorded, exitNotFound       = 75, 76, 77, 127
+)
+
 // fakeNode answers by method and path, with what the API would say; it keeps the
 // requests.
 type fakeNode struct {

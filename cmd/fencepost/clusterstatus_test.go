@@ -9,20 +9,6 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// Right after a recovery nobody is recorded yet, and right after a restore others'
-// indexes are from before it.
-func TestStatusAfterRecoveryAndRestore(t *testing.T) {
-	if got, quorum := health(&wire.Cluster{}); !strings.HasPrefix(got, "STARTING") || quorum {
-		t.Errorf("without nodes: %s, quorum %v", got, quorum)
-	}
-	if got := entriesBehind(1 << 30); got != "before a restore" {
-		t.Errorf("got %q", got)
-	}
-	if got := entriesBehind(7); got != "7 entries" {
-		t.Errorf("got %q", got)
-	}
-}
-
 // The lease that keeps old watermarks is named, and nothing is said where there is none.
 func TestStatusNamesTheLeaseThatKeepsWatermarks(t *testing.T) {
 	s := wire.Cluster{ClusterID: "c", Leader: "n1", Nodes: []wire.Node{{Name: "n1", Role: wire.RoleVoter, Leader: true, Healthy: true}}}
@@ -35,29 +21,6 @@ func TestStatusNamesTheLeaseThatKeepsWatermarks(t *testing.T) {
 	s.FloorLease = &wire.FloorLease{Name: "jobs/old", Token: 41, Watermarks: 1200}
 	if _, out, _ := command(t, "", "cluster", "status", "--endpoints", n.URL); !strings.Contains(out, `lease "jobs/old", held since token 41, keeps 1200 watermarks`) {
 		t.Errorf("got:\n%s", out)
-	}
-}
-
-// A node with an old file of permissions still lets old tokens in, so the status says which it is.
-func TestStatusNamesNodesWithOtherPermissions(t *testing.T) {
-	s := &wire.Cluster{Nodes: []wire.Node{
-		{Name: "n1", Healthy: true, Permissions: "a"}, {Name: "n2", Leader: true, Healthy: true, Permissions: "b"},
-		{Name: "n3", Healthy: true, Permissions: "b"}, {Name: "down"},
-	}}
-	if got := otherPermissions(s); got != "n1" {
-		t.Errorf("got %q, want n1", got)
-	}
-}
-
-// Whoever looks for a survivor must not be told that the node that answers is down.
-func TestStatusWithoutAQuorum(t *testing.T) {
-	alone := wire.Node{Name: "n3", Role: wire.RoleVoter, AppliedIndex: 7}
-	s := &wire.Cluster{Index: 7, Nodes: []wire.Node{{Name: "n1", Role: wire.RoleVoter}, {Name: "n2", Role: wire.RoleVoter}, alone}}
-	if got, quorum := health(s); !strings.HasPrefix(got, "NO QUORUM: 0 of 3 voters are ready, 1 answer") || quorum {
-		t.Errorf("got %q, quorum %v", got, quorum)
-	}
-	if a, b := nodeState(alone), nodeState(s.Nodes[0]); a != "NOT READY" || b != "DOWN" {
-		t.Errorf("the one that answers is %q, and the one that does not %q", a, b)
 	}
 }
 

@@ -14,6 +14,9 @@ import (
 	"testing"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/lock"
+	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/httpapi/wire"
 )
 
@@ -63,7 +66,7 @@ func TestP10_EveryCodeIsClassified(t *testing.T) {
 func errorsOfChanges(t *testing.T, p wire.Problem) []error {
 	t.Helper()
 	n := newFakeNode(t, map[string]http.HandlerFunc{"PUT /v1/kv/k": problemAnswer(p), "POST /v1/snapshot/restore": problemAnswer(p)})
-	c, err := client.New([]string{n.URL}, client.WithoutRetry(), client.WithAttemptTimeout(maxSpan))
+	c, err := client.New([]string{n.URL}, client.WithoutRetry(), client.WithAttemptTimeout(options.MaxSpan))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,10 +81,10 @@ func TestP10_EveryCodeHasItsErrorAndExitCode(t *testing.T) {
 	t.Parallel()
 	for outcome, codes := range classifiedCodes(t) {
 		for code := range codes {
-			exit := map[string]int{"refused": exitRefused, "unavailable": exitUnavailable, "unknown": exitUnknown}[outcome]
+			want := map[string]int{"refused": exitRefused, "unavailable": exitUnavailable, "unknown": exitUnknown}[outcome]
 			lockExit := exitNotAcquired
 			if code == wire.CodeInvalidRequest {
-				exit, lockExit = exitUsage, exitUsage
+				want, lockExit = exitUsage, exitUsage
 			}
 			for _, err := range errorsOfChanges(t, wire.Problem{Code: code}) {
 				var refusal *client.Error
@@ -89,8 +92,8 @@ func TestP10_EveryCodeHasItsErrorAndExitCode(t *testing.T) {
 					outcome == "refused" && (!errors.As(err, &refusal) || refusal.Code != code) {
 					t.Errorf("%s: got %v, want %s", code, err, outcome)
 				}
-				if got, ofLock := exitCode(err), exitCode(notAcquired(err)); got != exit || ofLock != lockExit {
-					t.Errorf("%s: exit code %d and %d of lock, want %d and %d", code, got, ofLock, exit, lockExit)
+				if got, ofLock := exit.Code(err), exit.Code(lock.NotAcquired(err)); got != want || ofLock != lockExit {
+					t.Errorf("%s: exit code %d and %d of lock, want %d and %d", code, got, ofLock, want, lockExit)
 				}
 			}
 		}

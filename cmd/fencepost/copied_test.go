@@ -9,12 +9,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/httpapi/wire"
 )
 
 func explained(cmd *cobra.Command, err error) string {
 	var b strings.Builder
-	explain(&b, cmd, err)
+	exit.Explain(&b, cmd, err)
 	return b.String()
 }
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,7 +9,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"fencepost/scripts/testtools"
 )
@@ -149,30 +147,4 @@ func TestDemoKilled(t *testing.T) {
 	out.Close()
 	cmd.Wait()
 	eventually(t, "they are gone", func() bool { return len(running(t, bin)) == 0 })
-}
-
-func TestDemoJudgesBrokenPromises(t *testing.T) {
-	for _, output := range []string{outputText, outputJSON} {
-		var out bytes.Buffer
-		d := &demo{env: &environment{stdout: &out, output: output}}
-		d.found("P1", true, "order")
-		d.found("P4", false, "fence")
-		if err := d.judge(time.Second); exitCode(err) != exitRefused {
-			t.Errorf("%s: exit %d with a broken promise: %v", output, exitCode(err), err)
-		}
-		if output == outputText {
-			if !strings.Contains(out.String(), "BROKEN  P4  fence") || !strings.Contains(out.String(), "1 of 2 kept") {
-				t.Errorf("got:\n%s", &out)
-			}
-			continue
-		}
-		var got struct {
-			Kept     bool
-			Promises []finding
-			TookMS   int `json:"took_ms"`
-		}
-		if err := json.Unmarshal(out.Bytes(), &got); err != nil || got.Kept || len(got.Promises) != 2 || got.TookMS != 1000 {
-			t.Errorf("got %+v, %v", got, err)
-		}
-	}
 }

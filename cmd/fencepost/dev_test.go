@@ -10,13 +10,14 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/cmd/fencepost/internal/server"
 	"fencepost/scripts/testtools"
 )
 
 // devPort is a port for the first node of 'fencepost dev', whose others are free, too.
 func devPort(t *testing.T) int {
 	t.Helper()
-	return testtools.BasePort(t, 0, 1, 2, devRaftPort, devRaftPort+1, devRaftPort+2)
+	return testtools.BasePort(t, 0, 1, 2, server.DevRaftPort, server.DevRaftPort+1, server.DevRaftPort+2)
 }
 
 // Nodes that start or stop together can't always reach each other, which is no news to who runs them.

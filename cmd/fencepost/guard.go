@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/guard"
 	"fencepost/guard/outbox"
 )
@@ -42,11 +44,11 @@ are in docs/guide/databases.md.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			setup.hasTimeout = c.Flags().Changed("takeover-timeout")
 			if c.Flags().Changed("protect") && len(setup.protect) == 0 {
-				return failPipe(env, usageError(errors.New("--protect is empty: name a table")))
+				return failPipe(env, exit.UsageError(errors.New("--protect is empty: name a table")))
 			}
 			text, err := setup.script()
 			if err != nil {
-				return failPipe(env, usageError(err))
+				return failPipe(env, exit.UsageError(err))
 			}
 			_, err = fmt.Fprint(env.stdout, text)
 			return err
@@ -56,7 +58,7 @@ are in docs/guide/databases.md.`,
 	c.Flags().StringVar(&setup.dialect, "dialect", "", "the database: postgres, mariadb, mysql or sqlite")
 	c.Flags().StringSliceVar(&setup.protect, "protect", nil, "also refuse changes of this table by transactions without the guard; table:column has a resource for each value (not sqlite)")
 	c.Flags().BoolVar(&setup.outbox, "outbox", false, "also make the tables of the Go package fencepost/guard/outbox")
-	durationFlag(c.Flags(), &setup.timeout, "takeover-timeout", time.Second, 24*time.Hour, "how long a newer token waits before it ends a former holder's session (10s in a new database; not sqlite)")
+	options.Duration(c.Flags(), &setup.timeout, "takeover-timeout", time.Second, 24*time.Hour, "how long a newer token waits before it ends a former holder's session (10s in a new database; not sqlite)")
 	c.Flags().BoolVar(&setup.plain, "plain", false, "for migration tools: leave out PostgreSQL's BEGIN and COMMIT")
 	return c
 }

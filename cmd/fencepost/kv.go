@@ -10,6 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
+	"fencepost/cmd/fencepost/internal/stream"
 	"fencepost/httpapi/wire"
 )
 
@@ -40,7 +44,7 @@ func (w *writing) flags(c *cobra.Command) {
 	tokenFlag(f, &w.token)
 	f.StringVar(&w.guard, "guard", string(client.Latest), "latest: refuse the write once somebody else has got the lease; held: as soon as the lease has ended")
 	f.StringVar(&w.lease, "lease", "", "refuse the write if the token belongs to another lease than this")
-	numberFlag(f, &w.version, "if-version", 0, wire.MaxNumber, "only if the key has this version (0: does not exist)")
+	options.Number(f, &w.version, "if-version", 0, wire.MaxNumber, "only if the key has this version (0: does not exist)")
 	f.BoolVar(&w.absent, "if-absent", false, "only if the key does not exist")
 	keyFlag(c, &w.key)
 	w.flagsSet = f.Changed
@@ -51,10 +55,10 @@ func (w *writing) write() (client.Write, error) {
 		return client.Write{}, err
 	}
 	if w.guard != string(client.Latest) && w.guard != string(client.Held) {
-		return client.Write{}, usageError(fmt.Errorf("--guard %q is neither latest nor held", w.guard))
+		return client.Write{}, exit.UsageError(fmt.Errorf("--guard %q is neither latest nor held", w.guard))
 	}
 	if w.absent && w.flagsSet("if-version") {
-		return client.Write{}, usageError(errors.New("use either --if-version or --if-absent, not both"))
+		return client.Write{}, exit.UsageError(errors.New("use either --if-version or --if-absent, not both"))
 	}
 	out := client.Write{Token: w.token, Guard: client.Guard(w.guard), Lease: w.lease}
 	if w.absent || w.flagsSet("if-version") {
@@ -103,11 +107,11 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 func (e *environment) value(ctx context.Context, args []string, file string) ([]byte, error) {
 	switch {
 	case (len(args) == 1) == (file != ""):
-		return nil, usageError(errors.New("give the value once: as an argument, as - for stdin, or with --file"))
-	case file == "" && args[0] != stdio:
+		return nil, exit.UsageError(errors.New("give the value once: as an argument, as - for stdin, or with --file"))
+	case file == "" && args[0] != stream.Stdio:
 		return []byte(args[0]), nil
 	}
-	b, err := e.readInput(ctx, cmp.Or(file, stdio))
+	b, err := e.input().Read(ctx, cmp.Or(file, stream.Stdio))
 	if err != nil {
 		return nil, fmt.Errorf("read the value: %w", err)
 	}
@@ -130,10 +134,7 @@ func (w *writing) run(cmd *cobra.Command, env *environment, call func(context.Co
 	if err != nil {
 		return err
 	}
-	if env.output == outputJSON {
-		return env.printJSON(document)
-	}
-	return env.table(rows...)
+	return env.table(document, rows...)
 }
 
 func newDeleteCommand(env *environment) *cobra.Command {
@@ -183,12 +184,7 @@ func newGetCommand(env *environment) *cobra.Command {
 		Long: `Print a value, byte for byte. On a terminal it ends with a newline, and control
 characters are escaped. With -o json: version, token and watermark, too.`,
 		Args: arguments(1, "KEY"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, ctx, done, err := env.connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer done()
+		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			k, err := c.Get(ctx, args[0])
 			if err != nil {
 				return err
@@ -196,13 +192,13 @@ characters are escaped. With -o json: version, token and watermark, too.`,
 			if env.output == outputJSON {
 				return env.printJSON(keyDocument{k.Key, &k.Value, k.Version, k.Token, k.Watermark, k.ContentType, k.Lease})
 			}
-			if isTerminal(env.stdout) {
-				_, err = fmt.Fprintln(env.stdout, strings.TrimSuffix(printable(string(k.Value)), "\n"))
+			if stream.IsTerminal(env.stdout) {
+				_, err = fmt.Fprintln(env.stdout, strings.TrimSuffix(display.Printable(string(k.Value)), "\n"))
 				return err
 			}
 			_, err = env.stdout.Write(k.Value)
 			return err
-		},
+		}),
 	}
 }
 
@@ -223,12 +219,9 @@ func newKeyListCommand(env *environment) *cobra.Command {
 		Use: "list [PREFIX]", Short: "List keys", Args: arguments(0, "PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if values && env.output != outputJSON {
-				return usageError(errors.New("--values needs -o json: values may be any bytes"))
+				return exit.UsageError(errors.New("--values needs -o json: values may be any bytes"))
 			}
-			p := client.Page{Limit: pageSize}
-			if len(args) == 1 {
-				p.Prefix = args[0]
-			}
+			p := client.Page{Prefix: strings.Join(args, ""), Limit: pageSize} // of at most one
 			c, ctx, done, err := env.connect(cmd.Context())
 			if err != nil {
 				return err
@@ -254,26 +247,11 @@ func newKeyListCommand(env *environment) *cobra.Command {
 					rows = append(rows, []string{k.Key, number(k.Version), number(k.Token), number(k.Watermark), leaseOrOpen(k.Lease), k.ContentType})
 				}
 			}
-			if env.output == outputJSON {
-				return env.printJSON(map[string]any{"keys": documents})
-			}
-			return env.table(rows...)
+			return env.table(map[string]any{"keys": documents}, rows...)
 		},
 	}
 	c.Flags().BoolVar(&values, "values", false, "print values, too (with -o json)")
 	return c
 }
 
-func leaseOrOpen(lease string) string {
-	if lease == "" {
-		return "(open)"
-	}
-	return lease
-}
-
-func yesNo(b bool) string {
-	if b {
-		return "yes"
-	}
-	return "no"
-}
+func leaseOrOpen(lease string) string { return cmp.Or(lease, "(open)") }

@@ -7,6 +7,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/httpapi/wire"
 )
 
@@ -32,7 +35,7 @@ then move.
 		Args: arguments(1, "KEY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := m.check(); err != nil {
-				return usageError(err)
+				return exit.UsageError(err)
 			}
 			c, ctx, done, err := env.connect(withKey(cmd.Context(), m.key))
 			if err != nil {
@@ -46,7 +49,7 @@ then move.
 	f.StringVar(&m.to, "to", "", "the lease that gets the key")
 	f.StringVar(&m.from, "from", "", "the lease that has the key (default: the one that the key names)")
 	tokenFlag(f, &m.token)
-	numberFlag(f, &m.toToken, "to-token", 1, wire.MaxNumber, "token of the lease that gets the key")
+	options.Number(f, &m.toToken, "to-token", 1, wire.MaxNumber, "token of the lease that gets the key")
 	f.BoolVar(&m.open, "open", false, "any lease can change the key from now on")
 	f.BoolVar(&m.force, "force", false, "move the key without a token of the lease that has it")
 	keyFlag(c, &m.key)
@@ -60,7 +63,7 @@ func (m *moving) check() error {
 	case m.open && m.force:
 		return errors.New("--open needs a token of the lease that has the key; to open it by force, move it to a lease of yours with --force first")
 	case !m.open && m.toToken == 0:
-		return errors.New("--to-token is missing: acquire " + quoted(m.to) + " to get one")
+		return errors.New("--to-token is missing: acquire " + display.Quoted(m.to) + " to get one")
 	case m.force == (m.token != 0):
 		return errors.New("give either --token (of the lease that has the key) or --force")
 	}
@@ -99,8 +102,5 @@ func (m *moving) run(ctx context.Context, c *client.Client, env *environment, ke
 }
 
 func (m *moving) print(env *environment, key string) error {
-	if env.output == outputJSON {
-		return env.printJSON(map[string]string{"key": key, "lease": m.to})
-	}
-	return env.table([]string{"KEY", "LEASE"}, []string{key, leaseOrOpen(m.to)})
+	return env.table(map[string]string{"key": key, "lease": m.to}, []string{"KEY", "LEASE"}, []string{key, leaseOrOpen(m.to)})
 }

@@ -1,17 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/user"
-	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/lock"
 	"fencepost/httpapi/wire"
 )
 
@@ -23,7 +26,7 @@ const cancelBound = 2 * time.Second
 
 func newAcquireCommand(env *environment) *cobra.Command {
 	var key string
-	want := claim{ttl: defaultTTL}
+	want := lock.Claim{TTL: defaultTTL}
 	var metadata map[string]string
 	c := &cobra.Command{
 		Use: "acquire NAME", SuggestFor: []string{"grant", "lease"},
@@ -37,16 +40,14 @@ With -o token, only the token is printed:
 		Args:        arguments(1, "NAME"),
 		Annotations: map[string]string{outputsKey: outputToken},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, ctx, done, err := env.connectFor(withKey(cmd.Context(), key), want.wait)
+			c, ctx, done, err := env.connectFor(withKey(cmd.Context(), key), want.Wait)
 			if err != nil {
 				return err
 			}
 			defer done()
-			if want.holder == "" {
-				want.holder = defaultHolder()
-			}
-			told := env.tellWaiting(ctx, c, args[0], want.wait)
-			g, err := c.Grant(ctx, args[0], append(want.options(), client.Metadata(metadata))...)
+			want.Holder = cmp.Or(want.Holder, defaultHolder())
+			told := lock.TellWaiting(ctx, env.stderr, c, args[0], want.Wait)
+			g, err := c.Grant(ctx, args[0], append(want.Options(), client.Metadata(metadata))...)
 			told()
 			if err != nil && key == "" && cmd.Context().Err() != nil {
 				return gaveUp(cmd.Context(), c, args[0], err)
@@ -54,21 +55,17 @@ With -o token, only the token is printed:
 			if err != nil {
 				return err
 			}
-			switch env.output {
-			case outputJSON:
-				return env.printJSON(g.Acquired)
-			case outputToken:
-				_, err = fmt.Fprintln(env.stdout, g.Token)
-				return err
+			if env.output == outputToken {
+				return env.printf(nil, "%d\n", g.Token)
 			}
-			return env.table(
+			return env.table(g.Acquired,
 				[]string{"NAME", "TOKEN", "HOLDER", "EXPIRES IN", "PREVIOUS TOKEN"},
-				[]string{g.Name, number(g.Token), g.Holder, duration(g.ExpiresInMS), numberOrDash(g.PreviousToken)},
+				[]string{g.Name, number(g.Token), g.Holder, display.Millis(g.ExpiresInMS), numberOrDash(g.PreviousToken)},
 			)
 		},
 	}
-	want.flags(c.Flags())
-	c.Flags().StringVar(&want.holder, "holder", "", "who holds the lease, for others to see (default user@host)")
+	claimFlags(c.Flags(), &want)
+	c.Flags().StringVar(&want.Holder, "holder", "", "who holds the lease, for others to see (default user@host)")
 	c.Flags().StringToStringVar(&metadata, "metadata", nil, "k=v, shown with the lease; you can repeat the flag")
 	keyFlag(c, &key)
 	return c
@@ -106,10 +103,7 @@ func newRenewCommand(env *environment) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if env.output == outputJSON {
-				return env.printJSON(r.Renewed)
-			}
-			return env.table([]string{"NAME", "TOKEN", "EXPIRES IN"}, []string{r.Name, number(r.Token), duration(r.ExpiresInMS)})
+			return env.table(r.Renewed, []string{"NAME", "TOKEN", "EXPIRES IN"}, []string{r.Name, number(r.Token), display.Millis(r.ExpiresInMS)})
 		},
 	}
 	ttlFlag(c.Flags(), &ttl, "new TTL; it never shortens the time that is left (default: the TTL it had)")
@@ -154,16 +148,8 @@ func newReleaseCommand(env *environment) *cobra.Command {
 func newLeasesCommand(env *environment) *cobra.Command {
 	return &cobra.Command{
 		Use: "leases [PREFIX | NAME]", Short: "List leases: who holds them, and which ended recently", Args: arguments(0, "PREFIX"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			var p client.Page
-			if len(args) == 1 {
-				p.Prefix = args[0]
-			}
-			c, ctx, done, err := env.connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer done()
+		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
+			p := client.Page{Prefix: strings.Join(args, "")} // of at most one
 			all, err := allLeases(ctx, c, p)
 			if err != nil {
 				return err
@@ -171,11 +157,8 @@ func newLeasesCommand(env *environment) *cobra.Command {
 			if len(all) == 0 {
 				fmt.Fprintf(env.stderr, "No lease on record begins with %q.\n", p.Prefix)
 			}
-			if env.output == outputJSON {
-				return env.printJSON(map[string]any{"leases": all})
-			}
-			return env.table(leaseRows(all)...)
-		},
+			return env.table(map[string]any{"leases": all}, leaseRows(all)...)
+		}),
 	}
 }
 
@@ -193,7 +176,7 @@ func leaseRows(leases []wire.Lease) [][]string {
 		}
 		for _, h := range l.Holders {
 			rows = append(rows, []string{
-				l.Name, "yes", h.Holder, number(h.Token), duration(h.ExpiresInMS), duration(h.TTLMS), number(h.Renewals), last,
+				l.Name, "yes", h.Holder, number(h.Token), display.Millis(h.ExpiresInMS), display.Millis(h.TTLMS), number(h.Renewals), last,
 				number(h.Take) + "/" + number(l.Slots), queue,
 			})
 		}
@@ -223,26 +206,6 @@ func allLeases(ctx context.Context, c *client.Client, p client.Page) ([]wire.Lea
 	}
 }
 
-func needToken(token uint64) error {
-	if token == 0 {
-		return usageError(errors.New("--token is missing: it is the number that 'fencepost acquire' printed"))
-	}
-	return nil
-}
-
-const keyFlagName = "idempotency-key"
-
-func keyFlag(c *cobra.Command, key *string) {
-	c.Flags().StringVar(key, keyFlagName, "", "repeats an earlier request safely: it is applied only once, and you get its outcome (default: a random key)")
-}
-
-func withKey(ctx context.Context, key string) context.Context {
-	if key == "" {
-		return ctx
-	}
-	return client.WithIdempotencyKey(ctx, key)
-}
-
 // defaultHolder is user@host, as far as they are known. It is the same when a command is
 // repeated: a request with another holder is another one (P11).
 func defaultHolder() string {
@@ -255,14 +218,3 @@ func defaultHolder() string {
 	}
 	return name + "@" + host
 }
-
-func number(n uint64) string { return strconv.FormatUint(n, 10) }
-
-func numberOrDash(n uint64) string {
-	if n == 0 {
-		return "-"
-	}
-	return number(n)
-}
-
-func duration(ms uint64) string { return (time.Duration(ms) * time.Millisecond).String() }

@@ -1,62 +1,30 @@
 package main
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"os/exec"
-	"strconv"
-	"strings"
-	"syscall"
 	"time"
+	_ "time/tzdata" // for --once-zone: containers often have no zone files
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"fencepost/client"
-	"fencepost/httpapi/wire"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/lock"
+	"fencepost/cmd/fencepost/internal/options"
 )
 
-const (
-	exitNotAcquired   = 75  // as EX_TEMPFAIL: another time it may go well
-	exitLost          = 76  // the command was stopped, or had ended too late
-	exitNotRecorded   = 77  // the command has succeeded, and may be repeated all the same
-	exitNotExecutable = 126 // these three as shells have them
-	exitNotFound      = 127
-	exitSignal        = 128
-)
-
-const (
-	defaultKillAfter = 3 * time.Second
-	// lossParts: so long before the lease is lost, as a part of the TTL, the
-	// command is asked to end. A third of the TTL goes by before the first
-	// renewal, and a tenth is the margin after the loss; what is left in between,
-	// more than a third, is for repeating renewals that fail.
-	lossParts = 5
-	// releaseBound is how long a release may take after the command has ended;
-	// lostReleaseBound likewise when the lease could not be renewed either.
-	releaseBound     = 5 * time.Second
-	lostReleaseBound = time.Second
-)
-
-// A lock is one run of the command of that name.
-type lock struct {
-	env        *environment
-	name, path string // path: of the program
-	argv, own  []string
-	claim
-	killAfter, ask time.Duration
-	signals        chan os.Signal
-	conflictCode   int
-	waitGiven      bool
-	once           onceFlags
-	period         string // that the command runs once for
-}
+// onceClock is the context key of a func() time.Time that replaces the machine's clock.
+type onceClock struct{}
 
 func newLockCommand(env *environment) *cobra.Command {
-	k := &lock{env: env, claim: claim{ttl: defaultTTL, wait: time.Minute}, killAfter: defaultKillAfter, conflictCode: exitNotAcquired}
+	k := lock.Config{
+		Claim: lock.Claim{TTL: defaultTTL, Wait: time.Minute}, KillAfter: 3 * time.Second, ConflictCode: lock.ExitNotAcquired,
+		Stderr: env.stderr, Connect: env.client,
+	}
+	var zone string
 	c := &cobra.Command{
 		Use: "lock NAME [flags] -- CMD ARGS...", SuggestFor: []string{"elect", "election", "run", "exec"},
 		Short: "Run a command while holding a lease",
@@ -68,20 +36,26 @@ func newLockCommand(env *environment) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			k.name, k.argv = args[0], args[1:]
-			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { k.own = append(k.own, variable(f.Name)) })
-			k.waitGiven = cmd.Flags().Changed("wait")
-			if err := k.once.check(cmd.Flags(), k.claim); err != nil {
-				return usageError(err)
+			if err := checkOnce(cmd.Flags(), &k, zone); err != nil {
+				return exit.UsageError(err)
 			}
-			return k.run(cmd.Context())
+			k.Name, k.Argv, k.Timeout, k.WaitGiven = args[0], args[1:], env.timeout, cmd.Flags().Changed("wait")
+			k.Holder = cmp.Or(k.Holder, fmt.Sprintf("%s/%d", defaultHolder(), os.Getpid()))
+			k.Once.Now, _ = cmd.Context().Value(onceClock{}).(func() time.Time)
+			k.Set = env.connectionVariables()
+			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { k.Unset = append(k.Unset, options.Variable(f.Name)) })
+			return lock.Run(cmd.Context(), k)
 		},
 	}
-	k.flags(c.Flags())
-	durationFlag(c.Flags(), &k.killAfter, "kill-after", 0, maxSpan, "time between TERM and KILL; at most a fifth of the TTL if the lease is running out")
-	c.Flags().StringVar(&k.holder, "holder", "", "who holds the lease, for others to see (default user@host/pid)")
-	numberFlag(c.Flags(), &k.conflictCode, "conflict-exit-code", 0, 255, "exit code if somebody else holds the lease, and for no other failure")
-	k.once.flags(c.Flags())
+	f := c.Flags()
+	claimFlags(f, &k.Claim)
+	options.Duration(f, &k.KillAfter, "kill-after", 0, options.MaxSpan, "time between TERM and KILL; at most a fifth of the TTL if the lease is running out")
+	f.StringVar(&k.Holder, "holder", "", "who holds the lease, for others to see (default user@host/pid)")
+	options.Number(f, &k.ConflictCode, "conflict-exit-code", 0, 255, "exit code if somebody else holds the lease, and for no other failure")
+	options.Duration(f, &k.Once.Per, "once-per", time.Second, options.MaxSpan, "run once in each period of this length; days begin at midnight, and weeks on Monday")
+	f.StringVar(&zone, "once-zone", "", "time zone of the periods, such as Europe/Berlin: give your scheduler's (default UTC)")
+	f.StringVar(&k.Once.For, "once-for", "", "run once for this value, such as the scheduled time or the month (at most 128 bytes)")
+	f.BoolVar(&k.Once.AtMostOnce, "at-most-once", false, "record the run before it starts, so that a failed one is not repeated")
 	return c
 }
 
@@ -120,196 +94,52 @@ Exit codes:
   128+n     signal n ended the command
   others    the exit code of the command`
 
-func (k *lock) run(ctx context.Context) error {
-	var err error
-	// A "." in PATH counts, as it does for the shell.
-	if k.path, err = exec.LookPath(k.argv[0]); err != nil && !errors.Is(err, exec.ErrDot) {
-		return cannotRun(err) // before a lease is taken for nothing
-	}
-	if k.holder == "" {
-		k.holder = fmt.Sprintf("%s/%d", defaultHolder(), os.Getpid())
-	}
-	k.ask = min(k.killAfter, k.ttl/lossParts)
-	// A standby may start before its cluster does.
-	c, err := k.env.client(client.WithConnectTimeout(client.Forever))
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	if k.once.wanted() {
-		return k.runOnce(ctx, c)
-	}
-	defer k.notify()()
-	l, err := k.acquire(ctx, c)
-	if err != nil {
-		return err
-	}
-	return k.hold(l, nil)
-}
+const onceHelp = `With --once-per or --once-for, any number of machines may start the command, and one runs it:
 
-// acquire waits for the lease, or for a signal to end.
-func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, error) {
-	bounded, cancel := waitBound(ctx, k.wait, k.env.timeout)
-	defer cancel()
-	var l *client.Lease
-	var err error
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		l, err = c.Acquire(bounded, k.name, k.options()...)
-	}()
-	var ended os.Signal
-	began, told := time.Now(), k.env.tellWaiting(bounded, c, k.name, k.wait)
-	for {
-		select {
-		case s := <-k.signals:
-			switch s {
-			case syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT:
-				ended = s
-				cancel()
-			}
-			continue
-		case <-done:
-		}
-		break
-	}
-	if ended == nil && ctx.Err() == nil {
-		if told() && err == nil {
-			k.env.say("got lease %s with token %d after %s", k.name, l.Token(), time.Since(began).Round(time.Second))
-		}
-		if errors.Is(err, client.ErrHeld) {
-			return nil, &statusError{k.conflictCode, notAcquired(err)}
-		}
-		return l, notAcquired(err)
-	}
-	told()
-	if l != nil {
-		k.release(l, releaseBound)
-	}
-	if ended == nil {
-		return nil, &statusError{exitNotAcquired, fmt.Errorf("lease %s not acquired: %w", k.name, context.Cause(ctx))}
-	}
-	return nil, &statusError{exitNotAcquired, fmt.Errorf("lease %s not acquired: %s while waiting for it", k.name, ended)}
-}
+  fencepost lock nightly --once-per 24h -- ./report
 
-func notAcquired(err error) error {
-	var refused *client.Error
+The others wait for it (without --wait: for one period, or with --once-for a day). If it
+exits with 0, they say who ran it and exit with 0; if not, the next one tries. Runs are
+recorded in the key NAME/once. The command finds the start of its period, or the value, in
+FENCEPOST_PERIOD. To forget all runs: fencepost lock NAME -- fencepost kv delete NAME/once`
+
+const jobHelp = `The job is the command, in a process group of its own, and on Linux all its descendants,
+whatever group or session they make. TERM, INT and QUIT are forwarded to the job; HUP, USR1
+and USR2 to the command's group. If it is still running --kill-after after a TERM, the job
+gets KILL. When the command has exited, what it left behind gets TERM after half a second,
+and KILL after another, so have a service manager start daemons. The lease is released when
+all have ended.
+
+The command can use the terminal with any redirection. It can't be suspended: after Ctrl-Z
+it goes on. A script without #! is run by /bin/sh.
+
+If the lease can't be renewed, the job gets TERM, and KILL before anybody else can get
+the lease. If fencepost itself is killed, the kernel kills the command (Linux only).
+
+Some processes can't be stopped in time: those of another user (sudo), grandchildren after
+a kill -9 of fencepost, and all of them while fencepost is stopped (kill -STOP) or the
+machine is asleep. Only the token can keep these from doing damage, so write everything
+that matters with it.`
+
+// checkOnce refuses flags that don't go together, and loads the zone.
+func checkOnce(f *pflag.FlagSet, k *lock.Config, zone string) (err error) {
+	o := &k.Once
 	switch {
-	case err == nil:
+	case f.Changed("once-for") && o.For == "":
+		return errors.New("--once-for is empty: did the command fail that should print it?")
+	case o.Per != 0 && o.For != "":
+		return errors.New("give --once-per or --once-for, not both")
+	case o.AtMostOnce && !k.RunsOnce():
+		return errors.New("--at-most-once needs --once-per or --once-for")
+	case k.RunsOnce() && k.Take < k.Slots:
+		return fmt.Errorf("a command that runs once must hold its lease alone: add --take %d", k.Slots)
+	case !f.Changed("once-zone"):
 		return nil
-	case errors.As(err, &refused) && refused.Code == wire.CodeInvalidRequest:
-		return usageError(err)
-	case errors.Is(err, client.ErrUnknown):
-		// Not wrapped: nobody needs to find out, the client gives back what it got.
-		return &statusError{exitNotAcquired, fmt.Errorf("not acquired: %v", err)}
+	case o.Per == 0:
+		return errors.New("--once-zone needs --once-per")
 	}
-	return &statusError{exitNotAcquired, fmt.Errorf("not acquired: %w", err)}
-}
-
-// hold runs the command under the lease, and releases it when nothing of the
-// command is left. Before that it calls record, unless that is nil, if the
-// command has exited with 0 and was not stopped for the loss of the lease.
-func (k *lock) hold(l *client.Lease, record func() error) error {
-	if err := l.Err(); err != nil { // we were stopped for a while
-		return &statusError{exitNotAcquired, fmt.Errorf("the command was not started: %w", err)}
-	}
-	g, err := startGroup(k.path, k.argv, k.environ(l))
-	if err != nil {
-		k.release(l, releaseBound)
-		return cannotRun(err)
-	}
-	h := &holding{lease: l, group: g, signals: k.signals, killAfter: k.killAfter, ask: k.ask, say: k.env.say}
-	status, lost := h.run()
-	left := h.finish(status.Exited() && lost == nil)
-	g.terminal.takeBack(status)
-	result := exitOf(status)
-	recording := record != nil && result == nil && lost == nil
-	if lost == nil {
-		lost = h.lostNow()
-	}
-	if recording {
-		result = record()
-	}
-	switch {
-	case left != nil:
-		k.env.say("lease %s is not released: %v", k.name, left)
-	case lost != nil:
-		k.release(l, lostReleaseBound)
-	default:
-		k.release(l, releaseBound)
-	}
-	// A record that the cluster takes shows that nobody else has had the lease.
-	if lost != nil && (!recording || k.once.AtMostOnce) {
-		return &statusError{exitLost, lost}
-	}
-	dieOfInterrupt(status)
-	return result
-}
-
-func (k *lock) release(l *client.Lease, bound time.Duration) {
-	ctx, cancel := context.WithTimeout(context.Background(), bound)
-	defer cancel()
-	if err := l.Release(ctx); err != nil {
-		k.env.say("could not release lease %s, so it expires within %s: %v", k.name, l.TTL(), err)
-	}
-}
-
-// environ is what the command finds in its environment. The flags of this lock are
-// not meant for a fencepost that the command runs.
-func (k *lock) environ(l *client.Lease) []string {
-	drop := append([]string{"FENCEPOST_LEASE", "FENCEPOST_TOKEN", "FENCEPOST_PERIOD", "FENCEPOST_ENDPOINTS", "FENCEPOST_AUTH_TOKEN", "FENCEPOST_TLS_CA", "FENCEPOST_TLS_CERT", "FENCEPOST_TLS_KEY"}, k.own...)
-	var out []string
-next:
-	for _, e := range os.Environ() {
-		for _, d := range drop {
-			if strings.HasPrefix(e, d+"=") {
-				continue next
-			}
-		}
-		out = append(out, e)
-	}
-	if k.env.authToken != "" {
-		out = append(out, "FENCEPOST_AUTH_TOKEN="+k.env.authToken)
-	}
-	if k.period != "" {
-		out = append(out, "FENCEPOST_PERIOD="+k.period)
-	}
-	out = append(out, k.env.tls.variables()...)
-	return append(out,
-		"FENCEPOST_LEASE="+k.name,
-		"FENCEPOST_TOKEN="+strconv.FormatUint(l.Token(), 10),
-		"FENCEPOST_ENDPOINTS="+strings.Join(k.env.endpoints, ","))
-}
-
-// A statusError is an exit code of its own. Without an error there is nothing to
-// say.
-type statusError struct {
-	code int
-	err  error
-}
-
-func (e *statusError) Error() string {
-	if e.err == nil {
-		return "exit status " + strconv.Itoa(e.code)
-	}
-	return e.err.Error()
-}
-
-func (e *statusError) Unwrap() error { return e.err }
-
-func exitOf(s syscall.WaitStatus) error {
-	switch {
-	case s.Signaled():
-		return &statusError{code: exitSignal + int(s.Signal())}
-	case s.ExitStatus() != 0:
-		return &statusError{code: s.ExitStatus()}
+	if o.Zone, err = time.LoadLocation(zone); err != nil || zone == "" {
+		return fmt.Errorf("--once-zone %q is no time zone: give a name such as Europe/Berlin or UTC", zone)
 	}
 	return nil
-}
-
-func cannotRun(err error) error {
-	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
-		return &statusError{exitNotFound, err}
-	}
-	return &statusError{exitNotExecutable, err}
 }

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/cmd/fencepost/internal/lock"
 )
 
 // A cable is what one host reaches a node by. Cut, it swallows what is sent, in
@@ -151,7 +153,7 @@ func TestP7_CommandIsGoneWhenNoNodeAnswers(t *testing.T) {
 	if last, bound := stamp(t, lines[len(lines)-1]), stopped.Add(ttl*95/100); last.After(bound) {
 		t.Errorf("last output %s after the nodes stopped, with a TTL of %s", last.Sub(stopped), ttl)
 	}
-	if d := gone.Sub(stopped); d < ttl/lossParts {
+	if d := gone.Sub(stopped); d < ttl/lock.LossParts {
 		t.Errorf("lost %s after the nodes stopped: that is too early", d)
 	}
 	for _, want := range []string{"cannot be renewed", "frozen"} {

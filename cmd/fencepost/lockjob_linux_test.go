@@ -122,7 +122,7 @@ func TestNoSignalLeavesTheJobWithoutItsLock(t *testing.T) {
 	t.Parallel()
 	c := startProcesses(t, 1)
 	ending := []os.Signal{syscall.SIGKILL, syscall.SIGSTOP, syscall.SIGTERM, syscall.Signal(33)} // 33 belongs to Go's runtime
-	for _, s := range crashSignals() {
+	for _, s := range []os.Signal{syscall.SIGABRT, syscall.SIGILL, syscall.SIGTRAP, syscall.SIGBUS, syscall.SIGFPE, syscall.SIGSEGV, syscall.SIGSYS, syscall.SIGSTKFLT} {
 		ending = append(ending, s)
 		name := fmt.Sprintf("crash%d", s)
 		l := c.lock(t, name, "--ttl", "1h", "--", "sh", "-c", "sleep 600 & echo $$ $!; wait")

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/scripts/testtools"
 )
 
@@ -32,7 +32,7 @@ func onceWant(t *testing.T, l *locked, code int, wrote, said string) {
 // onceGate is a shell command that waits until open is called.
 func onceGate(t *testing.T) (wait string, open func()) {
 	file := filepath.Join(t.TempDir(), "gate")
-	return fmt.Sprintf("until [ -e %s ]; do sleep 0.05; done", quoted(file)), func() {
+	return fmt.Sprintf("until [ -e %s ]; do sleep 0.05; done", display.Quoted(file)), func() {
 		if err := os.WriteFile(file, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -166,28 +166,5 @@ func TestConflictExitCodeIsOnlyForHeld(t *testing.T) {
 		{"job-free", 3, ""},
 	} {
 		onceWant(t, onceLock(t, c, "--wait 0s --conflict-exit-code 9 "+token+" "+tt.flags, "exit 3"), tt.code, "", tt.said)
-	}
-}
-
-func TestOnceNoticesAScheduleThatDaylightSavingMovesOverMidnight(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct {
-		zone string
-		hour int
-		want bool
-	}{
-		{"Europe/London", 0, true}, {"Europe/Berlin", 1, true}, {"America/New_York", 19, true},
-		{"Europe/London", 1, false}, {"Europe/Berlin", 0, false}, {"Europe/Berlin", 3, false}, {"Asia/Tokyo", 9, false}, {"UTC", 0, false},
-	} {
-		zone, err := time.LoadLocation(tt.zone)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, month := range []time.Month{time.January, time.July} {
-			at := time.Date(2026, month, 5, tt.hour, 0, 1, 0, zone)
-			if got := changesPeriod(client.OnceRun{Started: at, Period: at.Truncate(24 * time.Hour)}, 24*time.Hour, zone); got != tt.want {
-				t.Errorf("%s: got %t, want %t", at, got, tt.want)
-			}
-		}
 	}
 }

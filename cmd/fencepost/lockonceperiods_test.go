@@ -36,7 +36,7 @@ func TestOnceInEachPeriodWhileLeadersAreKilled(t *testing.T) {
 	oncePeriods(t, c, 9, func(machine int, now time.Time, job func(string) error) error {
 		once := client.Once{Per: 24 * time.Hour, Now: func() time.Time { return now }}
 		_, _, err := clients[machine].DoOnce(t.Context(), "daily", once, func(_ context.Context, _ *client.Lease, run client.OnceRun) error {
-			return job(subjectOf(run))
+			return job(run.Period.Format(time.RFC3339))
 		}, client.TTL(2*time.Minute))
 		return err
 	})

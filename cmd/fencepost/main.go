@@ -1,15 +1,9 @@
 // Command fencepost is the server, a cluster for trying things, and the client
-// commands. It wires the other packages together and holds no logic of theirs.
+// commands. A command has its flags, one call, and its printing here; the work is done by
+// package client, or by a package in internal/.
 //
-//	root.go      all commands; flags.go, config.go and spelling.go read their flags; exit.go their exit codes
-//	server.go    a node: its flags; auth.go, tls.go, memory.go and profiles.go set it up
-//	dev.go       a whole cluster in one process; demo*.go the demos
-//	leases.go    acquire, renew, release and list; waiting.go while they wait
-//	lock*.go     runs a program under a lease
-//	kv.go        keys; watch.go events; snapshot.go backups
-//	cluster*.go  the cluster's status, and its members; recover.go after the loss of a majority
-//	bench*.go    measures a cluster; debuglog.go prints a stopped node's log
-//	guard.go     the schema for SQL databases
+// root.go lists all commands, and each file is named after those that it has. They share
+// flags.go, connect.go, output.go, complete.go and platform.go.
 package main
 
 import (

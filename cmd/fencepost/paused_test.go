@@ -12,12 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"fencepost/scripts/testtools"
 )
 
-// The nodes are paused for longer than A's TTL after each step of the story.
+// The nodes are paused for longer than A's TTL of 2s after each step of the story.
 func TestP7_TheDemoOutlastsPausedNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("pauses real processes for 15 seconds")
@@ -49,10 +47,10 @@ func TestP7_TheDemoOutlastsPausedNodes(t *testing.T) {
 					nodes = append(nodes, p)
 				}
 				if step.MatchString(s.Text()) {
-					paused += pauseProcesses(nodes, demoTTL+time.Second)
+					paused += pauseProcesses(nodes, 3*time.Second)
 				}
 			}
-			if err := cmd.Wait(); err != nil || errs.Len() > 0 || paused < demoServers || !strings.Contains(told.String(), want) {
+			if err := cmd.Wait(); err != nil || errs.Len() > 0 || paused < 3 || !strings.Contains(told.String(), want) {
 				t.Errorf("%v after %d pauses\n%s\n%s", err, paused, &told, &errs)
 			}
 		})
@@ -67,19 +65,4 @@ func pauseProcesses(all []*os.Process, d time.Duration) int {
 		p.Signal(syscall.SIGCONT)
 	}
 	return len(all)
-}
-
-func TestDevHidesElectionsButNotDiskErrors(t *testing.T) {
-	for message, want := range map[string]bool{
-		"peer has newer term, stopping replication": true,
-		"failed to decode incoming command":         true,
-		"failed to flush response":                  true,
-		"failed to start pipeline replication to":   true,
-		"failed to commit logs":                     false,
-		"failed to persist vote":                    false,
-	} {
-		if got := missesNode(hclog.Error, message); got != want {
-			t.Errorf("%q: hidden is %t, want %t", message, got, want)
-		}
-	}
 }

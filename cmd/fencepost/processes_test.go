@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/cmd/fencepost/internal/lock"
 	"fencepost/scripts/testtools"
 )
 
@@ -130,7 +131,7 @@ func (c *processes) start(n *process) {
 	r := &life{cmd: exec.Command(c.bin, n.args...), exited: make(chan struct{})}
 	r.cmd.Stdout, r.cmd.Stderr = log, log
 	r.cmd.SysProcAttr = new(syscall.SysProcAttr)
-	dieWithParent(r.cmd.SysProcAttr)
+	lock.DieWithParent(r.cmd.SysProcAttr)
 	if err := r.cmd.Start(); err != nil {
 		c.t.Fatal(err)
 	}

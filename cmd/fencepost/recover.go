@@ -1,17 +1,18 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"fencepost/cluster/recovery"
+	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/fsm"
 	"fencepost/httpapi/wire"
 )
@@ -43,10 +44,10 @@ run it again.`,
 		Args: arguments(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir == "" {
-				return usageError(errors.New("--data-dir is missing: the data directory of the surviving node"))
+				return exit.UsageError(errors.New("--data-dir is missing: the data directory of the surviving node"))
 			}
 			if env.output == outputJSON && !yes {
-				return usageError(errors.New("-o json can't ask for confirmation: add --yes"))
+				return exit.UsageError(errors.New("-o json can't ask for confirmation: add --yes"))
 			}
 			r, err := recovery.Open(dir, o)
 			if errors.Is(err, recovery.ErrRemoved) {
@@ -63,7 +64,7 @@ run it again.`,
 	}
 	f := c.Flags()
 	f.StringVar(&dir, "data-dir", "", "data directory of the surviving node")
-	numberFlag(f, &o.Above, "above", 0, wire.MaxNumber, "make all new tokens greater than this; needed if a database or another system has seen a greater token than the floor shown")
+	options.Number(f, &o.Above, "above", 0, wire.MaxNumber, "make all new tokens greater than this; needed if a database or another system has seen a greater token than the floor shown")
 	f.BoolVar(&o.ConfirmJump, "confirm-jump", false, "allow a jump that uses up more than half of all tokens, because of --above or the clock")
 	f.BoolVar(&o.Removed, "removed", false, "take the directory of a node that was removed from the cluster, if there is no other")
 	f.BoolVar(&yes, "yes", false, "do not ask")
@@ -94,23 +95,6 @@ func recoverFrom(ctx context.Context, env *environment, r *recovery.Recovery, di
 	return nil
 }
 
-// confirmed asks whether to go on. No answer, or Ctrl-C, is a no.
-func confirmed(ctx context.Context, env *environment) bool {
-	fmt.Fprint(env.stdout, "\nType \"yes\" to go on: ")
-	answer := make(chan string, 1)
-	go func() { // which nothing but an answer ends: after Ctrl-C the process does
-		line, _ := bufio.NewReader(env.stdin).ReadString('\n')
-		answer <- line
-	}()
-	select {
-	case line := <-answer:
-		return strings.TrimSpace(line) == "yes"
-	case <-ctx.Done():
-		fmt.Fprintln(env.stdout)
-		return false
-	}
-}
-
 func printRecovery(w io.Writer, r *recovery.Report) {
 	fmt.Fprintf(w, "node                 %s, which was %s of cluster %s\n", r.Node, r.FormerID, r.FormerClusterID)
 	fmt.Fprintf(w, "becomes              %s of cluster %s\n", r.ID, r.ClusterID)
@@ -124,9 +108,9 @@ func printRecovery(w io.Writer, r *recovery.Report) {
 	fmt.Fprintf(w, "floor                %d: tokens up to it are refused on every key, new ones are greater\n", r.Floor)
 	fmt.Fprintf(w, "contents             %d keys; %d leases were held\n", r.Keys, r.Held)
 	fmt.Fprintf(w, "\nWhat other nodes acknowledged after index %d is lost.\n", r.RecoveredTo)
-	fmt.Fprintf(w, "Former holders may keep working for up to %s from now", time.Duration(r.LongestTTLMS)*time.Millisecond)
+	fmt.Fprintf(w, "Former holders may keep working for up to %s from now", display.Millis(r.LongestTTLMS))
 	if r.LongestGraceMS > 0 {
-		fmt.Fprintf(w, ", and asked for graces of up to %s", time.Duration(r.LongestGraceMS)*time.Millisecond)
+		fmt.Fprintf(w, ", and asked for graces of up to %s", display.Millis(r.LongestGraceMS))
 	}
 	fmt.Fprint(w, ";\nlonger if a lease with a longer TTL was granted in what is lost. Leases of which this\nnode knows are kept from others for that time. Before others use what checks no token\nand was leased in what is lost, wait for it.\n")
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/scripts/testdocs"
 )
 
@@ -26,7 +28,7 @@ func TestReferenceOfCommands(t *testing.T) {
 	p.Text("## Global flags")
 	listFlags(p, root.PersistentFlags())
 	p.Text("## Exit codes")
-	p.Code("text", exitCodesHelp)
+	p.Code("text", exit.Help)
 	for _, c := range commands {
 		p.Text("## " + c.CommandPath())
 		help := c.UseLine()
@@ -75,12 +77,12 @@ func listFlags(p *testdocs.Page, flags *pflag.FlagSet) {
 		}
 		value, usage := pflag.UnquoteUsage(f)
 		switch v := f.Value.(type) {
-		case *limited[int]:
-			value = fmt.Sprint(v.least, " to ", v.most)
-		case *limited[uint64]:
-			value = fmt.Sprint(v.least, " to ", v.most)
-		case *limited[time.Duration]:
-			value = fmt.Sprint(v.least, " to ", v.most)
+		case *options.Limited[int]:
+			value = fmt.Sprint(v.Least, " to ", v.Most)
+		case *options.Limited[uint64]:
+			value = fmt.Sprint(v.Least, " to ", v.Most)
+		case *options.Limited[time.Duration]:
+			value = fmt.Sprint(v.Least, " to ", v.Most)
 		}
 		short := strings.NewReplacer("h0m0s", "h", "m0s", "m", "2147483647", "2^31-1", "9007199254740991", "2^53-1", "stringArray", "string, repeatable")
 		var preset string

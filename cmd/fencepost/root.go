@@ -2,19 +2,20 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"fencepost/client"
+	"fencepost/cluster/certs"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
+	"fencepost/cmd/fencepost/internal/stream"
 )
 
 // environment is what a command may touch outside itself, and the flags that all
@@ -25,11 +26,12 @@ type environment struct {
 
 	endpoints []string
 	authToken string
-	tls       tlsFlags
+	tls       certs.Files // what a client shows and trusts; a server serves its API with it
 	output    string
 	timeout   time.Duration
 	config    string
-	sources   map[string]string // by flag: the variable or the line of the file that has set it
+	sources   options.Sources
+	system    string // as runtime.GOOS, if it is not that
 
 	patient bool // --timeout was given: try for so long, though no node listens
 	logJSON bool // warnings are part of a log in JSON
@@ -37,7 +39,7 @@ type environment struct {
 }
 
 // run executes one command line and returns the process's exit code; the table
-// of codes is exitCodesHelp. It reads the environment variables of the process.
+// of codes is exit.Help. It reads the environment variables of the process.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	env := &environment{stdin: stdin, stdout: stdout, stderr: stderr, timeout: defaultTimeout}
 	return env.run(ctx, args)
@@ -48,12 +50,12 @@ func (e *environment) run(ctx context.Context, args []string) int {
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err != nil && !e.started {
-		err = usageError(err)
+		err = exit.UsageError(err)
 	}
 	if err != nil {
-		explain(e.stderr, cmd, err)
+		exit.Explain(e.stderr, cmd, err)
 	}
-	return exitCode(err)
+	return exit.Code(err)
 }
 
 func newRootCommand(env *environment) *cobra.Command {
@@ -78,6 +80,9 @@ environment overrides the file:
 		Args:          isCommand,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
+			if err := env.checkPlatform(cmd, args); err != nil {
+				return err
+			}
 			if err := configure(env, cmd, args); err != nil {
 				return err
 			}
@@ -101,16 +106,16 @@ environment overrides the file:
 		default:
 			err = fmt.Errorf("%w (an argument that begins with - goes after --)", err)
 		}
-		return usageError(err)
+		return exit.UsageError(err)
 	})
 	f := root.PersistentFlags()
 	f.StringSliceVar(&env.endpoints, "endpoints", defaultEndpoints(), "the nodes, separated by commas: host:port, or a URL")
 	f.StringVar(&env.authToken, "auth-token", "", "your token, if the cluster has permissions; to keep it out of the process list, set FENCEPOST_AUTH_TOKEN or use --config")
-	f.StringVar(&env.tls.ca, "tls-ca", "", "PEM file with the CA certificates that the nodes' certificates are checked against (default: the system's)")
-	f.StringVar(&env.tls.cert, "tls-cert", "", "PEM file with your client certificate, if the nodes require one")
-	f.StringVar(&env.tls.key, "tls-key", "", "PEM file with the key of --tls-cert")
+	f.StringVar(&env.tls.CA, "tls-ca", "", "PEM file with the CA certificates that the nodes' certificates are checked against (default: the system's)")
+	f.StringVar(&env.tls.Cert, "tls-cert", "", "PEM file with your client certificate, if the nodes require one")
+	f.StringVar(&env.tls.Key, "tls-key", "", "PEM file with the key of --tls-cert")
 	f.StringVarP(&env.output, "output", "o", outputText, "what to print: text or json")
-	durationFlag(f, &env.timeout, "timeout", time.Millisecond, maxSpan, "how long to retry. Without this flag, a command (but not lock) fails at once if no node is running")
+	options.Duration(f, &env.timeout, "timeout", time.Millisecond, options.MaxSpan, "how long to retry. Without this flag, a command (but not lock) fails at once if no node is running")
 	f.StringVar(&env.config, "config", "", "YAML file with flags; - is standard input")
 
 	root.AddGroup(
@@ -119,10 +124,25 @@ environment overrides the file:
 	)
 	add(root, groupUse, newLockCommand(env), newAcquireCommand(env), newRenewCommand(env), newReleaseCommand(env), newLeasesCommand(env), newKVCommand(env), newWatchCommand(env), newGuardCommand(env))
 	add(root, groupRun, newServerCommand(env), newDevCommand(env), newClusterCommand(env), newSnapshotCommand(env), newBenchCommand(env), newDemoCommand(env), newRecoverCommand(env), newAuthCommand(env), newDebugCommand(env))
-	root.AddCommand(newVersionCommand(env), newExitCodesTopic())
-	acceptSpellings(root)
+	root.AddCommand(newVersionCommand(env), &cobra.Command{Use: "exit-codes", Short: "What the exit codes mean", Long: exit.Help})
+	options.AcceptSpellings(root)
 	addCompletions(env, root)
 	return root
+}
+
+// configure fills the flags that the command line left open, and prints the warnings about them.
+func configure(env *environment, cmd *cobra.Command, args []string) (err error) {
+	var warnings []string
+	env.sources, warnings, err = options.Fill(cmd, args, env.input())
+	env.logJSON, _ = cmd.Flags().GetBool("log-json") // false if the command has no such flag
+	for _, w := range warnings {
+		env.warn("%s", w)
+	}
+	return err
+}
+
+func (e *environment) input() stream.Input {
+	return stream.Input{Stdin: e.stdin, Taken: e.started && e.config == stream.Stdio}
 }
 
 // longName is what stands behind a single dash that should be two: -ttl 5s, -ttl=5s.
@@ -131,31 +151,9 @@ func longName(none *pflag.NotExistError) string {
 	return name
 }
 
-// defaultEndpoints are the nodes that 'make run' and 'make cluster' start.
-func defaultEndpoints() (urls []string) {
-	for i := range 3 {
-		urls = append(urls, fmt.Sprintf("http://127.0.0.1:%d", devHTTPPort+i))
-	}
-	return urls
-}
-
-// defaultTimeout is the default of --timeout.
-const defaultTimeout = 10 * time.Second
-
-// connectTimeout is how long a command tries to reach any node at all. An election or
-// the restart of one node does not count: others listen then.
-const connectTimeout = 500 * time.Millisecond
-
 const (
 	groupUse = "use"
 	groupRun = "run"
-
-	outputText  = "text"
-	outputJSON  = "json"
-	outputToken = "token"
-	// outputsKey is the annotation of a command that can print more than text and
-	// JSON.
-	outputsKey = "outputs"
 )
 
 func add(root *cobra.Command, group string, commands ...*cobra.Command) {
@@ -178,7 +176,7 @@ func newGroupCommand(use, short string, commands ...*cobra.Command) *cobra.Comma
 					names = append(names, sub.Name())
 				}
 			}
-			return usageError(fmt.Errorf("a subcommand is missing: use one of %s", strings.Join(names, ", ")))
+			return exit.UsageError(fmt.Errorf("a subcommand is missing: use one of %s", strings.Join(names, ", ")))
 		},
 	}
 	c.AddCommand(commands...)
@@ -229,72 +227,4 @@ func arguments(needed int, names ...string) cobra.PositionalArgs {
 		}
 		return nil
 	}
-}
-
-func checkOutput(env *environment, cmd *cobra.Command) error {
-	if can := outputs(cmd); !slices.Contains(can, env.output) {
-		return usageError(fmt.Errorf("--output %q is not one of: %s", env.output, strings.Join(can, ", ")))
-	}
-	return nil
-}
-
-// outputs are the forms that a command can print.
-func outputs(cmd *cobra.Command) []string {
-	can := []string{outputText, outputJSON}
-	if more := cmd.Annotations[outputsKey]; more != "" {
-		can = append(can, strings.Split(more, ",")...)
-	}
-	return can
-}
-
-// connect makes the client of this run, and bounds the run by --timeout. The
-// caller calls done.
-func (e *environment) connect(ctx context.Context) (c *client.Client, bounded context.Context, done func(), err error) {
-	return e.connectFor(ctx, 0)
-}
-
-// connectFor is connect for a run that may also wait for so long.
-func (e *environment) connectFor(ctx context.Context, wait time.Duration) (c *client.Client, bounded context.Context, done func(), err error) {
-	if c, err = e.client(e.untilConnected()...); err != nil {
-		return nil, nil, nil, err
-	}
-	bounded, cancel := waitBound(ctx, wait, e.timeout)
-	return c, bounded, func() { cancel(); c.Close() }, nil
-}
-
-// untilConnected ends what a person waits for where no node listens.
-func (e *environment) untilConnected() []client.Option {
-	if e.patient {
-		return []client.Option{client.WithConnectTimeout(e.timeout)}
-	}
-	return []client.Option{client.WithConnectTimeout(connectTimeout)}
-}
-
-// client makes the client of this run. The caller closes it.
-func (e *environment) client(more ...client.Option) (*client.Client, error) {
-	opts, err := e.clientOptions()
-	if err != nil {
-		return nil, err
-	}
-	c, err := client.New(e.endpoints, append(opts, more...)...)
-	if err != nil {
-		return nil, usageError(fmt.Errorf("%s: %w", e.source("endpoints"), err))
-	}
-	return c, nil
-}
-
-func (e *environment) printJSON(v any) error {
-	enc := json.NewEncoder(e.stdout)
-	enc.SetIndent("", "  ")
-	enc.SetEscapeHTML(false)
-	return enc.Encode(v)
-}
-
-// table prints rows in columns; the first row is the head.
-func (e *environment) table(rows ...[]string) error {
-	w := tabwriter.NewWriter(e.stdout, 0, 8, 2, ' ', 0)
-	for _, row := range rows {
-		fmt.Fprintln(w, printable(strings.Join(row, "\t")))
-	}
-	return w.Flush()
 }

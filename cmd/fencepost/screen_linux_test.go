@@ -3,11 +3,14 @@ package main
 import (
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const ctrlC, ctrlZ = "\x03", "\x1a"
@@ -49,9 +52,11 @@ func startScreen(t *testing.T, cmd *exec.Cmd) *screen {
 		}
 	}()
 	t.Cleanup(func() {
-		for _, p := range listProcesses() {
-			if p.session == cmd.Process.Pid {
-				syscall.Kill(p.pid, syscall.SIGKILL)
+		entries, _ := os.ReadDir("/proc")
+		for _, e := range entries {
+			pid, err := strconv.Atoi(e.Name())
+			if session, _ := unix.Getsid(pid); err == nil && session == cmd.Process.Pid {
+				syscall.Kill(pid, syscall.SIGKILL)
 			}
 		}
 		<-s.done

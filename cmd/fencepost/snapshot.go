@@ -4,13 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/backupfile"
+	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
+	"fencepost/cmd/fencepost/internal/stream"
 	"fencepost/fsm"
 	"fencepost/httpapi/wire"
 )
@@ -21,6 +25,10 @@ const slowestBytes = 1 << 20
 
 func newSnapshotCommand(env *environment) *cobra.Command {
 	return newGroupCommand("snapshot", "Back up and restore", newSnapshotSaveCommand(env), newSnapshotRestoreCommand(env), newSnapshotInspectCommand(env))
+}
+
+func (e *environment) backups() backupfile.Files {
+	return backupfile.Files{Input: e.input(), Stdout: e.stdout, Stderr: e.stderr, Timeout: e.timeout, Warn: e.warn}
 }
 
 // backupInfo is what is told of a backup.
@@ -44,12 +52,8 @@ func backupInfoOf(file string, b *fsm.Backup) backupInfo {
 }
 
 func (i *backupInfo) print(env *environment, what string) error {
-	if env.output == outputJSON {
-		return env.printJSON(i)
-	}
-	_, err := fmt.Fprintf(env.stdout, "%s: %s, complete and undamaged\ncluster %s at index %d, taken %s, format %d\n%d keys, %s of data, newest token %d\n",
-		i.File, what, i.ClusterID, i.Index, i.Taken, i.Format, i.Keys, byteCount(i.DataBytes), i.NewestToken)
-	return err
+	return env.printf(i, "%s: %s, complete and undamaged\ncluster %s at index %d, taken %s, format %d\n%d keys, %s of data, newest token %d\n",
+		i.File, what, i.ClusterID, i.Index, i.Taken, i.Format, i.Keys, display.Bytes(i.DataBytes), i.NewestToken)
 }
 
 func newSnapshotSaveCommand(env *environment) *cobra.Command {
@@ -71,12 +75,12 @@ Pipes and devices are written to as they are. The exit code is 0 only for a whol
 				return err
 			}
 			defer c.Close()
-			b, err := env.saveBackup(cmd.Context(), c, args[0])
+			b, err := env.backups().Save(cmd.Context(), c, args[0])
 			if err != nil {
 				return err
 			}
 			info, report := backupInfoOf(args[0], b), *env
-			if namesStream(args[0], env.stdout) {
+			if stream.Names(args[0], env.stdout) {
 				report.stdout = env.stderr
 			}
 			return info.print(&report, "saved")
@@ -89,16 +93,10 @@ func newSnapshotInspectCommand(env *environment) *cobra.Command {
 		Use: "inspect FILE", Short: "Check a backup file, and show what is in it", Args: arguments(1, "FILE"),
 		Long: "Check a backup file, and show what is in it. With - as FILE, it reads standard input.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in, err := env.openInput(cmd.Context(), args[0])
+			b, err := env.backups().Check(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
-			defer in.Close()
-			b, err := env.checkBackup(cmd.Context(), args[0], in, io.Discard)
-			if err != nil {
-				return err
-			}
-			reportMigration(env.stderr, b.Migration)
 			info := backupInfoOf(args[0], b)
 			return info.print(env, "a backup")
 		},
@@ -133,18 +131,17 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 		Long: restoreHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if env.output == outputJSON && !yes {
-				return usageError(errors.New("-o json can't ask for confirmation: add --yes"))
+				return exit.UsageError(errors.New("-o json can't ask for confirmation: add --yes"))
 			}
-			if !yes && (namesStream(args[0], env.stdin) || env.config == stdio) {
-				return usageError(errors.New("standard input is in use, so the command can't ask for confirmation: add --yes"))
+			if !yes && (stream.Names(args[0], env.stdin) || env.config == stream.Stdio) {
+				return exit.UsageError(errors.New("standard input is in use, so the command can't ask for confirmation: add --yes"))
 			}
-			file, b, err := env.openBackup(cmd.Context(), args[0])
+			b, err := env.backups().Open(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
-			defer file.Close()
-			reportMigration(env.stderr, b.Migration)
-			if !yes && !restoreConfirmed(cmd.Context(), env, backupInfoOf(args[0], b)) {
+			defer b.Close()
+			if !yes && !restoreConfirmed(cmd.Context(), env, backupInfoOf(args[0], b.Backup)) {
 				return errors.New("not restored, and nothing was changed: the answer was not yes")
 			}
 			c, ctx, done, err := env.connectFor(cmd.Context(), time.Duration(1+b.Bytes/slowestBytes)*time.Second)
@@ -152,34 +149,20 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 				return err
 			}
 			defer done()
-			if key != "" {
-				ctx = client.WithIdempotencyKey(ctx, key)
-			}
-			p := newProgress(env.stderr, "sent", b.Bytes)
-			defer p.stop()
-			open := func() (io.ReadCloser, error) {
-				p.done.Store(0)
-				return io.NopCloser(p.reader(io.NewSectionReader(file, 0, b.Bytes), func() {})), nil
-			}
-			r, err := c.Restore(ctx, b.Bytes, open, o)
+			r, err := b.Restore(withKey(ctx, key), c, o, env.stderr)
 			if err != nil {
 				return err
 			}
-			p.stop()
-			if env.output == outputJSON {
-				return env.printJSON(r)
-			}
-			_, err = fmt.Fprintf(env.stdout, "restored %d keys of cluster %s at index %d, taken %s\ntokens up to %d are refused from now on, and new ones are greater\n",
+			return env.printf(r, "restored %d keys of cluster %s at index %d, taken %s\ntokens up to %d are refused from now on, and new ones are greater\n",
 				r.Keys, r.ClusterID, r.BackupIndex, r.Taken, r.Index)
-			return err
 		},
 	}
 	f := c.Flags()
 	f.BoolVar(&yes, "yes", false, "do not ask")
 	f.BoolVar(&o.Force, "force", false, "restore it even if it is another cluster's backup")
-	numberFlag(f, &o.Above, "above", 0, wire.MaxNumber, "make all new tokens greater than this: the greatest that a system outside has seen")
+	options.Number(f, &o.Above, "above", 0, wire.MaxNumber, "make all new tokens greater than this: the greatest that a system outside has seen")
 	f.BoolVar(&o.ConfirmJump, "confirm-jump", false, "allow a jump that uses up more than half of all tokens, because of --above or the leader's clock")
-	f.StringVar(&key, keyFlagName, "", "repeats an earlier restore safely, to learn its outcome")
+	f.StringVar(&key, exit.KeyFlag, "", "repeats an earlier restore safely, to learn its outcome")
 	return c
 }
 

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"fencepost/cmd/fencepost/internal/options"
 )
 
 // spelledAs runs a command line without its command, and returns the value that a flag got.
@@ -64,9 +66,9 @@ func TestSpellingsInFlagsVariablesAndTheFile(t *testing.T) {
 			text = "{" + path[i] + ": " + text + "}"
 		}
 		check("file", "--config", writeConfig(t, text)+"\r")
-		t.Setenv(variable(tt.flag), tt.typed)
+		t.Setenv(options.Variable(tt.flag), tt.typed)
 		check("variable")
-		os.Unsetenv(variable(tt.flag))
+		os.Unsetenv(options.Variable(tt.flag))
 	}
 }
 
@@ -109,11 +111,11 @@ func TestNoCheckIsSwitchedOffSilently(t *testing.T) {
 					t.Errorf("%s: exit %d: %s", text, code, stderr)
 				}
 			}
-			t.Setenv(variable(flag), "")
-			if _, _, stderr := spelledAs(t, flag, path...); !strings.Contains(stderr, variable(flag)+" is empty") {
-				t.Errorf("%s='': %s", variable(flag), stderr)
+			t.Setenv(options.Variable(flag), "")
+			if _, _, stderr := spelledAs(t, flag, path...); !strings.Contains(stderr, options.Variable(flag)+" is empty") {
+				t.Errorf("%s='': %s", options.Variable(flag), stderr)
 			}
-			os.Unsetenv(variable(flag))
+			os.Unsetenv(options.Variable(flag))
 		}
 	}
 }

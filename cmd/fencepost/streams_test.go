@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"fencepost/cmd/fencepost/internal/stream"
 	"fencepost/fsm"
 	"fencepost/httpapi/wire"
 )
@@ -58,7 +59,7 @@ func TestADashIsAStream(t *testing.T) {
 	if _, sent := n.last(t); sent != "value" {
 		t.Errorf("put %q", sent)
 	}
-	exitsWith(t, exitRefused, strings.Repeat("v", maxInputBytes+1), "kv", "put", "k", "-", "--token", "1", "--endpoints", n.URL)
+	exitsWith(t, exitRefused, strings.Repeat("v", stream.MaxInputBytes+1), "kv", "put", "k", "-", "--token", "1", "--endpoints", n.URL)
 	if got, _ := exitsWith(t, exitDone, "output: json", "version", "--config", "-"); !strings.HasPrefix(got, "{") {
 		t.Errorf("the configuration was not used: %s", got)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/cmd/fencepost/internal/lock"
 	"fencepost/scripts/testtools"
 )
 
@@ -56,7 +57,7 @@ func (w *terraformer) command(args ...string) (*exec.Cmd, *bytes.Buffer) {
 	cmd, out := exec.Command(w.program, append(args, "-no-color")...), new(bytes.Buffer)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = w.dir, w.env, out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Terraform has children
-	dieWithParent(cmd.SysProcAttr)
+	lock.DieWithParent(cmd.SysProcAttr)
 	return cmd, out
 }
 

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/cluster/certs"
 	"fencepost/scripts/testca"
 	"fencepost/scripts/testtools"
 )
@@ -274,8 +275,8 @@ func TestServerRefusesHalfATLSConfiguration(t *testing.T) {
 func TestLockHandsOnWholePathsOfCertificates(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
-	got := tlsFlags{ca: "ca.crt", key: "/etc/k.pem"}.variables()
-	want := []string{"FENCEPOST_TLS_CA=" + filepath.Join(dir, "ca.crt"), "FENCEPOST_TLS_KEY=/etc/k.pem"}
+	got := (&environment{endpoints: []string{"a", "b"}, tls: certs.Files{CA: "ca.crt", Key: "/etc/k.pem"}}).connectionVariables()
+	want := []string{"FENCEPOST_TLS_CA=" + filepath.Join(dir, "ca.crt"), "FENCEPOST_TLS_KEY=/etc/k.pem", "FENCEPOST_ENDPOINTS=a,b"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

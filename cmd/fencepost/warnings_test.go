@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/httpapi/wire"
 )
 
@@ -75,7 +76,7 @@ func TestRootIsWarnedOfAnotherUsersDataDirectory(t *testing.T) {
 	if os.Geteuid() != 0 || os.Chown(dir, 65534, 65533) != nil {
 		t.Skip("needs root")
 	}
-	if got := warningsOf(t, "", "server", "--data-dir", dir); !strings.HasSuffix(got, "chown -R 65534:65533 "+quoted(dir)+"\n") {
+	if got := warningsOf(t, "", "server", "--data-dir", dir); !strings.HasSuffix(got, "chown -R 65534:65533 "+display.Quoted(dir)+"\n") {
 		t.Errorf("got %q", got)
 	}
 }

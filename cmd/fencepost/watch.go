@@ -8,6 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/httpapi/wire"
 )
 
@@ -59,7 +62,7 @@ The first column is when it happened, by the clock of the node that led then.`,
 	f := c.Flags()
 	f.StringVar(&w.Prefix, "prefix", "", "only leases and keys whose name begins so")
 	f.StringSliceVar(&w.Kinds, "kind", nil, "only these, separated by commas: lease, kv, refused")
-	numberFlag(f, &w.From, "from", 0, wire.MaxNumber, "first index to see (default: from now on)")
+	options.Number(f, &w.From, "from", 0, wire.MaxNumber, "first index to see (default: from now on)")
 	f.BoolVar(&w.Renewals, "renewals", false, "also show renewals (there are many)")
 	return c
 }
@@ -67,7 +70,7 @@ The first column is when it happened, by the clock of the node that led then.`,
 func checkWatch(w client.Watch) error {
 	for _, k := range w.Kinds {
 		if k != wire.WatchLease && k != wire.WatchKV && k != wire.WatchRefused {
-			return usageError(fmt.Errorf("--kind %q is none of lease, kv, refused", k))
+			return exit.UsageError(fmt.Errorf("--kind %q is none of lease, kv, refused", k))
 		}
 	}
 	return nil
@@ -107,12 +110,12 @@ func describe(e *wire.Event) string {
 	switch e.Kind {
 	case wire.EventGranted, wire.EventRenewed:
 		say(true, "to %q, token %d", e.Holder, e.Token)
-		say(e.TTLMS > 0, "for %s", duration(e.TTLMS))
+		say(e.TTLMS > 0, "for %s", display.Millis(e.TTLMS))
 		say(e.Slots > 1, "%d of %d slots", e.Take, e.Slots)
 		say(e.PreviousToken > 0, "before: %q, token %d", e.PreviousHolder, e.PreviousToken)
 	case wire.EventReleased, wire.EventExpired:
 		say(true, "by %q, token %d", e.PreviousHolder, e.PreviousToken)
-		say(e.GraceMS > 0, "nobody is granted it for %s", duration(e.GraceMS))
+		say(e.GraceMS > 0, "nobody is granted it for %s", display.Millis(e.GraceMS))
 	case wire.EventQueued, wire.EventDequeued:
 		say(true, "%q, ticket %d", e.Holder, e.Ticket)
 	case wire.EventRefused:

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"fencepost/cluster/datadir"
 )
@@ -52,7 +51,7 @@ func lockPolicy(path string) (*os.File, error) {
 			return nil, err
 		}
 		locked, err := f.Stat()
-		if err = errors.Join(err, syscall.Flock(int(f.Fd()), syscall.LOCK_EX)); err != nil {
+		if err = errors.Join(err, datadir.Lock(f, datadir.Exclusive)); err != nil {
 			f.Close()
 			return nil, err
 		}

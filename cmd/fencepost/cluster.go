@@ -1,0 +1,211 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"fencepost/client"
+	"fencepost/cluster"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/status"
+	"fencepost/httpapi/wire"
+)
+
+func newClusterCommand(env *environment) *cobra.Command {
+	return newGroupCommand("cluster", "Show a running cluster, and change its members", newStatusCommand(env),
+		newTransferCommand(env), newRemoveCommand(env), newJoinCommand(env))
+}
+
+func newStatusCommand(env *environment) *cobra.Command {
+	return &cobra.Command{
+		Use: "status", SuggestFor: []string{"members", "member", "nodes", "health", "endpoint"}, Short: "Show nodes, leader and health", Args: arguments(0),
+		Long: `Show nodes, leader and health.
+
+The first line says how many more nodes may fail. Only nodes count that are up and
+have caught up with the leader. The command exits with 0 if a majority of the voters
+is ready, and with 3 if not (NO QUORUM, or STARTING before a new cluster has formed),
+so a script can use it as a health check.
+
+It begins with ATTENTION instead of OK if a limit is reached, or if a node has rejected
+its changed permissions or TLS files. The next lines say what to do; the exit code stays 0.
+The last table shows each limit for the node where it is fullest.`,
+		RunE: env.connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			s, err := c.Cluster(ctx)
+			if err != nil {
+				return err
+			}
+			gone := ""
+			if s.Removed {
+				s, gone = env.stillMembers(ctx, s)
+			}
+			if gone != "" && env.output != outputJSON {
+				fmt.Fprintln(env.stdout, gone)
+			}
+			_, quorum := status.Health(s)
+			switch {
+			case env.output == outputJSON:
+				err = env.printJSON(s)
+			case s.Removed: // what it knows is of the past
+			default:
+				err = status.Print(env.stdout, s)
+			}
+			if err == nil && !quorum {
+				err = exit.With(exit.Unavailable, nil)
+			}
+			return err
+		}),
+	}
+}
+
+// stillMembers asks the endpoints one by one, since one of them is a node that was
+// removed: the status is of the first that was not, and gone names the others.
+func (e *environment) stillMembers(ctx context.Context, removed *wire.Cluster) (s *wire.Cluster, gone string) {
+	s = removed
+	var urls []string
+	opts, err := e.clientOptions()
+	if err != nil {
+		return s, "" // which the client that brought s would have met
+	}
+	for _, url := range e.endpoints {
+		c, err := client.New([]string{url}, append(opts, client.WithoutRetry())...)
+		if err != nil {
+			continue
+		}
+		if got, err := c.Cluster(ctx); err == nil && got.Removed {
+			urls = append(urls, url)
+		} else if err == nil && s.Removed {
+			s = got
+		}
+		c.Close()
+	}
+	if len(urls) == 0 {
+		urls = []string{"a node"}
+	}
+	return s, "REMOVED: " + strings.Join(urls, ", ") + " was removed from its cluster. Stop it, or wipe its data directory, and it joins again as a new member."
+}
+
+func newTransferCommand(env *environment) *cobra.Command {
+	var to string
+	c := &cobra.Command{
+		Use: "transfer [NAME]", Short: "Hand leadership to another node",
+		Args: cobra.MatchAll(arguments(0, "NAME"), func(_ *cobra.Command, args []string) error {
+			if len(args) == 1 && to != "" && to != args[0] {
+				return fmt.Errorf("%q and --to %q name different nodes: leave out --to", args[0], to)
+			}
+			return nil
+		}),
+		Long: `Hand leadership to another node. This takes milliseconds.
+
+Without a name, the healthy voter with the newest log gets it. A node that is stopped
+with SIGTERM hands over by itself.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				if to = args[0]; to == "" {
+					env.warn("NAME is empty, and counts as left out")
+				}
+			} else if to != "" {
+				fmt.Fprintln(env.stderr, "--to is deprecated: give the node's name as an argument")
+			}
+			c, ctx, done, err := env.connect(cmd.Context())
+			if err != nil {
+				return err
+			}
+			defer done()
+			leader, err := c.Transfer(ctx, to)
+			if err != nil {
+				return err
+			}
+			return env.printf(wire.Transferred{Leader: leader}, "%s leads\n", leader)
+		},
+	}
+	// Not MarkDeprecated: cobra would print its warning to stdout, in front of the JSON.
+	c.Flags().StringVar(&to, "to", "", "deprecated: the same as NAME")
+	return c
+}
+
+func newRemoveCommand(env *environment) *cobra.Command {
+	var force bool
+	c := &cobra.Command{
+		Use: "remove NAME [--force]", Short: "Remove a node from the cluster", Args: arguments(1, "NAME"),
+		Long: `Remove a node from the cluster, whether it is running or not.
+
+If it is the leader, it hands over leadership first. The removal is refused if the other
+voters would have no majority without the node. A removed node takes no part in the
+cluster any more. Stop it, or delete its data directory to let it join as a new member.
+
+To replace a node, let the new one join first and remove the old one then. One that
+comes back with an empty data directory, under its old name, takes its own place.`,
+		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
+			if err := c.RemoveMember(ctx, args[0], force); err != nil {
+				return err
+			}
+			if env.output == outputJSON {
+				return env.printJSON(wire.MemberRemoved{Removed: true, Name: args[0]})
+			}
+			fmt.Fprintf(env.stdout, "removed %s from the cluster\n", args[0])
+			if s, err := c.Cluster(ctx); err == nil && !s.Removed {
+				text, _ := status.Health(s)
+				fmt.Fprintln(env.stdout, text)
+			}
+			return nil
+		}),
+	}
+	c.Flags().BoolVar(&force, "force", false, "remove it even if the other nodes can't form a majority: the cluster may stop")
+	return c
+}
+
+func newJoinCommand(env *environment) *cobra.Command {
+	return &cobra.Command{
+		Use: "join URL", Short: "Make the node at URL a member", Args: arguments(1, "URL"),
+		Long: `Make the node at URL, which has no cluster yet, a member of the cluster at --endpoints.
+
+A node joins by itself if --peers names a member when it is started: that is all that
+is needed. This command is for one that asked before its peers were there, and for
+seeing why a join is refused. The node enters the cluster once one of its --peers
+lists it; it has a vote when it has caught up.`,
+		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
+			node, err := introduce(ctx, env, args[0])
+			if err != nil {
+				return err
+			}
+			if err := c.Join(ctx, *node); err != nil {
+				return err
+			}
+			return env.printf(wire.Joined{Joined: true}, "%s (%s) is a member; it gets a vote when it has caught up\n", node.Name, node.ID)
+		}),
+	}
+}
+
+// introduce asks a node who it is.
+func introduce(ctx context.Context, env *environment, url string) (*wire.JoinRequest, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+cluster.PeerStatusPath, nil)
+	if err != nil {
+		return nil, exit.UsageError(fmt.Errorf("%q is not a URL like http://host:port: %w", url, err))
+	}
+	if env.authToken != "" {
+		req.Header.Set("Authorization", "Bearer "+env.authToken)
+	}
+	asking, err := env.httpClient()
+	if err != nil {
+		return nil, err
+	}
+	resp, err := asking.Do(req)
+	if err != nil {
+		return nil, fmt.Errorf("the node to join does not answer: %w", err)
+	}
+	defer resp.Body.Close()
+	var f cluster.PeerStatus
+	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&f); err != nil || f.ID == "" || resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s is not a fencepost node: it answered %s", url, resp.Status)
+	}
+	if f.Removed {
+		return nil, fmt.Errorf("node %s was removed from its cluster: wipe its data directory, and it joins again as a new member", f.Name)
+	}
+	return &wire.JoinRequest{Name: f.Name, ID: f.ID, RaftAddr: f.RaftAddr, HTTPAddr: f.HTTPAddr, Voter: true, ClusterID: f.ClusterID, Member: f.ClusterID != ""}, nil
+}

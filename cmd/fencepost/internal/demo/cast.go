@@ -1,0 +1,207 @@
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+
+	"fencepost/cmd/fencepost/internal/server"
+)
+
+// A cast is the processes of a demo, and the directory that they write to. For one
+// goroutine.
+type cast struct {
+	program string
+	dir     string
+	servers []*node
+	started []*child
+}
+
+// A child is a process that the demo has started.
+type child struct {
+	cmd    *exec.Cmd
+	exited chan struct{}
+}
+
+type node struct {
+	*child
+	name, url, log string
+}
+
+func newCast() (*cast, error) {
+	program, err := os.Executable()
+	if err != nil {
+		return nil, fmt.Errorf("find this program: %w", err)
+	}
+	dir, err := os.MkdirTemp("", "fencepost-demo-")
+	if err != nil {
+		return nil, fmt.Errorf("make a directory for the data (TMPDIR says where): %w", err)
+	}
+	return &cast{program: program, dir: dir}, nil
+}
+
+// close ends everything that was started, stopped processes, too, and removes what
+// they wrote.
+func (c *cast) close() error {
+	for _, p := range c.started {
+		p.kill()
+	}
+	if err := os.RemoveAll(c.dir); err != nil {
+		return fmt.Errorf("remove the demo's data: %w", err)
+	}
+	return nil
+}
+
+// start runs this program once more, in a process group of its own: Ctrl-C is for
+// the demo, which then ends the others. If the demo is killed, so are they.
+func (c *cast) start(cmd *exec.Cmd) (*child, error) {
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "FENCEPOST_") }) // these would set flags
+	cmd.SysProcAttr = ownGroup()
+	p := &child{cmd: cmd, exited: make(chan struct{})}
+	started := make(chan error, 1)
+	go func() {
+		runtime.LockOSThread() // the thread whose end would be the child's, too
+		err := cmd.Start()
+		started <- err
+		if err == nil {
+			cmd.Wait() // how it ended is nobody's concern
+			close(p.exited)
+		}
+	}()
+	if err := <-started; err != nil {
+		return nil, fmt.Errorf("start %s: %w", strings.Join(cmd.Args, " "), err)
+	}
+	c.started = append(c.started, p)
+	return p, nil
+}
+
+func (p *child) pid() int { return p.cmd.Process.Pid }
+
+// kill ends it with signal 9 and sees it gone.
+func (p *child) kill() {
+	p.cmd.Process.Kill() // it fails only if it has ended
+	<-p.exited
+}
+
+const demoServers = 3
+
+func (c *cast) startServers(ctx context.Context) error {
+	var addresses, peers []string // for HTTP and Raft in turn
+	for range 2 * demoServers {
+		address, err := reserveAddress()
+		if err != nil {
+			return fmt.Errorf("find free ports: %w", err)
+		}
+		addresses = append(addresses, address)
+	}
+	for i := range demoServers {
+		peers = append(peers, "http://"+addresses[2*i])
+	}
+	for i := range demoServers {
+		s := &node{name: fmt.Sprintf("n%d", i+1), url: peers[i]}
+		s.log = filepath.Join(c.dir, s.name+".log")
+		log, err := os.Create(s.log)
+		if err != nil {
+			return err
+		}
+		cmd := exec.Command(c.program, "server", "--name", s.name, "--data-dir", filepath.Join(c.dir, s.name),
+			"--http-addr", addresses[2*i], "--raft-addr", addresses[2*i+1],
+			"--peers", strings.Join(peers, ","), "--expect", fmt.Sprint(demoServers), "--disk-bound", server.TrialDiskBound.String())
+		cmd.Stdout, cmd.Stderr = log, log
+		s.child, err = c.start(cmd)
+		log.Close()
+		if err != nil {
+			return err
+		}
+		c.servers = append(c.servers, s)
+	}
+	return c.awaitServers(ctx)
+}
+
+// awaitServers waits until all serve, or one has ended.
+func (c *cast) awaitServers(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	for _, s := range c.servers {
+		go func() {
+			select {
+			case <-s.exited:
+				cancel(fmt.Errorf("server %s has ended by itself", s.name))
+			case <-ctx.Done():
+			}
+		}()
+	}
+	if !server.AwaitReady(ctx, c.urls()) {
+		return context.Cause(ctx)
+	}
+	return nil
+}
+
+func (c *cast) urls() (urls []string) {
+	for _, s := range c.servers {
+		urls = append(urls, s.url)
+	}
+	return urls
+}
+
+func (c *cast) server(name string) *node {
+	for _, s := range c.servers {
+		if s.name == name {
+			return s
+		}
+	}
+	return nil
+}
+
+func (c *cast) roll() string {
+	var parts []string
+	for _, s := range c.servers {
+		parts = append(parts, fmt.Sprintf("%s (pid %d)", s.name, s.pid()))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// lastWords is what servers that have ended by themselves have left, for when the
+// story could not be told to its end.
+func (c *cast) lastWords() error {
+	const tail = 800
+	var errs []error
+	for _, s := range c.servers {
+		select {
+		case <-s.exited:
+		default:
+			continue
+		}
+		if b, err := os.ReadFile(s.log); err == nil && len(b) > 0 {
+			errs = append(errs, fmt.Errorf("%s: %s", s.name, b[max(0, len(b)-tail):]))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// reserveAddress has the kernel choose a port, and leaves a closed connection on it. For as long
+// as that is in TIME_WAIT, the kernel gives the port only to a listener that names it.
+func reserveAddress() (string, error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", err
+	}
+	defer l.Close()
+	dialed, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		return "", err
+	}
+	defer dialed.Close()
+	accepted, err := l.Accept()
+	if err != nil {
+		return "", err
+	}
+	return l.Addr().String(), accepted.Close() // the end that closes first keeps the port
+}

@@ -1,0 +1,122 @@
+// Package demo shows with real processes how the late write of a former holder is refused.
+// It starts this program again, as 'server' and as 'demo worker'.
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"fencepost/guard"
+)
+
+const (
+	demoTTL   = 2 * time.Second // of A, whose lease has to run out
+	demoLease = "report"
+	demoKey   = "report/today"
+	// demoBound is for the whole story, which takes about ten seconds.
+	demoBound = 3 * time.Minute
+	// demoLongTTL is B's. It outlasts the story, so no pause can make B give up its lease.
+	demoLongTTL = 5 * time.Minute
+)
+
+// A finding is one promise, looked at in this run.
+type finding struct {
+	Promise string `json:"promise"`
+	What    string `json:"what"`
+	Kept    bool   `json:"kept"`
+}
+
+// Config says which story is told, and to whom.
+type Config struct {
+	Database guard.Dialect // that has the data; "": fencepost's own keys
+	Story    io.Writer
+	Report   func(document any) error // gets the findings, unless it is nil
+}
+
+// A demo is one run of the story.
+type demo struct {
+	Config
+	cast     *cast
+	findings []finding
+	steps    int
+}
+
+// Run tells the story, and removes all that it has made. It fails if a promise was broken.
+func Run(ctx context.Context, cfg Config) (err error) {
+	began := time.Now()
+	ctx, cancel := context.WithTimeoutCause(ctx, demoBound, fmt.Errorf("it has taken longer than %s; if this machine is busy, try again later", demoBound))
+	defer cancel()
+	cast, err := newCast()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, cast.close()) }()
+	d := &demo{Config: cfg, cast: cast}
+	d.line("A writer that wakes up too late, with real processes on this machine.")
+	tell := d.story
+	if cfg.Database != "" {
+		tell = d.sqlStory
+	}
+	if err := tell(ctx); err != nil {
+		if ctx.Err() != nil {
+			err = fmt.Errorf("the demo was ended: %w", context.Cause(ctx))
+		}
+		return errors.Join(err, cast.lastWords())
+	}
+	return d.judge(time.Since(began))
+}
+
+// judge prints what was promised and what was seen.
+func (d *demo) judge(took time.Duration) error {
+	kept := 0
+	for _, f := range d.findings {
+		if f.Kept {
+			kept++
+		}
+	}
+	all := kept == len(d.findings)
+	if d.Report != nil {
+		if err := d.Report(map[string]any{"kept": all, "promises": d.findings, "took_ms": took.Milliseconds()}); err != nil {
+			return err
+		}
+	}
+	d.line("\nWhat was promised, and seen in this run:\n")
+	for _, f := range d.findings {
+		verdict := "kept  "
+		if !f.Kept {
+			verdict = "BROKEN"
+		}
+		d.line("  %s  %-3s %s", verdict, f.Promise, f.What)
+	}
+	d.line("\n%d of %d kept, in %s.", kept, len(d.findings), took.Round(100*time.Millisecond))
+	if !all {
+		return fmt.Errorf("%d promises were broken", len(d.findings)-kept)
+	}
+	return nil
+}
+
+func (d *demo) line(format string, args ...any) { fmt.Fprintf(d.Story, format+"\n", args...) }
+
+// step tells what has happened; lines after the first are indented below it.
+func (d *demo) step(format string, args ...any) {
+	d.steps++
+	text := strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "\n   ")
+	text = strings.ReplaceAll(text, "\n   \n", "\n\n")
+	d.line("\n%d. %s", d.steps, text)
+}
+
+// peers tells what other locks would have done at this point: pairs of who and
+// what.
+func (d *demo) peers(pairs ...string) {
+	for i := 0; i+1 < len(pairs); i += 2 {
+		d.line("     | %-6s  %s", pairs[i], strings.ReplaceAll(pairs[i+1], "\n", "\n     |         "))
+	}
+}
+
+func (d *demo) found(promise string, kept bool, format string, args ...any) {
+	d.findings = append(d.findings, finding{promise, fmt.Sprintf(format, args...), kept})
+}

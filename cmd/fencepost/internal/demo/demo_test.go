@@ -1,0 +1,51 @@
+package demo
+
+import (
+	"bytes"
+	"encoding/json"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"fencepost/cmd/fencepost/internal/exit"
+)
+
+func TestDemoJudgesBrokenPromises(t *testing.T) {
+	var story, report bytes.Buffer
+	d := &demo{Config: Config{Story: &story, Report: json.NewEncoder(&report).Encode}}
+	d.found("P1", true, "order")
+	d.found("P4", false, "fence")
+	if err := d.judge(time.Second); exit.Code(err) != exit.Refused {
+		t.Errorf("exit %d with a broken promise: %v", exit.Code(err), err)
+	}
+	if !strings.Contains(story.String(), "BROKEN  P4  fence") || !strings.Contains(story.String(), "1 of 2 kept") {
+		t.Errorf("got:\n%s", &story)
+	}
+	var got struct {
+		Kept     bool
+		Promises []finding
+		TookMS   int `json:"took_ms"`
+	}
+	if err := json.Unmarshal(report.Bytes(), &got); err != nil || got.Kept || len(got.Promises) != 2 || got.TookMS != 1000 {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+// Without the reservation, the kernel would repeat a port about nine times among so many.
+func TestAReservedPortGoesOnlyToWhoNamesIt(t *testing.T) {
+	seen := map[string]bool{}
+	var address string
+	for range 500 {
+		var err error
+		if address, err = reserveAddress(); err != nil || seen[address] {
+			t.Fatalf("%s after %d others: %v", address, len(seen), err)
+		}
+		seen[address] = true
+	}
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.Close()
+}

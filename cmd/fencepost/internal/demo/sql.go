@@ -1,0 +1,140 @@
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"fencepost/guard"
+)
+
+// demoTable is the table of the story, and the resource that its database guards.
+const demoTable = "report"
+
+// A demoDatabase is a real database, used through its command line. Workers are told of it.
+type demoDatabase struct {
+	Dialect guard.Dialect `json:"dialect"`
+	Place   string        `json:"place"` // a file of SQLite, a database of PostgreSQL
+}
+
+// newDemoDatabase makes the table, and the guard. remove takes all of it away.
+func newDemoDatabase(ctx context.Context, d guard.Dialect, dir string) (b demoDatabase, remove func() error, err error) {
+	b, remove = demoDatabase{d, filepath.Join(dir, "demo.db")}, func() error { return nil }
+	text, err := d.Schema()
+	if err != nil {
+		return b, remove, err
+	}
+	if d == guard.Postgres {
+		b.Place = fmt.Sprintf("fencepost_demo_%d", os.Getpid())
+		server := demoDatabase{Dialect: d} // where people connect by default
+		if _, err := server.run(ctx, "CREATE DATABASE "+b.Place); err != nil {
+			return b, remove, err
+		}
+		remove = func() error {
+			_, err := server.run(context.WithoutCancel(ctx), "DROP DATABASE "+b.Place+" WITH (FORCE)")
+			return err
+		}
+	}
+	_, err = b.run(ctx, text+"CREATE TABLE "+demoTable+" (text varchar(100)); INSERT INTO "+demoTable+" VALUES ('');")
+	return b, remove, err
+}
+
+// run has the database's own command line run some SQL. The error is what that printed.
+func (b demoDatabase) run(ctx context.Context, text string) (out string, err error) {
+	cmd := exec.CommandContext(ctx, "sqlite3", "-bail", b.Place)
+	if b.Dialect == guard.Postgres {
+		cmd = exec.CommandContext(ctx, "psql", "-qtAX", "-v", "ON_ERROR_STOP=1", "-v", "SHOW_CONTEXT=never")
+		if b.Place != "" {
+			cmd.Args = append(cmd.Args, "-d", b.Place)
+		}
+	}
+	var errs strings.Builder
+	cmd.Stdin, cmd.Stderr = strings.NewReader(text), &errs
+	got, err := cmd.Output()
+	if said := strings.TrimSpace(errs.String()); err != nil && said != "" {
+		err = errors.New(said)
+	}
+	return strings.TrimSpace(string(got)), err
+}
+
+// transaction is as any program would make it: the guard first.
+func (b demoDatabase) transaction(token uint64, text string) string {
+	call := "SELECT fencepost_guard('%s', '%s', %d);"
+	if b.Dialect == guard.SQLite {
+		call = "INSERT INTO fencepost_guard VALUES ('%s', '%s', %d);"
+	}
+	return fmt.Sprintf("BEGIN;\n"+call+"\nUPDATE %[1]s SET text = '%[4]s';\nCOMMIT;", demoTable, demoLease, token, text)
+}
+
+// sqlStory is the story of the demo with a database that is not ours.
+func (d *demo) sqlStory(ctx context.Context) (err error) {
+	b, remove, err := newDemoDatabase(ctx, d.Database, d.cast.dir)
+	defer func() { err = errors.Join(err, remove()) }()
+	if err != nil {
+		return fmt.Errorf("prepare the database: %w", err)
+	}
+	if err := d.cast.startServers(ctx); err != nil {
+		return err
+	}
+	d.step("Three servers form a cluster: %s.\nThe data is in a real database: %s, table %q.", d.cast.roll(), d.Database, demoTable)
+	a, err := d.cast.startWorker("A")
+	if err != nil {
+		return err
+	}
+	first, err := a.must(ctx, order{Do: doAcquire, TTL: demoTTL})
+	if err != nil {
+		return err
+	}
+	draft := b.transaction(first.Token, "first draft, by A")
+	if _, err = a.must(ctx, order{Do: doSQL, Value: draft, Database: &b}); err != nil {
+		return err
+	}
+	d.step("A (pid %d) takes the lease %q, gets token %d, and changes the table. Its\ntransaction begins with a call of the guard:\n\n%s", a.pid(), demoLease, first.Token, indented(draft))
+	if err := a.stop(ctx); err != nil {
+		return err
+	}
+	d.step("A is stopped (SIGSTOP) just before its next transaction: a long pause.")
+	w, err := d.cast.startWorker("B")
+	if err != nil {
+		return err
+	}
+	second, err := w.takeOver(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err = w.must(ctx, order{Do: doSQL, Value: b.transaction(second.Token, "report, by B"), Database: &b}); err != nil {
+		return err
+	}
+	d.step("A's lease expires. B (pid %d) gets it, with token %d, and changes the table.", w.pid(), second.Token)
+	return d.wakeForSQL(ctx, b, a, first, second)
+}
+
+// wakeForSQL has A make its transaction, too late.
+func (d *demo) wakeForSQL(ctx context.Context, b demoDatabase, a *worker, first, second reply) error {
+	late, err := a.wakeWith(ctx, order{Do: doSQL, Value: b.transaction(first.Token, "second draft, by A"), Database: &b})
+	if err != nil {
+		return err
+	}
+	now, err := b.run(ctx, "SELECT text FROM "+demoTable+";")
+	if err != nil {
+		return err
+	}
+	if late.Error != "" && !strings.Contains(late.Error, "stale_token") && now == "report, by B" {
+		return fmt.Errorf("no verdict: A's late transaction failed for another reason (%s); run the demo again", late.Error)
+	}
+	answer := late.Error
+	if answer == "" {
+		answer = "nothing: the change was made"
+	}
+	d.step("A wakes (SIGCONT). To A, no time has passed, so it sends its next\ntransaction. The database answers:\n\n%s\n\nThe table still says %q.", indented(answer), now)
+	d.found("P1", second.Token > first.Token, "B's token %d is greater than A's %d", second.Token, first.Token)
+	d.found("P4", strings.Contains(late.Error, "stale_token"), "the database refused A's late UPDATE")
+	d.found("P4", now == "report, by B", "the table is as B left it")
+	return nil
+}
+
+func indented(text string) string { return "    " + strings.ReplaceAll(text, "\n", "\n    ") }

@@ -1,0 +1,211 @@
+package demo
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"fencepost/client"
+	"fencepost/httpapi/wire"
+)
+
+// What the steps say of others is of their ordinary use, and is in their documents:
+// etcd's concurrency API and leases, Consul's sessions and locks, Redis' SET NX PX
+// and its replication.
+
+func (d *demo) story(ctx context.Context) error {
+	if err := d.cast.startServers(ctx); err != nil {
+		return err
+	}
+	c, err := client.New(d.cast.urls())
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	leader, err := d.leader(ctx, c, "")
+	if err != nil {
+		return err
+	}
+	d.step("Three servers form a cluster: %s. %s leads.", d.cast.roll(), leader.name)
+	a, first, err := d.enterA(ctx)
+	if err != nil {
+		return err
+	}
+	b, second, err := d.stopAAndEnterB(ctx, a, first)
+	if err != nil {
+		return err
+	}
+	acked, err := d.killLeader(ctx, c, b, second)
+	if err != nil {
+		return err
+	}
+	return d.wakeA(ctx, c, a, b, second, acked)
+}
+
+// A tenure is A's lease as of its last check.
+type tenure struct {
+	token   uint64
+	checked time.Time
+	left    time.Duration
+}
+
+// writeDraft has A acquire, write and check. If the machine is so slow that the lease
+// runs out in between, A starts over, until ctx ends.
+func writeDraft(ctx context.Context, a *worker) (tenure, error) {
+	for {
+		got, err := a.must(ctx, order{Do: doAcquire, TTL: demoTTL})
+		if err != nil {
+			return tenure{}, err
+		}
+		if put, err := a.must(ctx, order{Do: doPut, Value: "A's first draft"}); err != nil && !put.Overdue {
+			return tenure{}, err
+		}
+		checked := time.Now()
+		held, err := a.must(ctx, order{Do: doCheck})
+		if err != nil || held.Held {
+			return tenure{got.Token, checked, time.Duration(held.LeftMS) * time.Millisecond}, err
+		}
+		if !held.Overdue {
+			return tenure{}, fmt.Errorf("P7 is broken: the cluster ended A's lease %dms early", held.LeftMS)
+		}
+	}
+}
+
+// enterA has A take the lease, write, and look at its lease a last time.
+func (d *demo) enterA(ctx context.Context) (a *worker, got tenure, err error) {
+	if a, err = d.cast.startWorker("A"); err != nil {
+		return nil, got, err
+	}
+	if got, err = writeDraft(ctx, a); err != nil {
+		return nil, got, err
+	}
+	d.step("A (pid %d) takes the lease %q, for %s at a time, and is given token %d.\nUnder it A writes %s = \"A's first draft\".", a.pid(), demoLease, demoTTL, got.token, demoKey)
+	d.peers("etcd", "gives a lock a number, too: its revision",
+		"Consul", "the same: the lock's index",
+		"Redis", "gives the lock a random value, which doesn't say who is newer")
+	return a, got, nil
+}
+
+// stopAAndEnterB stops A between its check and its write. B waits and takes over.
+func (d *demo) stopAAndEnterB(ctx context.Context, a *worker, first tenure) (b *worker, got reply, err error) {
+	if err := a.stop(ctx); err != nil {
+		return nil, got, err
+	}
+	stopped := time.Now()
+	d.step("A makes sure that it holds the lease (it does), and is about to write again.\nHere A is stopped (SIGSTOP): a long pause, a starved container, a suspended\nmachine.")
+	if b, err = d.cast.startWorker("B"); err != nil {
+		return nil, got, err
+	}
+	if got, err = b.takeOver(ctx); err != nil {
+		return nil, got, err
+	}
+	granted := time.Now()
+	if _, err = b.must(ctx, order{Do: doPut, Value: "B's report"}); err != nil {
+		return nil, got, err
+	}
+	d.step("B (pid %d) waits. %s later A's time is up, and B is given token %d, for %.0f minutes.\nB writes %s = \"B's report\".", b.pid(), granted.Sub(stopped).Round(10*time.Millisecond), got.Token, demoLongTTL.Minutes(), demoKey)
+	d.peers("etcd", "also hands the lock on. Every lock service has to: A could be dead",
+		"Consul", "does so after a lock-delay of, by default, 15 s, which makes a late\nwrite less likely",
+		"Redis", "also hands it on")
+	d.found("P1", got.Token > first.token, "B's token %d is greater than A's %d", got.Token, first.token)
+	checked, left := first.checked, first.left
+	d.found("P7", !granted.Before(checked.Add(left)), "A's lease was not ended early: A could count on %s, B was granted it after %s", left, granted.Sub(checked).Round(time.Millisecond))
+	return b, got, nil
+}
+
+// killLeader kills the leader with signal 9. The lease and what was written go on
+// with the next.
+func (d *demo) killLeader(ctx context.Context, c *client.Client, b *worker, second reply) (acked reply, err error) {
+	before, err := c.Get(ctx, demoKey)
+	if err != nil {
+		return acked, err
+	}
+	leader, err := d.leader(ctx, c, "") // on a busy machine it may have changed
+	if err != nil {
+		return acked, err
+	}
+	leader.kill()
+	killed := time.Now()
+	next, err := d.leader(ctx, c, leader.name)
+	if err != nil {
+		return acked, err
+	}
+	took := time.Since(killed).Round(10 * time.Millisecond)
+	after, err := c.Get(ctx, demoKey)
+	if err != nil {
+		return acked, err
+	}
+	held, err := b.must(ctx, order{Do: doCheck})
+	if err != nil {
+		return acked, err
+	}
+	if acked, err = b.must(ctx, order{Do: doPut, Value: "B's report, second page"}); err != nil {
+		return acked, err
+	}
+	on, err := c.GetLease(ctx, demoLease)
+	if err != nil {
+		return acked, err
+	}
+	d.step("The leader, %s, is killed (kill -9). %s leads %s later. B still holds the\nlease with token %d, and writes its second page.", leader.name, next.name, took, second.Token)
+	d.peers("etcd", "also keeps the lock; its TTL starts anew unless checkpoints are on",
+		"Consul", "also keeps the lock; the session's TTL starts anew",
+		"Redis", "may lose the lock: the replica that takes over may not know it yet,\nand then somebody else gets it while B has it")
+	d.found("P9", after.Version == before.Version && string(after.Value) == string(before.Value), "what B had written was there after the kill")
+	d.found("P8", held.Held && on.Held && on.Token == second.Token, "B's lease, token %d, outlived the leader", second.Token)
+	d.found("P3", len(on.Holders) == 1, "the lease had one holder")
+	return acked, nil
+}
+
+// wakeA lets A go on where it was: with the write that it was about to make.
+func (d *demo) wakeA(ctx context.Context, c *client.Client, a, b *worker, second, acked reply) error {
+	late, err := a.wakeWith(ctx, order{Do: doPut, Value: "A's second draft"})
+	if err != nil {
+		return err
+	}
+	if late.Error != "" && (late.Status == 0 || late.Status == 429 || late.Status >= 500) {
+		return fmt.Errorf("no verdict: the cluster did not answer A's late write (%s); run the demo again", late.Error)
+	}
+	held, err := a.must(ctx, order{Do: doCheck})
+	if err != nil {
+		return err
+	}
+	now, err := c.Get(ctx, demoKey)
+	if err != nil {
+		return err
+	}
+	answer := fmt.Sprintf("%d %s (%s)", late.Status, late.Code, late.Reason)
+	if late.Status == 0 {
+		answer = "nothing: the write was done"
+	}
+	d.step("A wakes (SIGCONT). To A, no time has passed: it has just checked its lease,\nso it sends its write. The cluster answers:\n\n    %s\n\n%s is %q. Only now A hears that its lease is lost.", answer, demoKey, now.Value)
+	d.peers("etcd", "takes A's put, and B's report is gone; unless A made it a transaction\nthat compares its lock's revision, which is easy to forget",
+		"Consul", "takes A's put as well; unless A made it a transaction that checks\nits session",
+		"Redis", "takes A's SET",
+		"all", "for a file, a database, another service: a lock gives out a number at\nbest, and the resource must check it. That is so with fencepost, too;\nits own keys are always checked")
+	d.found("P4", late.Status == 412 && late.Code == string(wire.CodeStaleToken), "A's late write was refused with %s", answer)
+	d.found("P4", string(now.Value) == "B's report, second page" && now.Version == acked.Version, "the key is as B left it")
+	d.found("P5", now.Watermark >= second.Token, "the key's watermark, %d, is not below B's token", now.Watermark)
+	d.found("P7", !held.Held, "A, awake and asked, knew by its own clock that its time was up")
+	released, err := b.must(ctx, order{Do: doRelease})
+	if err != nil {
+		return err
+	}
+	d.found("P7", released.Released, "B held its lease until it gave it back")
+	return nil
+}
+
+// leader waits until somebody other than the one named leads.
+func (d *demo) leader(ctx context.Context, c *client.Client, not string) (*node, error) {
+	for {
+		if s, err := c.Cluster(ctx); err == nil && s.Leader != "" && s.Leader != not {
+			if l := d.cast.server(s.Leader); l != nil {
+				return l, nil
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+}

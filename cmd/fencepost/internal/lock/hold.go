@@ -1,0 +1,246 @@
+//go:build unix
+
+package lock
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+	"time"
+
+	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/logwriter"
+)
+
+const (
+	// toldGrace is from TERM to KILL when the cluster has said that the lease is
+	// no longer ours. Then somebody else may hold it already, and every moment
+	// counts.
+	toldGrace = 200 * time.Millisecond
+	// leftGrace is from TERM to KILL for what an ended command has left behind.
+	leftGrace = 500 * time.Millisecond
+	// goneBound is how long processes that got KILL may take to be gone. They are
+	// at once, unless the kernel holds them (a dead NFS server).
+	goneBound = 10 * time.Second
+	gonePoll  = 5 * time.Millisecond
+	// stuckPolls is every how many polls of the terminal we look for stopped descendants.
+	stuckPolls = 10
+	// hintPolls is after how many polls we say that the command waits for the terminal.
+	hintPolls = 30
+)
+
+// holding is a command that runs under a lease. One goroutine uses it.
+type holding struct {
+	lease          *client.Lease
+	group          *group
+	signals        <-chan os.Signal
+	killAfter, ask time.Duration
+	stderr         io.Writer // may block: use tell
+
+	messages      *logwriter.Writer
+	polls, waited int  // of the terminal; of these, in a row with the command waiting for it
+	refused       bool // a signal could not be sent
+}
+
+// tell says something without waiting for the reader. A full pipe or Ctrl-S must not delay a KILL.
+func (h *holding) tell(format string, args ...any) {
+	if h.messages == nil {
+		h.messages = logwriter.New(backgroundWriter{h.stderr}, false)
+	}
+	say(h.messages, format, args...)
+}
+
+// backgroundWriter may write to a terminal that the command has.
+type backgroundWriter struct{ io.Writer }
+
+func (w backgroundWriter) Write(message []byte) (n int, err error) {
+	inBackground(func() { n, err = w.Writer.Write(message) })
+	return n, err
+}
+
+// run forwards signals, and ends the command before the lease can be another's. It
+// returns when the command itself has ended; lost says whether, and why, that is
+// our doing.
+//
+// The lease's deadline is a margin of a tenth of the TTL before the first instant
+// at which somebody else can be granted it (P7). TERM is sent so long before the
+// deadline, and KILL at it, so the margin is for the KILL to take effect, and for
+// clocks.
+func (h *holding) run() (status syscall.WaitStatus, lost error) {
+	warn := time.NewTimer(h.untilAsked())
+	defer warn.Stop()
+	var kill <-chan time.Time
+	var poll <-chan time.Time
+	if h.group.terminal != nil {
+		poll = time.Tick(terminalPoll)
+	}
+	gone := h.lease.Lost()
+	for {
+		select {
+		case status = <-h.group.exited:
+			return status, lost
+		case s := <-h.signals:
+			h.forward(s)
+			if s == syscall.SIGTERM && kill == nil {
+				kill = time.After(h.killAfter)
+			}
+		case s := <-h.group.crashing:
+			h.tell("received %q, so the command gets KILL", s)
+			h.end(syscall.SIGKILL)
+		case s := <-h.group.stopped:
+			if s != syscall.SIGSTOP && h.group.terminal != nil {
+				h.resume(h.group.id, s)
+			}
+		case s := <-h.group.suspended:
+			h.resume(syscall.Getpgrp(), s.(syscall.Signal))
+		case <-poll:
+			h.pollTerminal()
+		case <-warn.C:
+			if left := h.untilAsked(); left > 0 { // renewed since
+				warn.Reset(left)
+				continue
+			}
+			lost = fmt.Errorf("lease %s (token %d) could not be renewed, so the command was stopped", h.lease.Name(), h.lease.Token())
+			h.tell("lease %s cannot be renewed. The command gets TERM, and KILL after %s", h.lease.Name(), h.ask)
+			h.end(syscall.SIGTERM)
+			kill = time.After(h.ask) // also if it is renewed after all
+		case <-gone:
+			gone = nil
+			lost = h.lease.Err()
+			if h.toldLost() {
+				h.tell("%v. The command gets TERM, and KILL after %s", lost, toldGrace)
+				h.end(syscall.SIGTERM)
+				kill = time.After(min(toldGrace, h.killAfter))
+				continue
+			}
+			h.end(syscall.SIGKILL)
+		case <-kill:
+			h.end(syscall.SIGKILL)
+		}
+	}
+}
+
+// untilAsked is how long it is until the command has to be asked to end, unless
+// the lease is renewed before.
+func (h *holding) untilAsked() time.Duration { return time.Until(h.lease.Deadline()) - h.ask }
+
+// toldLost says that the cluster has ended the lease, and not our clocks.
+func (h *holding) toldLost() bool {
+	var lost *client.LostError
+	return errors.As(h.lease.Err(), &lost) && lost.Reason != client.LostDeadline
+}
+
+// lostNow is why the lease is lost, if it is, also when our goroutines have not
+// come to hear of it.
+func (h *holding) lostNow() error {
+	if err := h.lease.Err(); errors.Is(err, client.ErrLost) {
+		return err
+	}
+	return nil
+}
+
+// forward hands a signal on that was sent to us.
+func (h *holding) forward(s os.Signal) {
+	if t := h.group.terminal; t != nil && (s == syscall.SIGINT || s == syscall.SIGQUIT) {
+		t.interrupted = true
+	}
+	h.end(s.(syscall.Signal))
+}
+
+func (h *holding) end(s syscall.Signal) {
+	if err := h.group.signal(s); err != nil && !h.refused && s != syscall.SIGCONT && s != syscall.SIGWINCH {
+		h.refused = s == syscall.SIGKILL // which is repeated
+		h.tell("the command could not be sent %q, and goes on: %v", s, err)
+	}
+}
+
+// resume handles a job control signal to the command's group or ours. A lease runs
+// on, so work under it cannot wait for somebody to come back.
+func (h *holding) resume(group int, s syscall.Signal) {
+	if s == syscall.SIGTSTP {
+		h.tell("the command goes on: it cannot be suspended while it holds lease %s", h.lease.Name())
+	}
+	if t := h.group.terminal; t != nil {
+		t.stopped(group, s)
+	}
+}
+
+func (h *holding) pollTerminal() {
+	t := h.group.terminal
+	// The kernel tells us only when the command itself stops. It doesn't under timeout or a nested lock.
+	if h.polls++; h.polls%stuckPolls == 0 && t.front() == t.own && h.group.stuck() {
+		t.waiting[t.job] = true
+	}
+	t.poll()
+	if !t.waiting[t.job] {
+		h.waited = 0
+	} else if h.waited++; h.waited == hintPolls {
+		h.tell("the command holds lease %s and waits for the terminal: bring it to the foreground with fg", h.lease.Name())
+	}
+}
+
+// settle gives what the command has left a moment to end by itself, as a tee that writes its last lines.
+func (h *holding) settle() {
+	over := time.After(min(leftGrace, h.untilAsked()))
+	for poll := time.Tick(gonePoll); !h.group.empty(); {
+		select {
+		case <-poll:
+		case <-over:
+			return
+		case <-h.lease.Lost():
+			return
+		}
+	}
+}
+
+// finish ends what the command has left behind; exited says that no signal ended it. An error: some of it
+// may still be there, and so the lease must not be released.
+func (h *holding) finish(exited bool) error {
+	defer func() {
+		if h.messages != nil {
+			h.messages.Flush()
+		}
+	}()
+	if h.group.empty() {
+		return nil
+	}
+	if exited {
+		if h.settle(); h.group.empty() {
+			return nil
+		}
+		what := "processes"
+		if left := h.group.tree.descendants(); len(left) > 0 {
+			what = fmt.Sprintf("process %d (%q)", left[0].pid, left[0].name)
+		}
+		h.tell("stopping %s that the command left running: nothing may outlive lease %s", what, h.lease.Name())
+	}
+	gone := h.lease.Lost()
+	kill := time.NewTimer(leftGrace)
+	defer kill.Stop()
+	poll := time.Tick(gonePoll)
+	var bound <-chan time.Time
+	h.end(syscall.SIGTERM)
+	for !h.group.empty() {
+		select {
+		case <-poll:
+			if bound == nil { // still within the grace
+				continue
+			}
+		case <-bound:
+			return fmt.Errorf("processes that the command started have not ended %s after KILL", goneBound)
+		case s := <-h.signals:
+			h.forward(s)
+			continue
+		case <-gone:
+			gone = nil
+		case <-kill.C:
+		}
+		h.end(syscall.SIGKILL)
+		if bound == nil {
+			bound = time.After(goneBound)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,116 @@
+//go:build unix
+
+package lock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/exit"
+)
+
+// runOnce runs the command unless another run counts.
+func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
+	turn, err := c.NewOnceTurn(k.Name, k.Once)
+	if err != nil {
+		return exit.UsageError(err)
+	}
+	if run, due, err := k.check(ctx, c, turn); err != nil || !due {
+		return k.notRun(run, err)
+	}
+	if !k.WaitGiven {
+		k.Wait = turn.Patience()
+	}
+	defer k.notify()()
+	l, err := k.acquire(ctx, c)
+	if err != nil {
+		return err
+	}
+	bounded, cancel := context.WithTimeout(ctx, k.Timeout)
+	defer cancel()
+	run, due, err := turn.Begin(bounded, l)
+	if err != nil || !due {
+		k.release(l, releaseBound)
+		return k.notRun(run, err)
+	}
+	k.tellBoundary(run)
+	k.period = subjectOf(run)
+	return k.hold(l, func() error { return k.record(ctx, turn) })
+}
+
+// check reads the record before the lease is asked for, and waits for a cluster as long as
+// a lock without these flags.
+func (k *lock) check(ctx context.Context, c *client.Client, turn *client.OnceTurn) (client.OnceRun, bool, error) {
+	bounded, cancel := WaitBound(ctx, k.Wait, k.Timeout)
+	defer cancel()
+	defer TellWaiting(bounded, k.Stderr, c, k.Name, k.Wait)()
+	return turn.Check(bounded)
+}
+
+// notRun tells why the command is not started: an error, or else the run that counts.
+func (k *lock) notRun(run client.OnceRun, err error) error {
+	switch {
+	case exit.Code(err) == exit.Usage:
+		return exit.UsageError(err)
+	case errors.Is(err, client.ErrUnknown): // not wrapped: repeating this command would not find out
+		return exit.With(ExitNotAcquired, fmt.Errorf("the command was not started: %v", err))
+	case err != nil:
+		return exit.With(ExitNotAcquired, fmt.Errorf("the command was not started: %w", err))
+	}
+	verb := "already ran"
+	if run.State != "done" {
+		verb = "was already started"
+	}
+	say(k.Stderr, "%s", display.Printable(fmt.Sprintf("%s %s for %s: by %s with token %d, at %s",
+		k.Name, verb, subjectOf(run), run.Holder, run.Token, run.Started.Format(time.RFC3339))))
+	return nil
+}
+
+// record is for a command that has exited with 0. ctx has ended if we got TERM or INT: the
+// command got it too, and many exit with 0 then, with their work half done.
+func (k *lock) record(ctx context.Context, turn *client.OnceTurn) error {
+	if ctx.Err() != nil && !k.Once.AtMostOnce {
+		return exit.With(ExitNotRecorded, errors.New("the command was asked to end, so its run is not recorded, and may be repeated"))
+	}
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), k.Timeout)
+	defer cancel()
+	if _, err := turn.Record(bounded); err != nil {
+		return exit.With(ExitNotRecorded, fmt.Errorf("the command succeeded, but %v", err))
+	}
+	return nil
+}
+
+func subjectOf(run client.OnceRun) string {
+	if run.Value != "" {
+		return run.Value
+	}
+	return run.Period.Format(time.RFC3339)
+}
+
+// tellBoundary points out a run whose period is not the obvious one.
+func (k *lock) tellBoundary(run client.OnceRun) {
+	if early := run.Period.Sub(run.Started); early > 0 {
+		say(k.Stderr, "this run is %s early, and counts for the period from %s", early.Round(time.Millisecond), subjectOf(run))
+	}
+	if k.Once.Zone == nil && k.Once.Per > time.Hour && changesPeriod(run, k.Once.Per, time.Local) {
+		say(k.Stderr, "warning: daylight saving moves this time of day into another UTC period, which would skip a run: give your scheduler's time zone with --once-zone")
+	}
+}
+
+// changesPeriod says whether a run at the same wall-clock time would be in another UTC period
+// under one of the offsets that the zone has within a year.
+func changesPeriod(run client.OnceRun, length time.Duration, zone *time.Location) bool {
+	_, offset := run.Started.In(zone).Zone()
+	into := max(0, run.Started.Sub(run.Period))
+	for week := range 53 {
+		_, other := run.Started.AddDate(0, 0, 7*week).In(zone).Zone()
+		if moved := into + time.Duration(offset-other)*time.Second; moved < 0 || moved >= length {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,200 @@
+//go:build unix
+
+package lock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/httpapi/wire"
+)
+
+const (
+	// releaseBound is how long a release may take after the command has ended;
+	// lostReleaseBound likewise when the lease could not be renewed either.
+	releaseBound     = 5 * time.Second
+	lostReleaseBound = time.Second
+)
+
+// A lock is one run of a command.
+type lock struct {
+	Config
+	path    string // of the program
+	signals chan os.Signal
+	period  string // that the command runs once for
+}
+
+// Run acquires the lease, runs the command and releases the lease. Its error has the exit code
+// (see package exit). It may be used once in a process: all children are reaped.
+func Run(ctx context.Context, cfg Config) (err error) {
+	k := &lock{Config: cfg}
+	// A "." in PATH counts, as it does for the shell.
+	if k.path, err = exec.LookPath(k.Argv[0]); err != nil && !errors.Is(err, exec.ErrDot) {
+		return cannotRun(err) // before a lease is taken for nothing
+	}
+	// A standby may start before its cluster does.
+	c, err := k.Connect(client.WithConnectTimeout(client.Forever))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if k.RunsOnce() {
+		return k.runOnce(ctx, c)
+	}
+	defer k.notify()()
+	l, err := k.acquire(ctx, c)
+	if err != nil {
+		return err
+	}
+	return k.hold(l, nil)
+}
+
+// acquire waits for the lease, or for a signal to end.
+func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, error) {
+	bounded, cancel := WaitBound(ctx, k.Wait, k.Timeout)
+	defer cancel()
+	var l *client.Lease
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		l, err = c.Acquire(bounded, k.Name, k.Options()...)
+	}()
+	var ended os.Signal
+	began, told := time.Now(), TellWaiting(bounded, k.Stderr, c, k.Name, k.Wait)
+	for {
+		select {
+		case s := <-k.signals:
+			switch s {
+			case syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT:
+				ended = s
+				cancel()
+			}
+			continue
+		case <-done:
+		}
+		break
+	}
+	if ended == nil && ctx.Err() == nil {
+		if told() && err == nil {
+			say(k.Stderr, "got lease %s with token %d after %s", k.Name, l.Token(), time.Since(began).Round(time.Second))
+		}
+		if errors.Is(err, client.ErrHeld) {
+			return nil, exit.With(k.ConflictCode, NotAcquired(err))
+		}
+		return l, NotAcquired(err)
+	}
+	told()
+	if l != nil {
+		k.release(l, releaseBound)
+	}
+	if ended == nil {
+		return nil, exit.With(ExitNotAcquired, fmt.Errorf("lease %s not acquired: %w", k.Name, context.Cause(ctx)))
+	}
+	return nil, exit.With(ExitNotAcquired, fmt.Errorf("lease %s not acquired: %s while waiting for it", k.Name, ended))
+}
+
+// NotAcquired gives the error of an acquire the exit code of a run.
+func NotAcquired(err error) error {
+	var refused *client.Error
+	switch {
+	case err == nil:
+		return nil
+	case errors.As(err, &refused) && refused.Code == wire.CodeInvalidRequest:
+		return exit.UsageError(err)
+	case errors.Is(err, client.ErrUnknown):
+		// Not wrapped: nobody needs to find out, the client gives back what it got.
+		return exit.With(ExitNotAcquired, fmt.Errorf("not acquired: %v", err))
+	}
+	return exit.With(ExitNotAcquired, fmt.Errorf("not acquired: %w", err))
+}
+
+// hold runs the command under the lease, and releases it when nothing of the
+// command is left. Before that it calls record, unless that is nil, if the
+// command has exited with 0 and was not stopped for the loss of the lease.
+func (k *lock) hold(l *client.Lease, record func() error) error {
+	if err := l.Err(); err != nil { // we were stopped for a while
+		return exit.With(ExitNotAcquired, fmt.Errorf("the command was not started: %w", err))
+	}
+	g, err := startGroup(k.path, k.Argv, k.environ(l))
+	if err != nil {
+		k.release(l, releaseBound)
+		return cannotRun(err)
+	}
+	h := &holding{lease: l, group: g, signals: k.signals, killAfter: k.KillAfter, ask: min(k.KillAfter, k.TTL/LossParts), stderr: k.Stderr}
+	status, lost := h.run()
+	left := h.finish(status.Exited() && lost == nil)
+	g.terminal.takeBack(status)
+	result := exitOf(status)
+	recording := record != nil && result == nil && lost == nil
+	if lost == nil {
+		lost = h.lostNow()
+	}
+	if recording {
+		result = record()
+	}
+	switch {
+	case left != nil:
+		say(k.Stderr, "lease %s is not released: %v", k.Name, left)
+	case lost != nil:
+		k.release(l, lostReleaseBound)
+	default:
+		k.release(l, releaseBound)
+	}
+	// A record that the cluster takes shows that nobody else has had the lease.
+	if lost != nil && (!recording || k.Once.AtMostOnce) {
+		return exit.With(ExitLost, lost)
+	}
+	dieOfInterrupt(status)
+	return result
+}
+
+func (k *lock) release(l *client.Lease, bound time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), bound)
+	defer cancel()
+	if err := l.Release(ctx); err != nil {
+		say(k.Stderr, "could not release lease %s, so it expires within %s: %v", k.Name, l.TTL(), err)
+	}
+}
+
+// environ is what the command finds in its environment. The flags of this lock are
+// not meant for a fencepost that the command runs.
+func (k *lock) environ(l *client.Lease) []string {
+	drop := append([]string{"FENCEPOST_LEASE", "FENCEPOST_TOKEN", "FENCEPOST_PERIOD", "FENCEPOST_ENDPOINTS", "FENCEPOST_AUTH_TOKEN", "FENCEPOST_TLS_CA", "FENCEPOST_TLS_CERT", "FENCEPOST_TLS_KEY"}, k.Unset...)
+	out := slices.DeleteFunc(os.Environ(), func(pair string) bool {
+		name, _, _ := strings.Cut(pair, "=")
+		return slices.Contains(drop, name)
+	})
+	if k.period != "" {
+		out = append(out, "FENCEPOST_PERIOD="+k.period)
+	}
+	return append(append(out, k.Set...), "FENCEPOST_LEASE="+k.Name, "FENCEPOST_TOKEN="+strconv.FormatUint(l.Token(), 10))
+}
+
+func exitOf(s syscall.WaitStatus) error {
+	switch {
+	case s.Signaled():
+		return exit.With(ExitSignal+int(s.Signal()), nil)
+	case s.ExitStatus() != 0:
+		return exit.With(s.ExitStatus(), nil)
+	}
+	return nil
+}
+
+func cannotRun(err error) error {
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
+		return exit.With(ExitNotFound, err)
+	}
+	return exit.With(ExitNotExecutable, err)
+}

@@ -1,0 +1,9 @@
+package lock
+
+import (
+	"context"
+	"errors"
+)
+
+// Run refuses: without process groups and signals, nothing would stop the command in time.
+func Run(context.Context, Config) error { return errors.ErrUnsupported }

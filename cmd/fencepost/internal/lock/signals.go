@@ -1,0 +1,50 @@
+//go:build unix
+
+package lock
+
+import (
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+)
+
+// notify has the signals sent to us, until the function that it returns is called.
+func (k *lock) notify() (stop func()) {
+	k.signals = catchSignals(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT, syscall.SIGWINCH)
+	// A message of ours to a reader that has gone must not end us, and thereby the
+	// command. Ignoring the signal would hand that on to the command.
+	pipes := make(chan os.Signal, 1)
+	signal.Notify(pipes, syscall.SIGPIPE)
+	return func() { signal.Stop(k.signals); signal.Stop(pipes) }
+}
+
+// catchSuspension keeps job control from stopping us, and so the renewals. It lasts until we exit.
+func catchSuspension() <-chan os.Signal {
+	return catchSignals(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+}
+
+// catchSignals leaves out what was ignored when we started (nohup): that stays so, for the command, too.
+func catchSignals(signals ...os.Signal) chan os.Signal {
+	caught := make(chan os.Signal, 16)
+	for _, s := range signals {
+		if !signal.Ignored(s) {
+			signal.Notify(caught, s)
+		}
+	}
+	return caught
+}
+
+// dieOfInterrupt ends us as INT has ended the command. A shell reports that as 130, too.
+// Other callers would see a difference, and get the exit code.
+func dieOfInterrupt(command syscall.WaitStatus) {
+	if command.Signaled() && command.Signal() == syscall.SIGINT && calledByShell() {
+		signal.Reset(syscall.SIGINT)
+		syscall.Kill(os.Getpid(), syscall.SIGINT)
+		<-time.After(time.Second) // another thread may get the signal
+	}
+}
+
+func portableCrashSignals() []os.Signal {
+	return []os.Signal{syscall.SIGABRT, syscall.SIGILL, syscall.SIGTRAP, syscall.SIGBUS, syscall.SIGFPE, syscall.SIGSEGV, syscall.SIGSYS}
+}

@@ -1,0 +1,264 @@
+// Package options reads the flags of a command from the command line, the environment and a
+// file, and warns about settings that are not used as given. See docs/guide/options.md.
+package options
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
+
+	"fencepost/cmd/fencepost/internal/stream"
+)
+
+// Sources has, by flag, the variable or the line of the file that has set it.
+type Sources map[string]string
+
+// Fill sets the flags of a command that the command line left open: from the environment, else
+// from the file that --config names. It runs before anything reads a flag.
+func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnings []string, err error) {
+	s = Sources{}
+	review := newFlagReview(cmd)
+	review.globalFlags()
+	review.emptyVariables()
+	if err := s.fromEnvironment(cmd.Flags()); err != nil {
+		return nil, nil, err
+	}
+	if path := review.text("config"); path != "" {
+		raw, err := in.Read(cmd.Context(), path)
+		if err != nil {
+			return nil, nil, fmt.Errorf("read --config: %w", err)
+		}
+		if err := s.fromFile(raw, cmd, review); err != nil {
+			return nil, nil, fmt.Errorf("%s: %w", stream.InputName(path), err)
+		}
+		review.note("config", hasMoreDocuments(raw), "has several YAML documents: all but the first are ignored")
+	}
+	review.values()
+	review.names(args)
+	review.misspeltVariables(cmd)
+	return s, review.warnings, nil
+}
+
+// Of says where the value of a flag came from, for an error about it.
+func (s Sources) Of(flag string) string { return cmp.Or(s[flag], "--"+flag) }
+
+// isCheck says whether a flag is a condition or a guard: without it, more is let through.
+func isCheck(flag string) bool {
+	return slices.Contains([]string{
+		"if-version", "if-absent", "guard", "lease", "protect", "once-per", "once-for", "once-zone", "at-most-once", "conflict-exit-code",
+		"auth-file", "tls-ca", "tls-cert", "tls-key", "tls-client-ca", "raft-tls-ca", "raft-tls-cert", "raft-tls-key",
+	}, flag)
+}
+
+// hasMoreDocuments says whether anything follows the first YAML document.
+func hasMoreDocuments(raw []byte) bool {
+	d := yaml.NewDecoder(bytes.NewReader(raw))
+	for first := true; ; first = false {
+		var doc yaml.Node
+		if err := d.Decode(&doc); err != nil {
+			return !errors.Is(err, io.EOF)
+		}
+		if !first && doc.Content[0].Tag != "!!null" {
+			return true
+		}
+	}
+}
+
+// settable says whether a flag may come from outside the command line. "version"
+// may not: images tend to set FENCEPOST_VERSION for other ends.
+func settable(f *pflag.Flag) bool { return f.Name != "help" && f.Name != "version" }
+
+// Variable is the name of the environment variable that sets a flag.
+func Variable(flag string) string {
+	return "FENCEPOST_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// fromEnvironment ignores empty variables: a shell that clears one often leaves
+// it so. 'fencepost lock' sets a lease and its token. That lease is not the one of a token
+// on the command line, and --force takes no token.
+func (s Sources) fromEnvironment(flags *pflag.FlagSet) error {
+	var errs []error
+	ignored := map[string]bool{"lease": flags.Changed("token"), "token": flags.Changed("force")}
+	flags.VisitAll(func(f *pflag.Flag) {
+		value := os.Getenv(Variable(f.Name))
+		if f.Changed || value == "" || !settable(f) || ignored[f.Name] {
+			return
+		}
+		if f.Value.Type() == "bool" {
+			value = plainBool(value)
+		}
+		s[f.Name] = "environment variable " + Variable(f.Name)
+		if err := flags.Set(f.Name, value); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", s.Of(f.Name), err))
+		}
+	})
+	return errors.Join(errs...)
+}
+
+// fromFile checks the whole file, so that a mistake shows whatever command is
+// run, and applies the part that is on the way to cmd.
+func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) error {
+	var doc yaml.Node
+	if err := yaml.Unmarshal(raw, &doc); err != nil {
+		return err
+	}
+	if len(doc.Content) == 0 {
+		return nil // empty
+	}
+	values := make(map[string]*yaml.Node)
+	if err := section(doc.Content[0], cmd.Root(), cmd, values); err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		f, n := cmd.Flags().Lookup(name), values[name]
+		if f == nil || f.Changed {
+			continue
+		}
+		source := fmt.Sprintf("%s: line %d: %s", stream.InputName(review.text("config")), n.Line, name)
+		if n.Kind == yaml.AliasNode {
+			n = n.Alias
+		}
+		if n.Tag == "!!null" && !isCheck(name) {
+			review.warnings = append(review.warnings, source+" is empty, and counts as left out")
+			continue
+		}
+		s[name] = source
+		if err := setFromFile(cmd.Flags(), f, n); err != nil {
+			return fmt.Errorf("line %d: %s: %w", n.Line, name, err)
+		}
+	}
+	return nil
+}
+
+// setFromFile sets a flag. Items that may contain commas are set one by one.
+func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, n *yaml.Node) error {
+	value, err := flagValue(n)
+	if err != nil {
+		return err
+	}
+	switch kind := f.Value.Type(); {
+	case n.Tag == "!!null" && value != "": // an empty value is the flag's to refuse, or gets a warning
+		return errors.New("must not be null, which would switch off a check: give a value, or remove the line")
+	case kind == "bool":
+		err = flags.Set(f.Name, plainBool(value))
+	case kind == "int" && n.Tag == "!!float":
+		err = flags.Set(f.Name, plainNumber(value))
+	case kind == "stringArray" && n.Kind != yaml.ScalarNode:
+		for _, item := range n.Content {
+			if n.Kind != yaml.SequenceNode || item.Tag == "!!null" { // as a prefix, "" would allow all names
+				return errors.New("must be a list of plain values")
+			}
+			err = errors.Join(err, flags.Set(f.Name, item.Value))
+		}
+	case kind == "stringToString" && n.Kind == yaml.MappingNode:
+		for i := 0; i+1 < len(n.Content); i += 2 {
+			if v := n.Content[i+1]; v.Tag == "!!null" && v.Value != "" {
+				continue
+			}
+			// pflag honours CSV quoting only if there are two pairs, so each is given twice.
+			pair := `"` + strings.ReplaceAll(n.Content[i].Value+"="+n.Content[i+1].Value, `"`, `""`) + `"`
+			err = errors.Join(err, flags.Set(f.Name, pair+","+pair))
+		}
+	default:
+		err = flags.Set(f.Name, value)
+	}
+	return err
+}
+
+// section reads the part of the file that belongs to command at. Values of
+// commands further down the way replace those from further up.
+func section(n *yaml.Node, at, target *cobra.Command, values map[string]*yaml.Node) error {
+	if n.Kind == yaml.ScalarNode && n.Tag == "!!null" {
+		return nil
+	}
+	if n.Kind != yaml.MappingNode {
+		return fmt.Errorf("line %d: %s must be a mapping", n.Line, at.CommandPath())
+	}
+	seen := make(map[string]bool)
+	var below *yaml.Node
+	var next *cobra.Command
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		key, value := n.Content[i], n.Content[i+1]
+		if seen[key.Value] {
+			return fmt.Errorf("line %d: %q stands twice", key.Line, key.Value)
+		}
+		seen[key.Value] = true
+		if sub := subcommand(at, key.Value); sub != nil {
+			if onTheWay(sub, target) {
+				below, next = value, sub
+				continue
+			}
+			if err := section(value, sub, target, make(map[string]*yaml.Node)); err != nil {
+				return err
+			}
+			continue
+		}
+		f := at.LocalFlags().Lookup(key.Value)
+		if f == nil || !settable(f) || f.Name == "config" {
+			return fmt.Errorf("line %d: unknown key %q: it is neither a flag nor a command of %q", key.Line, key.Value, at.CommandPath())
+		}
+		values[key.Value] = value
+	}
+	if below != nil {
+		return section(below, next, target, values)
+	}
+	return nil
+}
+
+func subcommand(at *cobra.Command, name string) *cobra.Command {
+	for _, c := range at.Commands() {
+		if c.Name() == name {
+			return c
+		}
+	}
+	return nil
+}
+
+func onTheWay(c, target *cobra.Command) bool {
+	for ; target != nil; target = target.Parent() {
+		if target == c {
+			return true
+		}
+	}
+	return false
+}
+
+// flagValue is a YAML value as a flag's text: lists and mappings as the flags
+// that take several values write them.
+func flagValue(n *yaml.Node) (string, error) {
+	switch n.Kind {
+	case yaml.AliasNode:
+		return flagValue(n.Alias)
+	case yaml.ScalarNode:
+		return n.Value, nil
+	case yaml.SequenceNode:
+		parts := make([]string, len(n.Content))
+		for i, item := range n.Content {
+			if item.Kind != yaml.ScalarNode || item.Tag == "!!null" && item.Value != "" {
+				return "", errors.New("must be a list of plain values")
+			}
+			parts[i] = item.Value
+		}
+		return strings.Join(parts, ","), nil
+	case yaml.MappingNode:
+		var parts []string
+		for i := 0; i+1 < len(n.Content); i += 2 {
+			if n.Content[i+1].Kind != yaml.ScalarNode {
+				return "", errors.New("must be a mapping of plain values")
+			}
+			parts = append(parts, n.Content[i].Value+"="+n.Content[i+1].Value)
+		}
+		return strings.Join(parts, ","), nil
+	}
+	return "", errors.New("must be a value")
+}

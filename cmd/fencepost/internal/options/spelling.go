@@ -1,0 +1,112 @@
+package options
+
+import (
+	"math/big"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Values come from people, templates and files saved on Windows. The functions here accept other
+// spellings of the same value. None turns a value into an empty one, which may mean "left out" or
+// "all names".
+
+// AcceptSpellings makes the text flags of a command and its subcommands clean their values, whether
+// those come from the command line, the environment or the file.
+func AcceptSpellings(cmd *cobra.Command) {
+	wrap := func(f *pflag.Flag) {
+		var clean func(string) string
+		switch f.Value.Type() {
+		case "string", "stringArray":
+			clean = withoutLineEnd
+		case "stringSlice":
+			clean = func(s string) string { return commaList(f.Name, s) }
+		case "stringToString":
+			clean = pairList
+		default:
+			return
+		}
+		if f.Name == "auth-token" {
+			clean = func(s string) string { return strings.TrimSpace(strings.TrimPrefix(s, "\ufeff")) }
+		}
+		if f.Value = (cleaned{f.Value, clean}); f.DefValue == "[]" {
+			f.DefValue = "" // the help does not show it then
+		}
+	}
+	cmd.Flags().VisitAll(wrap)
+	cmd.PersistentFlags().VisitAll(wrap)
+	for _, sub := range cmd.Commands() {
+		AcceptSpellings(sub)
+	}
+}
+
+type cleaned struct {
+	pflag.Value
+	clean func(string) string
+}
+
+func (c cleaned) Set(s string) error {
+	if clean := c.clean(s); clean != "" {
+		s = clean
+	}
+	return c.Value.Set(s)
+}
+
+// withoutLineEnd removes trailing line breaks, unless a file has exactly that name: a node must
+// find the data directory that it has made with one.
+func withoutLineEnd(s string) string {
+	trimmed := strings.TrimRight(s, "\r\n")
+	if trimmed != s {
+		if _, err := os.Lstat(s); err == nil {
+			return s
+		}
+	}
+	return trimmed
+}
+
+// commaList rewrites "a, b", "a b" and an item on each line as "a,b". Empty items stay, to be refused,
+// except among endpoints, where any one will do.
+func commaList(flag, s string) string {
+	separator := `\s*,\s*|\s+`
+	switch {
+	case strings.Contains(s, `"`): // pflag reads quoted items as CSV
+		separator = `\B,\s+\B`
+	case flag == "protect": // a table's name may have spaces
+		separator = `\s*[,\r\n]\s*`
+	case flag == "endpoints":
+		s, separator = strings.Trim(s, ", \t\r\n"), `[\s,]+`
+	}
+	return regexp.MustCompile(separator).ReplaceAllString(strings.TrimSpace(s), ",")
+}
+
+// pairList rewrites "a=1, b=2" as "a=1,b=2". The value of a single pair, and quoted ones, stay as they are.
+func pairList(s string) string {
+	if strings.Contains(s, `"`) {
+		return s
+	}
+	return regexp.MustCompile(`,\s+([^,=]+=)`).ReplaceAllString(s, ",$1")
+}
+
+// plainBool rewrites yes, no, on and off for a flag that takes true or false.
+func plainBool(s string) string {
+	switch word := strings.ToLower(strings.TrimSpace(s)); word {
+	case "true", "yes", "on":
+		return "true"
+	case "false", "no", "off":
+		return "false"
+	}
+	return strings.TrimRight(s, "\r\n")
+}
+
+// plainNumber rewrites the YAML numbers 10000.0 and 1e+06 in digits, without rounding.
+func plainNumber(s string) string {
+	if regexp.MustCompile(`^(0|[1-9]\d{0,30})(\.\d{1,30})?([eE][+-]?\d\d?)?$`).MatchString(s) {
+		if n, ok := new(big.Rat).SetString(s); ok && n.IsInt() {
+			return n.Num().String()
+		}
+	}
+	return s
+}

@@ -1,0 +1,84 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+
+	"fencepost/cluster/certs"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/httpapi"
+	"fencepost/httpapi/access"
+)
+
+// usePermissions has a server follow its file until ctx ends. Without a file it returns nil:
+// everybody may do everything, if that is allowed.
+func (c *Config) usePermissions(ctx context.Context) (*access.Source, error) {
+	cfg := &c.Node
+	if c.AuthFile == "" {
+		if err := c.mayBeOpen(); err != nil {
+			return nil, err
+		}
+		cfg.Logger.Warn("everybody who reaches this node may do everything: 'fencepost auth --help' shows how to change that")
+		return nil, nil
+	}
+	s, err := access.Open(c.AuthFile, cfg.Logger.Named("access"))
+	if err != nil {
+		return nil, exit.UsageError(err)
+	}
+	go s.Run(ctx)
+	cfg.SignRequest = func(r *http.Request) { httpapi.SignNode(s, r) }
+	cfg.PermissionsRejected = s.Rejected
+	cfg.RaftSecret = s.Policy().NodeSecret
+	cfg.Permissions = func() string { return s.Policy().Digest() }
+	return s, nil
+}
+
+// mayBeOpen refuses to serve other machines by accident where nobody has to authenticate.
+func (c *Config) mayBeOpen() error {
+	for _, port := range []struct{ address, tls, flag string }{{c.Node.HTTPAddr, c.HTTPTLS.ClientCA, "--tls-client-ca"}, {c.Node.RaftAddr, c.RaftTLS.CA, "--raft-tls-ca"}} {
+		if port.tls == "" && !c.InsecureNoAuth && !isLoopback(port.address) {
+			return exit.UsageError(fmt.Errorf("%s can be reached from other machines, and nobody would have to authenticate: "+
+				"set --auth-file (see 'fencepost auth --help') or %s, or allow it with --insecure-no-auth", port.address, port.flag))
+		}
+	}
+	return nil
+}
+
+// isLoopback says whether only this machine can reach an address.
+func isLoopback(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	ip := net.ParseIP(host)
+	return err != nil || host == "localhost" || ip != nil && ip.IsLoopback()
+}
+
+// useTLS opens the certificates of a node. What is half given or cannot be used refuses
+// the start.
+func (c *Config) useTLS() (err error) {
+	cfg, api, raft, log := &c.Node, c.HTTPTLS, c.RaftTLS, c.Node.Logger
+	switch {
+	case raft != (certs.Files{}) && (raft.Cert == "" || raft.Key == "" || raft.CA == ""):
+		return exit.UsageError(errors.New("--raft-tls-cert, --raft-tls-key and --raft-tls-ca go together: all three or none"))
+	case (api.Cert == "") != (api.Key == ""):
+		return exit.UsageError(errors.New("--tls-cert and --tls-key go together: one of them is missing"))
+	case api.Cert == "" && api != (certs.Files{}):
+		return exit.UsageError(errors.New("--tls-ca (or FENCEPOST_TLS_CA) and --tls-client-ca are of an API that is served over TLS: --tls-cert and --tls-key are missing"))
+	}
+	if raft.Cert != "" {
+		raft.ClientCA = raft.CA
+		cfg.RaftTLS, err = certs.Open(raft, certs.Options{Use: "raft", Host: certs.HostOf(cmp.Or(cfg.AdvertiseRaft, cfg.RaftAddr)), Logger: log.Named("tls")})
+		if err != nil {
+			return exit.UsageError(fmt.Errorf("TLS for Raft: %w", err))
+		}
+	}
+	if api.Cert != "" {
+		cfg.HTTPTLS, err = certs.Open(api, certs.Options{Use: "http", Host: certs.HostOf(cfg.HTTPAddr), Logger: log.Named("tls")})
+		if err != nil {
+			return exit.UsageError(fmt.Errorf("TLS for HTTP: %w", err))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,160 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"fencepost/cluster"
+	"fencepost/cmd/fencepost/internal/logwriter"
+	"fencepost/httpapi"
+)
+
+const (
+	// DevRaftPort is how far the Raft ports are above the HTTP ports.
+	DevRaftPort = 100
+
+	// TrialDiskBound is --disk-bound for dev and demo. Their nodes share one disk, so a
+	// node that exits when it is slow would help nobody.
+	TrialDiskBound = time.Hour
+)
+
+// DevConfig is the settings of a cluster in one process.
+type DevConfig struct {
+	Nodes, WatchHistory int
+	Port                int    // for HTTP, of the first node; the others follow
+	DataDir             string // "": a temporary one
+	Version             string
+	Log                 Log
+}
+
+// RunDev is Run for such a cluster. It tells stdout how to use it.
+func RunDev(ctx context.Context, c DevConfig, stdout, stderr io.Writer) error {
+	if c.DataDir == "" {
+		tmp, err := os.MkdirTemp("", "fencepost-dev-")
+		if err != nil {
+			return fmt.Errorf("make a directory for the data: %w", err)
+		}
+		defer os.RemoveAll(tmp)
+		c.DataDir = tmp
+	}
+	var peers []string
+	for i := range c.Nodes {
+		peers = append(peers, fmt.Sprintf("http://127.0.0.1:%d", c.Port+i))
+	}
+	writer := logwriter.New(stderr, c.Log.JSON)
+	defer writer.Flush()
+	exclude := missesNode
+	if hclog.LevelFromString(c.Log.Level) < hclog.Error { // who asks for more gets everything
+		exclude = nil
+	}
+	log, err := c.Log.newLogger(writer, "dev", exclude)
+	if err != nil {
+		return err
+	}
+	interrupted := ctx
+	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	context.AfterFunc(interrupted, func() {
+		log.SetLevel(hclog.Off) // nodes that stop together miss each other loudly
+		stop()
+	})
+	raft := processMetrics(log)
+	collectSeldom()
+	errs := make([]error, c.Nodes)
+	var wg sync.WaitGroup
+	for i := range c.Nodes {
+		cfg := cluster.DefaultConfig()
+		cfg.Name = fmt.Sprintf("n%d", i+1)
+		cfg.DataDir = filepath.Join(c.DataDir, cfg.Name)
+		cfg.HTTPAddr = fmt.Sprintf("127.0.0.1:%d", c.Port+i)
+		cfg.RaftAddr = fmt.Sprintf("127.0.0.1:%d", c.Port+DevRaftPort+i)
+		cfg.Peers, cfg.Expect = peers, c.Nodes
+		cfg.WatchHistory, cfg.DiskBound = c.WatchHistory, TrialDiskBound
+		cfg.Logger, cfg.Version = log.Named(cfg.Name), c.Version
+		wg.Go(func() {
+			if errs[i] = serveNode(ctx, cfg.HTTPAddr, cfg, httpapi.Options{}, raft, writer.Flush); errs[i] != nil {
+				stop() // one node that cannot run ends them all, with the reason
+			}
+		})
+	}
+	if AwaitReady(ctx, peers) {
+		printDevHelp(stdout, peers, c.DataDir)
+	}
+	wg.Wait()
+	for _, err := range errs {
+		if errors.Is(err, syscall.EADDRINUSE) {
+			err = fmt.Errorf("%w (perhaps of a cluster that 'make cluster' has started; 'scripts/cluster.sh stop' stops it)", err)
+		}
+		if err != nil { // the others most likely say the same
+			return err
+		}
+	}
+	fmt.Fprintln(stdout, "\nstopped") // behind the ^C of the terminal
+	return nil
+}
+
+// missesNode says whether a message of Raft only reports a timeout, a closed connection or
+// an election. All nodes are in this process, so the cause is their start, their stop or a
+// busy machine, and Raft retries. Errors of the disk and the state machine have other messages.
+func missesNode(_ hclog.Level, message string, _ ...any) bool {
+	return slices.ContainsFunc([]string{
+		"failed to make request", "failed to heartbeat", "failed to appendEntries", "failed to pipeline", "failed to start pipeline",
+		"failed to decode incoming command", "failed to flush response", "peer has newer term",
+	}, func(begin string) bool {
+		return strings.HasPrefix(message, begin)
+	})
+}
+
+// AwaitReady waits until all nodes serve, or ctx ends.
+func AwaitReady(ctx context.Context, urls []string) bool {
+	for _, url := range urls {
+		for !ready(ctx, url) {
+			select {
+			case <-ctx.Done():
+				return false
+			case <-time.After(50 * time.Millisecond):
+			}
+		}
+	}
+	return true
+}
+
+func ready(ctx context.Context, url string) bool {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/readyz", nil)
+	if err != nil {
+		return false
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return false
+	}
+	resp.Body.Close()
+	return resp.StatusCode == http.StatusOK
+}
+
+func printDevHelp(stdout io.Writer, peers []string, dataDir string) {
+	fmt.Fprintf(stdout, `A cluster of %d nodes is ready (data in %s). In another terminal, try:
+
+  curl -X POST %[3]s/v1/leases/db/acquire -d '{"holder":"me","ttl_ms":60000}'
+  curl -X PUT  %[3]s/v1/kv/greeting -H 'Fencing-Token: <the token>' -d hello
+  curl         %[3]s/v1/kv/greeting
+  curl         %[3]s/v1/cluster
+  curl -N      '%[3]s/v1/watch?from=1'
+
+Or open %[3]s in a browser.
+
+`, len(peers), dataDir, peers[0])
+	fmt.Fprintln(stdout, "Everybody on this machine may use it.\nCtrl-C stops it.")
+}

@@ -1,0 +1,92 @@
+package server
+
+import (
+	"errors"
+	"math"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"strconv"
+	"strings"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"fencepost/cmd/fencepost/internal/exit"
+)
+
+// A node lets as much garbage accumulate as this part of what it uses, and at least so much. With
+// less, the collector would run dozens of times a second under load, as it does for a small heap.
+const (
+	gcPercent    = 100
+	gcLeastBytes = 64 << 20
+)
+
+// collectSeldom adjusts the garbage collector now and after each of its runs. Call it once in a process.
+func collectSeldom() {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	// GOGC is a percentage of the sum of these three, or of 4 MiB if that is more.
+	used := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"}}
+	metrics.Read(used)
+	sum := max(4<<20, used[0].Value.Uint64()+used[1].Value.Uint64()+used[2].Value.Uint64())
+	debug.SetGCPercent(int(max(gcPercent, 100*gcLeastBytes/sum)))
+	// The next run finds this pointer, which nobody keeps, and calls the cleanup.
+	runtime.AddCleanup(new(*byte), func(struct{}) { collectSeldom() }, struct{}{})
+}
+
+// limitMemory makes the garbage collector work harder when the process comes near a limit:
+// GOMEMLIMIT if the user has set it, else that of --memory-limit, else 90 % of what the
+// control group may use.
+func limitMemory(flag string, cgroup int64) error {
+	limit := cgroup / 10 * 9
+	if flag != "" {
+		var err error
+		if limit, err = parseBytes(flag); err != nil {
+			return exit.UsageError(err)
+		}
+	}
+	if limit > 0 && os.Getenv("GOMEMLIMIT") == "" { // which Go has read
+		debug.SetMemoryLimit(limit)
+	}
+	return nil
+}
+
+// parseBytes reads a size as GOMEMLIMIT has it: 512MiB.
+func parseBytes(s string) (int64, error) {
+	digits, shift := strings.TrimSuffix(s, "B"), 0
+	for i, unit := range []string{"Ki", "Mi", "Gi", "Ti"} {
+		if number, ok := strings.CutSuffix(digits, unit); ok {
+			digits, shift = number, 10*(i+1)
+		}
+	}
+	n, err := strconv.ParseInt(digits, 10, 64)
+	if err != nil || n < 1 || n > math.MaxInt64>>(shift+1) || !strings.HasSuffix(s, "B") {
+		return 0, errors.New("--memory-limit must be a size such as 512MiB or 2GiB")
+	}
+	return n << shift, nil
+}
+
+// cgroupLimit is the lowest memory limit of the process's control group (version 2) and
+// those above it; 0: there is none.
+func cgroupLimit() int64 {
+	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err != nil { // the library would read version 1, too
+		return 0
+	}
+	limit, _ := memlimit.FromCgroup() // 0 if there is none, or it can't be read
+	return int64(limit)
+}
+
+// memoryUse is how much memory live data takes, and how much it may take: three quarters of the
+// limit, or 0 if there is none. The rest is for garbage: with less room, the collector would take
+// all the time.
+func memoryUse() (used, limit uint64) {
+	most := debug.SetMemoryLimit(-1) // only asks
+	if most == math.MaxInt64 {
+		return 0, 0
+	}
+	alive := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(alive)
+	return alive[0].Value.Uint64(), uint64(most) / 4 * 3
+}

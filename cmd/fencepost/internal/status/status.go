@@ -1,0 +1,125 @@
+// Package status describes a cluster for a person on call: its health, its nodes and its limits.
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/httpapi/wire"
+)
+
+// Print begins with the sentence that a person on call looks for.
+func Print(w io.Writer, s *wire.Cluster) error {
+	text, _ := Health(s)
+	fmt.Fprintln(w, text)
+	for _, line := range statusWarnings(s) {
+		fmt.Fprintln(w, display.Printable(line))
+	}
+	fmt.Fprintf(w, "cluster %s, leader %s, term %d, index %d, floor %d\n\n", s.ClusterID, cmp.Or(s.Leader, "none"), s.Term, s.Index, s.Floor)
+	if f := s.FloorLease; f != nil {
+		fmt.Fprintf(w, "lease %q, held since token %d, keeps %d watermarks of deleted keys: they take up room until it is released\n\n", f.Name, f.Token, f.Watermarks)
+	}
+	if others := otherPermissions(s); others != "" {
+		fmt.Fprintf(w, "OTHER PERMISSIONS: the --auth-file of %s differs from the leader's: copy the right one to all nodes\n\n", others)
+	}
+	rows := [][]string{{"NODE", "ROLE", "STATE", "BEHIND", "LAST CONTACT", "HTTP", "RAFT", "VERSION"}}
+	for _, n := range s.Nodes {
+		behind, contact := "-", "-"
+		if n.AppliedIndex > 0 {
+			behind = entriesBehind(max(s.Index, n.AppliedIndex) - n.AppliedIndex)
+		}
+		if !n.Leader && answers(n) {
+			contact = display.Millis(n.LastContactMS) + " ago"
+		}
+		rows = append(rows, []string{n.Name, n.Role, nodeState(n), behind, contact, n.HTTPAddr, n.RaftAddr, n.Version})
+	}
+	if err := display.Table(w, rows...); err != nil {
+		return err
+	}
+	return printLimits(w, s)
+}
+
+// otherPermissions names the nodes whose permissions are not the leader's. An old file on one node
+// lets in whoever has an old token.
+func otherPermissions(s *wire.Cluster) string {
+	var names []string
+	i := slices.IndexFunc(s.Nodes, func(n wire.Node) bool { return n.Leader })
+	for _, n := range s.Nodes {
+		if i >= 0 && n.Permissions != s.Nodes[i].Permissions && answers(n) {
+			names = append(names, n.Name)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+// entriesBehind knows that a restore moves the index by more than nodes are ever behind.
+func entriesBehind(n uint64) string {
+	if n >= 1<<30 {
+		return "before a restore"
+	}
+	return fmt.Sprintf("%d entries", n)
+}
+
+func nodeState(n wire.Node) string {
+	switch {
+	case n.Leader && n.Healthy:
+		return "leader"
+	case n.Leader:
+		return "leader, UNHEALTHY"
+	case n.Healthy:
+		return "ok"
+	case answers(n): // but it is out of touch, has not caught up, or should not lead
+		return "NOT READY"
+	}
+	return "DOWN"
+}
+
+// answers says whether anything was heard of the node itself.
+func answers(n wire.Node) bool { return n.Healthy || n.AppliedIndex > 0 || n.LastContactMS > 0 }
+
+// Health says how many more nodes may fail, and whether there is a majority.
+func Health(s *wire.Cluster) (text string, quorum bool) {
+	if len(s.Nodes) == 0 {
+		return "STARTING: this node has no cluster yet; look again in a moment", false
+	}
+	var voters, up, answer int
+	var down []string
+	for _, n := range s.Nodes {
+		if n.Role == wire.RoleVoter {
+			voters++
+			if n.Healthy {
+				up++
+			}
+			if answers(n) {
+				answer++
+			}
+		}
+		if !n.Healthy {
+			down = append(down, n.Name)
+		}
+	}
+	spare := up - (voters/2 + 1)
+	quorum = voters > 0 && spare >= 0
+	text = fmt.Sprintf("OK: %d of %d voters are up", up, voters)
+	switch {
+	case !quorum && s.Leader == "" && answer > voters/2:
+		text = fmt.Sprintf("NO LEADER: %d of %d voters answer. Look again in a moment: an election takes about a second", answer, voters)
+	case !quorum:
+		text = fmt.Sprintf("NO QUORUM: %d of %d voters are ready, %d answer", up, voters, answer)
+	case len(down) > 0:
+		text = fmt.Sprintf("DEGRADED: %d of %d voters are up, not %s", up, voters, strings.Join(down, ", "))
+	case needsAttention(s):
+		text = fmt.Sprintf("ATTENTION: %d of %d voters are up", up, voters)
+	}
+	if spare > 0 {
+		text += fmt.Sprintf("; %d more may fail", spare)
+	}
+	if spare == 0 && quorum {
+		text += "\nWARNING: one more failure loses the quorum, and nothing can be acquired, renewed or written"
+	}
+	return text, quorum
+}

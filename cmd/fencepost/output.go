@@ -1,0 +1,104 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/cobra"
+
+	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/stream"
+)
+
+const (
+	outputText  = "text"
+	outputJSON  = "json"
+	outputToken = "token"
+	// outputsKey is the annotation of a command that can print more than text and
+	// JSON.
+	outputsKey = "outputs"
+)
+
+func checkOutput(env *environment, cmd *cobra.Command) error {
+	if can := outputs(cmd); !slices.Contains(can, env.output) {
+		return exit.UsageError(fmt.Errorf("--output %q is not one of: %s", env.output, strings.Join(can, ", ")))
+	}
+	return nil
+}
+
+// outputs are the forms that a command can print.
+func outputs(cmd *cobra.Command) []string {
+	can := []string{outputText, outputJSON}
+	if more := cmd.Annotations[outputsKey]; more != "" {
+		can = append(can, strings.Split(more, ",")...)
+	}
+	return can
+}
+
+func (e *environment) printJSON(v any) error {
+	enc := json.NewEncoder(e.stdout)
+	enc.SetIndent("", "  ")
+	enc.SetEscapeHTML(false)
+	return enc.Encode(v)
+}
+
+// table prints a document with -o json, and else rows in columns.
+func (e *environment) table(document any, rows ...[]string) error {
+	if e.output == outputJSON {
+		return e.printJSON(document)
+	}
+	return display.Table(e.stdout, rows...)
+}
+
+// printf prints a document with -o json, and else a text.
+func (e *environment) printf(document any, format string, args ...any) error {
+	if e.output == outputJSON {
+		return e.printJSON(document)
+	}
+	_, err := fmt.Fprintf(e.stdout, format, args...)
+	return err
+}
+
+// warn prints a warning, whatever --log-level says.
+func (e *environment) warn(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if e.logJSON {
+		hclog.New(&hclog.LoggerOptions{JSONFormat: true, Output: e.stderr}).Warn(text)
+		return
+	}
+	fmt.Fprintln(e.stderr, display.Printable("fencepost: warning: "+text))
+}
+
+// confirmed asks whether to go on. No answer, or Ctrl-C, is a no.
+func confirmed(ctx context.Context, env *environment) bool {
+	fmt.Fprint(env.stdout, "\nType \"yes\" to go on: ")
+	line, _ := stream.Interruptible(ctx, func() (string, error) { return bufio.NewReader(env.stdin).ReadString('\n') })
+	if ctx.Err() != nil {
+		fmt.Fprintln(env.stdout)
+		return false
+	}
+	return strings.TrimSpace(line) == "yes"
+}
+
+func number(n uint64) string { return strconv.FormatUint(n, 10) }
+
+func numberOrDash(n uint64) string {
+	if n == 0 {
+		return "-"
+	}
+	return number(n)
+}
+
+func yesNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
+}
