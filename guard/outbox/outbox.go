@@ -36,6 +36,10 @@ var schemas embed.FS
 
 // Schema is the SQL that the database needs once, besides that of guard.
 func Schema(d guard.Dialect) (string, error) {
+	if d == guard.MySQL { // which has another name for the exact collation
+		text, err := Schema(guard.MariaDB)
+		return strings.ReplaceAll(text, "utf8mb4_nopad_bin", "utf8mb4_0900_bin"), err
+	}
 	text, err := schemas.ReadFile("schema/" + string(d) + ".sql")
 	if err != nil {
 		return "", fmt.Errorf("there is no schema for %q: use one of %v", d, guard.Dialects())
