@@ -59,11 +59,13 @@ func (d Dialect) translate(text string) string {
 	switch d {
 	case MariaDB:
 		return strings.NewReplacer("{exact}", "CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin", "{share}", "LOCK IN SHARE MODE",
-			"{status}", "information_schema.session_status", "{admin}", "CONNECTION ADMIN").Replace(text)
+			"{status}", "information_schema.session_status", "{admin}", "CONNECTION ADMIN",
+			"{transaction ids}", "this version of MariaDB is not supported").Replace(text)
 	case MySQL:
 		text = createOrReplace.ReplaceAllString(text, "DROP $1 IF EXISTS $2 //\nCREATE $1 $2")
 		return strings.NewReplacer("{exact}", "CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_bin", "{share}", "FOR SHARE",
-			"{status}", "performance_schema.session_status", "{admin}", "CONNECTION_ADMIN").Replace(text)
+			"{status}", "performance_schema.session_status", "{admin}", "CONNECTION_ADMIN",
+			"{transaction ids}", "they need performance_schema with transaction events, and SELECT on it").Replace(text)
 	}
 	return text
 }

@@ -1,8 +1,10 @@
 package databases
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -27,11 +29,13 @@ func TestSetUp(t *testing.T) {
 			}
 			if s.isMySQL() {
 				t.Run("swapped tables", func(t *testing.T) { swapped(s.shop(t, "patient")) })
+				t.Run("many resources stay independent", func(t *testing.T) { manyResources(s.shop(t, "patient")) })
 				t.Run("the binary log replays", func(t *testing.T) { replays(s.shop(t, "hasty")) })
 			}
 			if d == guard.MariaDB {
 				t.Run("with an Aria table", func(t *testing.T) { withAria(s.shop(t, "hasty")) })
-				t.Run("the registry grows only as documented", func(t *testing.T) { registry(s.shop(t, "hasty")) })
+				t.Run("no lock on a row that will be purged", func(t *testing.T) { locksNoDeletedRow(s.shop(t, "patient")) })
+				t.Run("the registry does not grow", func(t *testing.T) { registry(s.shop(t, "hasty")) })
 			}
 			t.Run("an owner who may end no sessions", func(t *testing.T) { powerlessOwner(s.shop(t, "hasty")) })
 		})
@@ -110,12 +114,56 @@ func withAria(p *shop) {
 	p.wantSum(3)
 }
 
+// When InnoDB purges a deleted row, its lock becomes a gap lock, even at READ COMMITTED. In an
+// empty table that covers every key, so transactions on different resources would deadlock.
+func locksNoDeletedRow(p *shop) {
+	p.create("aria@", "(n int) ENGINE = Aria")
+	p.protect("@", "")
+	p.want(p.exec(p.observer, "SET GLOBAL innodb_status_output_locks = 1"), "")
+	p.level = "repeatable_read"
+	defer p.exec(p.begin("SELECT * FROM @"), "ROLLBACK") // delays the purge
+	for _, p.level = range levels(p.dialect) {
+		for _, read := range []string{"SELECT 1", "SELECT * FROM aria@"} {
+			work := []string{"BEGIN", read, p.call("@", 1), addToFirst, "COMMIT"}
+			c := p.begin(append(work, work[:4]...)...)
+			var engine, name, status string
+			p.want(p.observer.QueryRowContext(p.ctx, "SHOW ENGINE INNODB STATUS").Scan(&engine, &name, &status), "")
+			locked := func(table string) bool { return regexp.MustCompile("RECORD LOCKS.*" + table).MatchString(status) }
+			if !locked("fencepost_watermarks") || locked("fencepost_transaction_ids") {
+				p.t.Fatalf("%s, after %s: want a lock on the watermark, and none on a transaction id:\n%s", p.level, read, status)
+			}
+			p.want(p.exec(c, "ROLLBACK"), "")
+		}
+	}
+}
+
+// The long names fill several index pages. At a page's edge, InnoDB locks gaps even for a row that exists.
+func manyResources(p *shop) {
+	const count = 150
+	p.create("named@", "(tenant varchar(230))")
+	p.protect("named@", "tenant")
+	p.level = "repeatable_read"
+	work := func(i int) []string {
+		tenant := fmt.Sprintf("%0230d", i)
+		return []string{"BEGIN", p.call("named@/"+tenant, 1), "INSERT INTO named@ VALUES ('" + tenant + "')"}
+	}
+	holder, neighbor := p.begin(), p.begin("SET innodb_lock_wait_timeout = 1")
+	for i := range count {
+		p.want(p.exec(holder, work(i)...), "")
+	}
+	for i := 1; i < count; i++ {
+		p.want(p.exec(holder, work(i)...), "")
+		p.want(p.exec(neighbor, append(work(i-1), "COMMIT")...), "")
+	}
+	p.want(p.exec(holder, "COMMIT"), "")
+}
+
 func registry(p *shop) {
 	p.want(p.exec(p.observer, "TRUNCATE mysql.transaction_registry"), "")
 	p.want(p.do("@", 1, addToFirst), "")
 	p.protect("@", "")
 	p.want(p.do("@", 1, addToFirst, addToSecond), "")
-	for table, want := range map[string]int{"mysql.transaction_registry": 1, "fencepost_transaction_ids FOR SYSTEM_TIME ALL": 0} {
+	for table, want := range map[string]int{"mysql.transaction_registry": 0, "fencepost_probe FOR SYSTEM_TIME ALL": 0, "fencepost_transaction_ids FOR SYSTEM_TIME ALL": 0} {
 		if n := p.number(p.observer, "SELECT count(*) FROM "+table); n != want {
 			p.t.Errorf("%s has %d rows, want %d", table, n, want)
 		}

@@ -61,11 +61,14 @@ END //
 CREATE OR REPLACE PROCEDURE fencepost_lock(the_resource text {exact}, the_lease text {exact}, the_token bigint unsigned, is_concurrent bool)
 BEGIN
   DECLARE the_slot, queues, accepted int DEFAULT 0;
-  DECLARE this_transaction varchar(64);
   IF is_concurrent THEN
-    SELECT count(*) INTO queues FROM fencepost_holders WHERE resource = the_resource AND slot = 0 {share};
+    -- This shares the lock of an existing row. Reading a missing one would lock a gap, with other resources in it.
+    INSERT IGNORE INTO fencepost_holders VALUES (the_resource, 0, CONNECTION_ID(), NULL, the_lease, the_token, 1);
+    SET queues = ROW_COUNT() = 0;
+  END IF;
+  IF queues THEN
     SELECT count(*) INTO accepted FROM fencepost_watermarks WHERE resource = the_resource AND lease = the_lease AND token = the_token {share};
-    IF queues AND accepted THEN
+    IF accepted THEN
       SET the_slot = 1 + CONNECTION_ID() % 256;
     ELSE
       BEGIN
@@ -76,8 +79,7 @@ BEGIN
   END IF;
   INSERT INTO fencepost_holders VALUES (the_resource, the_slot, CONNECTION_ID(), NULL, the_lease, the_token, 1)
     ON DUPLICATE KEY UPDATE connection_id = CONNECTION_ID(), lease = the_lease, token = the_token, version = version + 1;
-  CALL fencepost_transaction(TRUE, this_transaction); -- it has an id only after its first write
-  UPDATE fencepost_holders SET transaction_id = this_transaction WHERE resource = the_resource AND slot = the_slot;
+  CALL fencepost_sign(the_resource, the_slot);
   IF the_slot = 0 THEN
     CALL fencepost_raise(the_resource, the_lease, the_token);
   END IF;
@@ -211,17 +213,9 @@ END //
 -- For triggers: fails unless this transaction has guarded the resource.
 CREATE OR REPLACE PROCEDURE fencepost_guarded(the_resource text {exact})
 BEGIN
-  DECLARE this_transaction varchar(64);
-  DECLARE guarded int;
-  DECLARE the_slot int DEFAULT 1 + CONNECTION_ID() % 256;
-  CALL fencepost_transaction(FALSE, this_transaction);
-  SELECT count(*) INTO guarded FROM fencepost_holders
-    WHERE resource = the_resource AND slot = 0 AND connection_id = CONNECTION_ID() AND transaction_id = this_transaction {share};
-  IF NOT guarded THEN
-    SELECT count(*) INTO guarded FROM fencepost_holders
-      WHERE resource = the_resource AND slot = the_slot AND connection_id = CONNECTION_ID() AND transaction_id = this_transaction {share};
-  END IF;
-  IF NOT guarded THEN
+  DECLARE guarded bool;
+  CALL fencepost_has_signed(the_resource, guarded);
+  IF guarded IS NOT TRUE THEN
     CALL fencepost_fail('LF003', CONCAT('token_required: call fencepost_guard(', QUOTE(the_resource), ', ...) in this transaction before you change this table'));
   END IF;
 END //
@@ -229,14 +223,20 @@ END //
 -- Fails unless triggers can protect the table, as a whole or by the values of a column.
 CREATE OR REPLACE PROCEDURE fencepost_check_table(the_table varchar(64), the_column varchar(64))
 BEGIN
-  DECLARE this_transaction varchar(64);
-  START TRANSACTION;
-  CALL fencepost_transaction(TRUE, this_transaction);
-  COMMIT AND NO CHAIN NO RELEASE;
-  IF this_transaction IS NULL THEN
-    CALL fencepost_fail('45000', 'protecting a table needs performance_schema with transaction events, and SELECT on it');
-  ELSEIF @@global.log_bin AND @@global.binlog_format = 'STATEMENT' THEN
+  DECLARE trial text {exact} DEFAULT UUID();
+  DECLARE at_first, at_last bool;
+  IF @@global.log_bin AND @@global.binlog_format = 'STATEMENT' THEN
     CALL fencepost_fail('45000', 'protecting a table needs binlog_format ROW or MIXED');
+  END IF;
+  COMMIT AND NO CHAIN NO RELEASE;
+  SET TRANSACTION ISOLATION LEVEL READ COMMITTED; -- so that this trial locks no gaps
+  START TRANSACTION;
+  CALL fencepost_has_signed(trial, at_first);
+  CALL fencepost_lock(trial, 'set-up', 1, FALSE);
+  CALL fencepost_has_signed(trial, at_last);
+  ROLLBACK AND NO CHAIN NO RELEASE;
+  IF at_first OR at_last IS NOT TRUE THEN
+    CALL fencepost_fail('45000', 'triggers can''t identify transactions: {transaction ids}');
   ELSEIF NOT EXISTS (SELECT 1 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = the_table AND engine = 'InnoDB') THEN
     CALL fencepost_fail('45000', CONCAT('this database has no InnoDB table ', the_table));
   ELSEIF EXISTS (SELECT 1 FROM information_schema.referential_constraints WHERE constraint_schema = DATABASE() AND table_name = the_table
