@@ -19,16 +19,20 @@ type DB struct {
 	Concurrent bool
 }
 
-// guardRetries limits how often Do repeats a guard that failed before work was called.
-const guardRetries = 5
+const (
+	// guardRetries limits how often Do repeats a guard that failed before work was called.
+	guardRetries = 5
+	// snapshotRetries limits how often Do lets another transaction of its token go first.
+	snapshotRetries = 1000
+)
 
 // Do runs work in a transaction that changes the resource, and commits it. The error is a
 // *RefusedError if a newer token was accepted before; then work was not called.
 //
-// Transactions that guard the same resource wait for each other. With several resources, call
-// [DB.Guard] for the others before you read anything. Do calls work at most once: if it ends in a
-// deadlock or a serialization failure, that error is returned as it is. If the
-// connection breaks during the commit, nobody knows whether it was done: look before you repeat.
+// Transactions that guard the same resource wait for each other, and see each other's commits.
+// With several resources, call [DB.Guard] for the others before you read anything. Do calls work at
+// most once: if it ends in a deadlock or a serialization failure, that error is returned as it is.
+// If the connection breaks during the commit, nobody knows whether it was done: look before you repeat.
 func (d DB) Do(ctx context.Context, resource string, t Token, work func(*sql.Tx) error) error {
 	tx, err := d.begin(ctx, resource, t, nil)
 	for range guardRetries {
@@ -70,7 +74,7 @@ func (d DB) begin(ctx context.Context, resource string, t Token, options *sql.Tx
 	if err != nil {
 		return nil, fmt.Errorf("guard %s: %w", resource, err)
 	}
-	if err := d.Guard(ctx, tx, resource, t); err != nil {
+	if err := d.guard(ctx, tx, resource, t, true); err != nil {
 		tx.Rollback()
 		return nil, err
 	}
@@ -100,14 +104,24 @@ var refusal = regexp.MustCompile(`(stale_token|wrong_lease|permission denied): `
 // error, roll it back. Above READ COMMITTED, PostgreSQL may answer a new token with a serialization
 // failure: retry, or call [DB.Fence] before you begin.
 func (d DB) Guard(ctx context.Context, tx *sql.Tx, resource string, t Token) error {
+	return d.guard(ctx, tx, resource, t, false)
+}
+
+// guard is Guard. If tx is empty, it may restart it for a newer snapshot.
+func (d DB) guard(ctx context.Context, tx *sql.Tx, resource string, t Token, empty bool) error {
 	if err := t.validate(); err != nil {
 		return fmt.Errorf("guard %s: %w", resource, err)
 	}
-	call, err := d.call(ctx, tx)
+	call, err := d.call(ctx, tx, empty)
 	if err != nil {
 		return fmt.Errorf("guard %s: %w", resource, err)
 	}
-	if _, err = tx.ExecContext(ctx, call, resource, t.Lease, int64(t.Number)); err == nil {
+	if call == freshCall {
+		err = guardFresh(ctx, tx, resource, t)
+	} else {
+		_, err = tx.ExecContext(ctx, call, resource, t.Lease, int64(t.Number))
+	}
+	if err == nil {
 		return nil
 	}
 	code := refusal.FindStringSubmatch(err.Error())
@@ -125,8 +139,24 @@ func (d DB) Guard(ctx context.Context, tx *sql.Tx, resource string, t Token) err
 	return refused
 }
 
+const freshCall = "SELECT fencepost.guard_fresh($1, $2, $3)"
+
+// guardFresh restarts a PostgreSQL transaction until its snapshot has the token's last commit.
+func guardFresh(ctx context.Context, tx *sql.Tx, resource string, t Token) error {
+	for range snapshotRetries {
+		var fresh bool
+		if err := tx.QueryRowContext(ctx, freshCall, resource, t.Lease, int64(t.Number)).Scan(&fresh); err != nil || fresh {
+			return err
+		}
+		if _, err := tx.ExecContext(ctx, "ROLLBACK AND CHAIN"); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("%d other transactions of this token went first: use fewer connections, or READ COMMITTED", snapshotRetries)
+}
+
 // call is the statement that guards a resource.
-func (d DB) call(ctx context.Context, tx *sql.Tx) (string, error) {
+func (d DB) call(ctx context.Context, tx *sql.Tx, empty bool) (string, error) {
 	name := "fencepost_guard"
 	if d.Concurrent {
 		name += "_concurrent"
@@ -134,8 +164,12 @@ func (d DB) call(ctx context.Context, tx *sql.Tx) (string, error) {
 	switch d.Dialect {
 	case Postgres:
 		// The qualified name works with every search_path, but the schema of 0.1.0 lacks it.
-		var qualified bool
-		err := tx.QueryRowContext(ctx, "SELECT pg_catalog.to_regproc('fencepost.guard') IS NOT NULL").Scan(&qualified)
+		var qualified, fresh bool
+		err := tx.QueryRowContext(ctx, "SELECT pg_catalog.to_regproc('fencepost.guard') IS NOT NULL, pg_catalog.to_regproc('fencepost.guard_fresh') IS NOT NULL").
+			Scan(&qualified, &fresh)
+		if fresh && empty && !d.Concurrent {
+			return freshCall, nil
+		}
 		if qualified {
 			return fmt.Sprintf("SELECT fencepost.guard($1, $2, $3, %t)", d.Concurrent), nil
 		}

@@ -1,8 +1,11 @@
 package databases
 
 import (
+	"errors"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"fencepost/guard"
 )
@@ -84,10 +87,22 @@ func indirectWriters(p *shop) {
 	p.own("REVOKE UPDATE ON outer@ FROM reader")
 	guarded = p.call("@", 2) + ";"
 	p.want(p.exec(c, guarded+"SELECT pay@()"), "may not guard")
+
+	// The hint's remedy allows this resource only, and no write.
+	refusal, _ := errors.AsType[*pgconn.PgError](p.exec(c, guarded))
+	_, remedy, _ := strings.Cut(refusal.Hint, ": ")
+	p.own(remedy)
+	p.want(p.exec(c, guarded+"SELECT pay@(); DELETE FROM may_guard_@"), "")
+	p.want(p.exec(c, guarded+"INSERT INTO may_guard_@ DEFAULT VALUES"), "cannot insert")
+	p.own("CREATE TABLE secret@ (n int); DROP VIEW reads@")
+	p.want(p.exec(c, p.call("secret@", 2)), "may not guard")
+	p.own("DROP VIEW may_guard_@")
+
+	guarded = p.call("@", 3) + ";"
 	p.own("GRANT UPDATE ON fencepost.watermarks TO reader")
 	defer p.own("REVOKE UPDATE ON fencepost.watermarks FROM reader")
 	p.want(p.exec(c, guarded+"SELECT pay@()"), "")
-	p.wantSum(3)
+	p.wantSum(4)
 }
 
 func defaultPrivileges(t *testing.T, s store) {

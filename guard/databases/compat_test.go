@@ -123,3 +123,17 @@ func TestCompatWithReleasedNames(t *testing.T) {
 	}
 	p.want(p.do("east.items", 21, "INSERT INTO west.items VALUES (1)"), "token_required")
 }
+
+// The released version let every role guard.
+func TestCompatWarnsOfIndirectWriters(t *testing.T) {
+	t.Parallel()
+	p := releasedShop(t, guard.Postgres)
+	p.own(`CREATE TABLE other (n int); CREATE VIEW plain AS SELECT * FROM @; CREATE VIEW joined AS SELECT * FROM @ WHERE n IN (SELECT n FROM other);
+		CREATE FUNCTION pay() RETURNS void LANGUAGE sql SECURITY DEFINER AS '` + addToFirst + "'")
+	for _, want := range []int{2, 0} {
+		out, err := p.pipe("keeper", p.database, p.dialect.Script(must(p.dialect.Schema())))
+		if err != nil || strings.Count(out, "WARNING") != want || want > 0 && !(strings.Contains(out, "pay()") && strings.Contains(out, "joined")) {
+			t.Errorf("got %v and %q, want %d warnings", err, out, want)
+		}
+	}
+}

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"fencepost/guard"
 )
 
@@ -38,9 +40,11 @@ var rules = []rule{
 	{"safe/a protected table needs the guard in each transaction", servers, "patient", needsGuard},
 	{"safe/and in each concurrent one", servers, "patient", concurrently(needsGuard)},
 	{"safe/a failed statement leaves nothing", innodb, "patient", failedStatement},
+	{"safe/without foreign key checks", innodb, "patient", withoutChecks},
 	{"safe/partitions", postgres, "patient", partitions},
 	{"safe/one holder's transactions take turns", all, "patient", takeTurns},
 	{"safe/and see each other", servers, "patient", seeEachOther},
+	{"safe/eight connections count without a gap", all, "patient", countTogether},
 	{"safe/concurrent transactions overlap", servers, "patient", concurrently(overlap)},
 
 	{"live/idle", servers, "hasty", paused(idle)},
@@ -60,6 +64,7 @@ var rules = []rule{
 	{"identity/similar names", all, "patient", similarNames},
 	{"identity/one resource for each tenant", servers, "patient", tenants},
 	{"identity/resources don't wait for each other", servers, "patient", independent},
+	{"identity/nor do their second resources", servers, "patient", concurrently(independentPairs)},
 	{"identity/schemas", postgres, "patient", schemas},
 
 	{"privilege/a reader moves nothing", servers, "patient", reader},
@@ -83,9 +88,6 @@ func TestFiveRules(t *testing.T) {
 			for _, level := range levels(d) {
 				for database := range takeoverTimeouts {
 					running.Go(func() { runRules(t, s, ports, level, database) })
-				}
-				if d == guard.MariaDB { // cases in one database can deadlock each other
-					running.Wait()
 				}
 			}
 			running.Wait()
@@ -239,6 +241,20 @@ func failedStatement(p *shop) {
 	}
 }
 
+// Bulk loads switch the checks off. The guard still works, and leaves them off.
+func withoutChecks(p *shop) {
+	p.create("child@", "(tenant int, FOREIGN KEY (tenant) REFERENCES @ (tenant))")
+	p.protect("child@", "")
+	const orphans = "INSERT INTO child@ VALUES (8), (9)"
+	c := p.begin("SET foreign_key_checks = 0, unique_checks = 0")
+	p.want(p.exec(c, orphans), "token_required")
+	p.want(p.exec(c, "ROLLBACK", "BEGIN", p.call("child@", 1), orphans, "COMMIT"), "")
+	p.want(p.exec(c, orphans), "token_required")
+	if n := p.number(c, "SELECT count(*) FROM child@"); n != 2 {
+		p.t.Errorf("the table has %d rows, want 2", n)
+	}
+}
+
 func partitions(p *shop) {
 	p.create("ev@", "(tenant int, n int) PARTITION BY LIST (tenant)")
 	p.create("ev@_1", "PARTITION OF ev@ FOR VALUES IN (1)")
@@ -278,7 +294,8 @@ func takeTurns(p *shop) {
 // The second transaction inserts a row unless it sees that of the first.
 func seeEachOther(p *shop) {
 	if p.dialect == guard.Postgres && p.level == "repeatable_read" {
-		p.t.Skip("a known limit: the snapshot is older than the wait")
+		warnsOfOldSnapshot(p)
+		return
 	}
 	p.want(p.do("@", 1), "")
 	first, second := p.begin(p.call("@", 1)), p.begin()
@@ -297,6 +314,49 @@ func seeEachOther(p *shop) {
 	}
 	p.want(p.exec(second, "ROLLBACK"), "")
 	p.wantSum(1)
+}
+
+// The snapshot is older than the wait, which is a known limit.
+func warnsOfOldSnapshot(p *shop) {
+	config := must(pgconn.ParseConfig(p.address(p.level)))
+	clear(config.RuntimeParams) // they are pgx's
+	var warnings []string
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warnings = append(warnings, n.Message+" "+n.Hint) }
+	c := must(pgconn.ConnectConfig(p.ctx, config))
+	defer c.Close(p.ctx)
+	send := func(text string) { p.want(c.Exec(p.ctx, p.sql(text)).Close(), "") }
+	send("BEGIN;" + p.call("@", 1) + ";" + p.call("@", 1) + "; COMMIT; BEGIN; SELECT 1")
+	p.want(p.do("@", 1, addToFirst), "")
+	send(p.call("@", 1) + "; ROLLBACK; BEGIN;" + p.call("@", 1) + "; COMMIT")
+	if len(warnings) != 1 || !strings.Contains(warnings[0], "guard_fresh") {
+		p.t.Errorf("got the warnings %q, want one with the remedy", warnings)
+	}
+}
+
+// Each transaction inserts the next number, so one that misses a commit fails.
+func countTogether(p *shop) {
+	p.want(p.do("@", 1), "")
+	done := make(chan error)
+	for range 8 {
+		go func() {
+			var err error
+			for made := 0; made < 3 && err == nil; {
+				err = p.do("@", 1, "INSERT INTO @ SELECT max(tenant) + 1, 1 FROM @")
+				if retryable(err) && p.dialect == guard.Postgres && p.level == "serializable" { // a connection's first call can conflict
+					err = nil
+				} else {
+					made++
+				}
+			}
+			done <- err
+		}()
+	}
+	var err error
+	for range 8 {
+		err = errors.Join(err, <-done)
+	}
+	p.want(err, "")
+	p.wantSum(24)
 }
 
 func overlap(p *shop) {
@@ -356,6 +416,13 @@ func independent(p *shop) {
 	for _, c := range open {
 		p.want(p.exec(c, "ROLLBACK"), "")
 	}
+}
+
+// The new names are neighbors, so a lock on a missing row would cover all of them.
+func independentPairs(p *shop) {
+	first := p.begin(p.call("@ a", 1), p.call("@ c", 1))
+	second := p.begin(p.call("@ b", 1), p.call("@ d", 1))
+	p.want(errors.Join(p.exec(first, "ROLLBACK"), p.exec(second, "ROLLBACK")), "")
 }
 
 func schemas(p *shop) {

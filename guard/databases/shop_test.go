@@ -104,7 +104,7 @@ func (s store) shop(t *testing.T, database string) *shop {
 // sql puts the table's name in place of @.
 func (p *shop) sql(text string) string { return strings.ReplaceAll(text, "@", p.table) }
 
-func (p *shop) connect(user string) *sql.DB {
+func (p *shop) address(user string) string {
 	source := fmt.Sprintf("%s@tcp(127.0.0.1:%d)/%s?multiStatements=true", user, p.port, p.database)
 	isolation := "='" + strings.ReplaceAll(p.level, "_", "-") + "'"
 	switch p.dialect {
@@ -117,7 +117,11 @@ func (p *shop) connect(user string) *sql.DB {
 	case guard.SQLite:
 		source = "file:" + p.dir + "/" + p.database + "?_pragma=busy_timeout(120000)"
 	}
-	db := must(sql.Open(drivers[p.dialect], source))
+	return source
+}
+
+func (p *shop) connect(user string) *sql.DB {
+	db := must(sql.Open(drivers[p.dialect], p.address(user)))
 	p.t.Cleanup(func() { db.Close() })
 	return db
 }
@@ -242,7 +246,7 @@ func (p *shop) waiting(c session, statement string) <-chan error {
 	p.t.Helper()
 	done := make(chan error, 1)
 	go func() { done <- p.exec(c, statement) }()
-	query := fmt.Sprint("SELECT count(*) FROM information_schema.processlist WHERE info LIKE '%INSERT INTO fencepost%' AND id = ", c.id)
+	query := fmt.Sprint("SELECT count(*) FROM information_schema.processlist WHERE info LIKE '%INSERT%INTO fencepost%' AND id = ", c.id)
 	if p.dialect == guard.Postgres {
 		query = fmt.Sprint("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND pid = ", c.id)
 	}

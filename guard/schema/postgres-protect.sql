@@ -135,7 +135,8 @@ GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA fencepost TO PUBLIC;
 
 DO $$
 DECLARE
-  old record;
+  old       record;
+  upgrading boolean := NOT EXISTS (SELECT FROM fencepost.tables);
 BEGIN
   PERFORM fencepost.publish(n.oid) FROM pg_namespace n
     WHERE n.nspname IN ('public', current_schema()) AND has_schema_privilege(n.oid, 'CREATE')
@@ -147,10 +148,22 @@ BEGIN
              convert_from(rtrim(t.tgargs, '\x00'::bytea), getdatabaseencoding()) AS resource
         FROM pg_trigger t JOIN pg_class c ON c.oid = t.tgrelid JOIN pg_proc p ON p.oid = t.tgfoid
         WHERE t.tgname = 'fencepost_guarded' AND p.proname = 'fencepost_guarded' AND c.relkind IN ('r', 'p') AND c.relpersistence <> 't'
-          AND NOT EXISTS (SELECT FROM fencepost.tables)) found
+          AND upgrading) found
   LOOP
     PERFORM fencepost.protect(old.relation, NULL, CASE WHEN NOT old.shared THEN old.resource END);
     PERFORM fencepost.inherit(resource, old.resource, false, false) FROM fencepost.tables WHERE relation = old.relation;
+  END LOOP;
+  -- That version let every role guard. The catalog does not tell who writes through a function or a view of several tables.
+  FOR old IN SELECT t.relation, p.oid::regprocedure::text AS path FROM fencepost.tables t JOIN pg_class c ON c.oid = t.relation
+      JOIN pg_proc p ON p.prosecdef AND p.pronamespace <> 'fencepost'::regnamespace AND p.proname !~ '^fencepost_'
+      WHERE upgrading AND strpos(lower(pg_get_functiondef(p.oid)), lower(c.relname)) > 0 AND p.prosrc !~ 'fencepost[._]guard'
+    UNION SELECT t.relation, r.ev_class::regclass::text FROM fencepost.tables t
+      JOIN pg_depend d ON d.refclassid = 'pg_class'::regclass AND d.refobjid = t.relation AND d.classid = 'pg_rewrite'::regclass JOIN pg_rewrite r ON r.oid = d.objid
+      WHERE upgrading AND r.ev_class <> t.relation AND pg_relation_is_updatable(r.ev_class, true) <> 0
+        AND r.ev_class NOT IN (SELECT fencepost.writing_views(ARRAY[t.relation::oid]))
+  LOOP
+    RAISE WARNING 'roles that write % only through % may no longer guard it', old.relation, old.path USING HINT = format(
+      'Allow it with an empty view: CREATE VIEW may_guard AS SELECT FROM %s WHERE false; GRANT DELETE ON may_guard TO the_role', old.relation);
   END LOOP;
   -- Triggers that users wrote for that version call its function.
   FOR old IN SELECT p.oid::regproc AS name, g.prosrc FROM pg_proc p, pg_proc g WHERE p.proname = 'fencepost_guarded' AND g.oid = 'fencepost.guarded'::regproc LOOP

@@ -31,6 +31,8 @@ CREATE UNLOGGED TABLE IF NOT EXISTS fencepost.sessions (
 ) WITH (fillfactor = 30);
 CREATE INDEX IF NOT EXISTS sessions_by_call ON fencepost.sessions (called, pid);
 CREATE INDEX IF NOT EXISTS sessions_by_resource ON fencepost.sessions (resource, pid);
+-- Transactions that take turns also update a row with pid 0. That fails if their snapshot misses the last turn.
+CREATE UNIQUE INDEX IF NOT EXISTS sessions_last_turn ON fencepost.sessions (resource) WHERE pid = 0;
 
 -- The protected tables. Partitions have the resource of their parent.
 CREATE TABLE IF NOT EXISTS fencepost.tables (
@@ -146,7 +148,9 @@ BEGIN
        AND has_schema_privilege(caller, n.oid, 'CREATE') AND NOT has_schema_privilege('public', n.oid, 'CREATE')) THEN
     IF NOT EXISTS (SELECT FROM fencepost.writing_views(tables) v WHERE fencepost.may_write(caller, v)) THEN
       RAISE EXCEPTION 'permission denied: role % may not write %, so it may not guard it', caller, id USING ERRCODE = 'insufficient_privilege',
-        HINT = format('If it writes through a SECURITY DEFINER function, call the guard in there. Or let it move every watermark: GRANT UPDATE ON fencepost.watermarks TO %I', caller);
+        HINT = CASE WHEN tables IS NULL THEN format('To let it guard every resource: GRANT UPDATE ON fencepost.watermarks TO %I', caller)
+          ELSE format('If it writes through a function or view, let it guard with an empty view: CREATE VIEW %1$I AS SELECT FROM %2$s WHERE false; GRANT DELETE ON %1$I TO %3$I',
+            'may_guard_' || head, tables[1]::regclass, caller) END;
     END IF;
   END IF;
 END $$;
@@ -222,7 +226,7 @@ CREATE OR REPLACE FUNCTION fencepost.sweep(id text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
   DELETE FROM fencepost.sessions WHERE resource = id AND ctid = ANY (ARRAY (SELECT ctid FROM fencepost.sessions
-    WHERE resource = id AND pid NOT IN (SELECT a.pid FROM pg_stat_get_activity(NULL) a) FOR UPDATE SKIP LOCKED));
+    WHERE resource = id AND pid > 0 AND pid NOT IN (SELECT a.pid FROM pg_stat_get_activity(NULL) a) FOR UPDATE SKIP LOCKED));
 EXCEPTION WHEN serialization_failure THEN -- somebody else was faster
 END $$;
 
@@ -343,12 +347,45 @@ BEGIN
   END LOOP;
 END $$;
 
+-- Records the turn of a transaction that has guarded; false if its snapshot misses the last one.
+CREATE OR REPLACE FUNCTION fencepost.take_turn(the_name text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+  INSERT INTO fencepost.sessions SELECT DISTINCT resource, lease, token, 0, transaction, NULL, ''::name, '{}'::name[] FROM fencepost.sessions
+    WHERE called = the_name AND pid = pg_backend_pid() AND transaction = txid_current()
+    ON CONFLICT (resource) WHERE pid = 0 DO UPDATE SET transaction = excluded.transaction;
+  RETURN true;
+EXCEPTION WHEN serialization_failure THEN
+  RETURN false;
+END $$;
+
+-- Guards, and returns false if the snapshot misses a commit of the same token: then roll back and retry.
+-- Above READ COMMITTED, a transaction takes its snapshot before it waits for its turn.
+CREATE OR REPLACE FUNCTION fencepost.guard_fresh(resource text, lease text, token bigint) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+  locked text := fencepost.enter(resource, lease, token, false, current_user, pg_catalog.current_schemas(false), 50, '{}');
+BEGIN
+  IF locked IS NOT NULL THEN
+    PERFORM fencepost.take_over(locked, resource, lease, token, false, pg_catalog.current_schemas(false));
+  END IF;
+  RETURN fencepost.take_turn(resource);
+END $$;
+
 -- The guard under a name that works with every search_path.
 CREATE OR REPLACE FUNCTION fencepost.guard(resource text, lease text, token bigint, concurrent boolean DEFAULT false) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
-  locked text := fencepost.enter(resource, lease, token, concurrent, current_user, pg_catalog.current_schemas(false), 50, '{}');
+  locked text;
 BEGIN
+  IF concurrent IS NOT TRUE THEN
+    IF NOT fencepost.guard_fresh(resource, lease, token) AND pg_catalog.current_setting('transaction_isolation') = 'repeatable read' THEN
+      RAISE WARNING 'this transaction does not see the last commit of token % on %: its snapshot is older', token, resource
+        USING HINT = 'Use READ COMMITTED or SERIALIZABLE. Or call fencepost.guard_fresh, and retry the transaction if it returns false.';
+    END IF;
+    RETURN;
+  END IF;
+  locked := fencepost.enter(resource, lease, token, concurrent, current_user, pg_catalog.current_schemas(false), 50, '{}');
   IF locked IS NOT NULL THEN
     PERFORM fencepost.take_over(locked, resource, lease, token, concurrent, pg_catalog.current_schemas(false));
   END IF;
