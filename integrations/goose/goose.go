@@ -89,12 +89,34 @@ func (m *migrator) SessionLock(ctx context.Context, conn *sql.Conn) error {
 		err = conn.QueryRowContext(ctx, limitPauses).Scan(&s.limited)
 	}
 	if err == nil {
-		err = m.guarded(ctx, conn, func(database.DBTxConn) error { return nil })
+		err = m.fence(ctx, conn)
 	}
 	if err != nil {
 		m.SessionUnlock(context.WithoutCancel(ctx), conn)
 	}
 	return err
+}
+
+// fence has the database refuse earlier holders. PostgreSQL may deny that to a role that can't
+// write any table yet, so that role first makes the table of versions.
+func (m *migrator) fence(ctx context.Context, conn *sql.Conn) error {
+	denied := m.guarded(ctx, conn, func(database.DBTxConn) error { return nil })
+	var state interface{ SQLState() string }
+	if !errors.As(denied, &state) || state.SQLState() != "42501" {
+		return denied
+	}
+	tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback() // after a commit it does nothing
+	if m.CreateVersionTable(ctx, tx) != nil {
+		return denied
+	}
+	if err := m.Insert(ctx, tx, database.InsertRequest{Version: 0}); err != nil {
+		return err
+	}
+	return tx.Commit()
 }
 
 // answerTime is how long goose waits at most for the cluster, and then for the database, when it has finished.

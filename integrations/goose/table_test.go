@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -116,6 +117,29 @@ func TestSchemasAndSettings(t *testing.T) {
 	}
 	if err := released(); !errors.Is(err, guard.ErrStale) {
 		t.Errorf("a former holder of the released version got %v, want ErrStale", err)
+	}
+}
+
+// Up to PostgreSQL 14, everybody may create tables in schema public.
+func TestARoleWithoutTablesGetsTheStatus(t *testing.T) {
+	t.Parallel()
+	c, db := trial.Start(t).Client, guarded(t, goose.DialectPostgres, startPostgres(t))
+	execute(t, db, "GRANT CREATE ON SCHEMA public TO PUBLIC; CREATE ROLE app; CREATE ROLE stranger")
+	status := func(role string) ([]*goose.MigrationStatus, error) {
+		execute(t, db, "SET ROLE "+role)
+		p, err := NewProvider(c, "migrations", goose.DialectPostgres, db, first)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p.Status(t.Context())
+	}
+	for range 2 {
+		if got, err := status("app"); err != nil || len(got) != 1 || got[0].State != goose.StatePending {
+			t.Fatalf("got %v and %v, want one pending migration", got, err)
+		}
+	}
+	if _, err := status("stranger"); err == nil || !strings.Contains(err.Error(), "may not guard") {
+		t.Errorf("another role got %v, want the guard's refusal", err)
 	}
 }
 
