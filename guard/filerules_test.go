@@ -237,3 +237,14 @@ func TestAPausedWriterNeitherBlocksNorOverwrites(t *testing.T) {
 		}
 	}
 }
+
+// The watermark would store another name, and so refuse even the same token afterwards.
+func TestALeaseNameThatIsNotUTF8TakesNoFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "report")
+	if err := WriteFile(t.Context(), path, nil, 0o644, Token{Lease: "\xff", Number: 1}); err == nil {
+		t.Error("the name was accepted")
+	}
+	if err := WriteFile(t.Context(), path, nil, 0o644, token(1)); err != nil {
+		t.Error(err)
+	}
+}

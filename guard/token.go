@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"unicode/utf8"
 )
 
 // A Token is a fencing token, and the lease that it was issued for.
@@ -67,7 +68,7 @@ func check(resource string, accepted, t Token) error {
 }
 
 func (t Token) validate() error {
-	if t.Lease == "" || t.Number == 0 || t.Number > math.MaxInt64 {
+	if t.Lease == "" || !utf8.ValidString(t.Lease) || t.Number == 0 || t.Number > math.MaxInt64 {
 		return fmt.Errorf("token %d of lease %q is not valid", t.Number, t.Lease)
 	}
 	return nil
