@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"fencepost/cluster/internal/waits"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -18,7 +19,7 @@ func (q *requests) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acq
 	if c.Request == nil {
 		return q.mutate(ctx, received, command)
 	}
-	w, ended := q.waits.attach(c)
+	w, ended := q.waits.Attach(c)
 	reply, err := q.mutate(ctx, received, command)
 	var attempt uint64
 	if err == nil {
@@ -27,18 +28,18 @@ func (q *requests) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acq
 	if err == nil && reply.Outcome.Code == fsmpb.Code_CODE_QUEUED {
 		Queued(ctx)
 		reply, err = q.awaitGrant(ctx, ended, w, reply.Index, received)
-		if gone, ok := ctx.Value(goneKey{}).(func() bool); ok && howLeft(ctx, reply.Outcome, err) == answered && gone() {
+		if gone, ok := ctx.Value(goneKey{}).(func() bool); ok && howLeft(ctx, reply.Outcome, err) == waits.Answered && gone() {
 			reply, err = Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: the client has disconnected", ErrOutcomeUnknown)
 		}
 	}
 	how := howLeft(ctx, reply.Outcome, err)
-	if how == answered && ctx.Value(forwarded{}) != nil {
-		how = passedOn
+	if how == waits.Answered && ctx.Value(forwarded{}) != nil {
+		how = waits.PassedOn
 	}
-	if q.waits.detach(w, how, q.cfg.WaiterGrace) {
+	if q.waits.Detach(w, how) {
 		reply.Claim = attempt
 	}
-	if how == unanswered && err == nil {
+	if how == waits.Unanswered && err == nil {
 		// It will be cancelled, so it must not be answered either, should the
 		// client still be there to read.
 		return Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
@@ -84,35 +85,35 @@ func Forwarded(ctx context.Context) context.Context {
 // the lease is cancelled after the waiter grace: a node that stalls, or has lost its client,
 // doesn't keep the lease from the next one in the queue.
 func (q *requests) Claim(c *fsmpb.Acquire, attempt uint64) bool {
-	return q.waits.claim(waitKey(c.Principal, c.Request), attempt)
+	return q.waits.Claim(c, attempt)
 }
 
 // Unclaim takes a Claim back, since the client has gone before it was answered.
 func (q *requests) Unclaim(c *fsmpb.Acquire, attempt uint64) {
-	q.waits.unclaim(waitKey(c.Principal, c.Request), attempt, q.cfg.WaiterGrace)
+	q.waits.Unclaim(c, attempt)
 }
 
-func howLeft(ctx context.Context, o *fsmpb.Outcome, err error) leaving {
+func howLeft(ctx context.Context, o *fsmpb.Outcome, err error) waits.Leaving {
 	switch {
 	case errors.Is(err, ErrOutcomeUnknown):
-		return unanswered
+		return waits.Unanswered
 	case err != nil || o.Code != fsmpb.Code_CODE_OK:
-		return refused
+		return waits.Refused
 	case ctx.Err() != nil:
-		return unanswered
+		return waits.Unanswered
 	}
-	return answered
+	return waits.Answered
 }
 
 // awaitGrant waits for the entry that decides a request in the queue. queued is the index of the
 // entry that put the request there, or found it there. Earlier decisions don't count: the answer
 // must rest on this attempt or a later one, so that no Cancel of an earlier attempt can undo it.
-func (q *requests) awaitGrant(ctx context.Context, ended <-chan struct{}, w *wait, queued uint64, received time.Time) (Reply[*fsmpb.Outcome], error) {
+func (q *requests) awaitGrant(ctx context.Context, ended <-chan struct{}, w *waits.Wait, queued uint64, received time.Time) (Reply[*fsmpb.Outcome], error) {
 	var none Reply[*fsmpb.Outcome]
 	for {
-		d, changed := q.waits.decisionAfter(w, queued)
+		d, changed := q.waits.DecisionAfter(w, queued)
 		if d != nil {
-			return Reply[*fsmpb.Outcome]{Outcome: d.outcome, Index: d.index, Waited: max(0, d.stamped.Sub(received))}, nil
+			return Reply[*fsmpb.Outcome]{Outcome: d.Outcome, Index: d.Index, Waited: max(0, d.Stamped.Sub(received))}, nil
 		}
 		select {
 		case <-changed:
@@ -129,4 +130,17 @@ func (q *requests) awaitGrant(ctx context.Context, ended <-chan struct{}, w *wai
 // Cancel proposes the end of a wait, or of a grant that nobody picked up.
 func (q *requests) Cancel(ctx context.Context, received time.Time, c *fsmpb.Cancel) (Reply[*fsmpb.Outcome], error) {
 	return q.mutate(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
+}
+
+// Write proposes a guarded write. If its request has no key, but a time until when one would be
+// usable, it gets one.
+func (q *requests) Write(ctx context.Context, received time.Time, c *fsmpb.Write) (Reply[*fsmpb.Outcome], error) {
+	command := &fsmpb.Command{Op: &fsmpb.Command_Write{Write: c}}
+	if err := q.checkQuota(command); err != nil {
+		return Reply[*fsmpb.Outcome]{}, err
+	}
+	if err := q.mayPropose(command); err != nil {
+		return Reply[*fsmpb.Outcome]{}, err
+	}
+	return q.proposeShared(ctx, received, q.writes, 0, command)
 }

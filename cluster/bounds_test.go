@@ -36,8 +36,8 @@ func (n *simNode) size(t *testing.T) (s size) {
 		t.Fatal(err)
 	}
 	s.log = last - first + 1
-	n.machine.view(func(st *fsm.State) { s.state = st.Counts() })
-	s.events = n.machine.feed.Kept()
+	n.machine.View(func(st *fsm.State) { s.state = st.Counts() })
+	s.events = n.machine.Feed.Kept()
 	list, err := n.snaps.List()
 	if err != nil {
 		t.Fatal(err)
@@ -375,7 +375,7 @@ func TestALaggingFollowerCatchesUp(t *testing.T) {
 				t.Fatalf("it is %d entries behind again", lag())
 			}
 		}
-		if n := behind.machine.restored.Load(); n != 1 {
+		if n := behind.machine.Restored.Load(); n != 1 {
 			t.Errorf("%d snapshots were installed", n)
 		}
 	})
@@ -419,7 +419,7 @@ func TestADivergentTailGivesWay(t *testing.T) {
 		if took := time.Since(healed); took > time.Minute {
 			t.Errorf("equal only after %s", took)
 		}
-		if n := old.machine.restored.Load(); n > 1 {
+		if n := old.machine.Restored.Load(); n > 1 {
 			t.Errorf("%d snapshots were installed", n)
 		}
 	})
@@ -499,7 +499,7 @@ func TestP7_OverTheCapacity(t *testing.T) {
 		}
 		time.Sleep(2 * time.Minute)
 		var counts fsm.Counts
-		l.machine.view(func(st *fsm.State) { counts = st.Counts() })
+		l.machine.View(func(st *fsm.State) { counts = st.Counts() })
 		mu.Lock()
 		if held < room || held > room*105/100 || refused == 0 || counts.Held != held {
 			t.Errorf("%d were granted and %d refused; %d are held, of %d", held, refused, counts.Held, room)

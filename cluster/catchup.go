@@ -40,7 +40,7 @@ func (n *self) hasApplied(mb *member, index uint64) bool {
 	}
 	for ; index > 0; index-- { // back to the last command: other entries don't reach the state
 		applied := false
-		n.machine.view(func(s *fsm.State) { applied = s.PublicIndex(index) <= s.Index() })
+		n.machine.View(func(s *fsm.State) { applied = s.PublicIndex(index) <= s.Index() })
 		if applied {
 			return true
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/cluster/internal/waits"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -44,7 +45,7 @@ func TestP12_AnUnclaimedGrantMovesOn(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		lost := l.forwardedWait("lost", l.mustAcquire("db", time.Hour).Token)
-		ctx, cancel := context.WithTimeout(t.Context(), 2*l.cfg.WaiterGrace+newLeaderGrace)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*l.cfg.WaiterGrace+waits.NewLeaderGrace)
 		defer cancel()
 		next, err := l.ask(ctx, "db", "next", time.Hour, time.Hour)
 		if err != nil || next.Outcome.Code != fsmpb.Code_CODE_OK {
@@ -60,7 +61,7 @@ func TestP12_AnUnclaimedGrantMovesOn(t *testing.T) {
 func TestP12_AClaimThatIsTakenBackMovesOn(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		time.Sleep(newLeaderGrace)
+		time.Sleep(waits.NewLeaderGrace)
 		lost := l.forwardedWait("lost", l.mustAcquire("db", time.Hour).Token)
 		if !l.claim("lost", lost.Claim) {
 			t.Fatal("it could not be claimed")
@@ -77,7 +78,7 @@ func TestP12_AClaimThatIsTakenBackMovesOn(t *testing.T) {
 func TestP7_AClaimedGrantIsKept(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		time.Sleep(newLeaderGrace)
+		time.Sleep(waits.NewLeaderGrace)
 		r := l.forwardedWait("k", l.mustAcquire("db", time.Hour).Token)
 		time.Sleep(l.cfg.WaiterGrace - time.Millisecond)
 		if !l.claim("k", r.Claim) {
@@ -89,29 +90,6 @@ func TestP7_AClaimedGrantIsKept(t *testing.T) {
 		time.Sleep(time.Minute)
 		if lease, _, err := l.lease("db"); err != nil || !lease.Live() || lease.LastToken != r.Outcome.Token {
 			t.Fatalf("the lease of a client that was answered: %+v %v", lease, err)
-		}
-	})
-}
-
-// While a Cancel of an attempt is under way, only a later attempt can claim the lease.
-func TestP7_AClaimAndACancelExcludeEachOther(t *testing.T) {
-	inSim(t, func(t *testing.T, s *sim) {
-		l := s.leader()
-		time.Sleep(newLeaderGrace)
-		r := l.forwardedWait("k", l.mustAcquire("db", time.Hour).Token)
-		w := l.waits.byKey[waitKey("", acquireOf("k").Request)]
-		if !l.waits.mayCancel(w, r.Claim, false) {
-			t.Fatal("nobody has claimed it, and it may not be cancelled")
-		}
-		if l.claim("k", r.Claim) {
-			t.Error("claimed while it is being cancelled")
-		}
-		again, err := l.ask(Forwarded(t.Context()), "db", "k", time.Hour, time.Hour)
-		if err != nil || again.Outcome.Token != r.Outcome.Token || again.Claim <= r.Claim {
-			t.Fatalf("the repetition: %v, claim %d after %d, %v", again.Outcome, again.Claim, r.Claim, err)
-		}
-		if !l.claim("k", again.Claim) || l.waits.mayCancel(w, again.Claim, false) {
-			t.Error("the repetition can't claim it, or it may be cancelled all the same")
 		}
 	})
 }

@@ -362,12 +362,12 @@ func TestIdleClusterIsQuiet(t *testing.T) {
 		}
 		l.mustAcquire("db", time.Hour)
 		var clock uint64
-		l.machine.view(func(st *fsm.State) { clock = st.ClockMS() })
+		l.machine.View(func(st *fsm.State) { clock = st.ClockMS() })
 		for range 20 {
 			time.Sleep(time.Second + 10*time.Millisecond)
 			synctest.Wait()
 			var now uint64
-			l.machine.view(func(st *fsm.State) { now = st.ClockMS() })
+			l.machine.View(func(st *fsm.State) { now = st.ClockMS() })
 			if now <= clock {
 				t.Fatalf("the clock stood at %d for a second", now)
 			}

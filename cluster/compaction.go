@@ -42,9 +42,9 @@ func (n *Node) compact(ctx context.Context, mb *member) {
 		case <-t.C:
 		}
 		kept := n.noteLog(mb)
-		nowEntries, nowBytes := n.machine.entries.Load(), mb.store.Written()
+		nowEntries, nowBytes := n.machine.Entries.Load(), mb.store.Written()
 		entries, bytes := nowEntries-lastEntries, nowBytes-lastBytes
-		state := n.machine.lastSnapshot.Load()
+		state := n.machine.LastSnapshot.Load()
 		old := time.Since(last) >= n.cfg.SnapshotEvery
 		due := float64(entries)*early >= float64(n.cfg.SnapshotEntries) || float64(bytes)*early >= float64(max(n.cfg.SnapshotBytes, 3*state))
 		full := mb.store.Full() != nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"fencepost/cluster/backup"
+	"fencepost/cluster/internal/await"
 	"fencepost/fsm"
 )
 
@@ -59,7 +60,7 @@ func (n *self) reloadedFiles() (list []ReloadedFile) {
 
 func (n *self) room() Room {
 	r := Room{DiskFree: n.diskFreeBytes.Load()}
-	n.machine.view(func(s *fsm.State) {
+	n.machine.View(func(s *fsm.State) {
 		r.MaxDataBytes = n.cfg.MaxDataBytes
 		r.MemoryUsed, r.MemoryLimit = n.memoryUse(s)
 		r.MemoryUsed -= min(r.MemoryUsed, s.StagedBytes())
@@ -69,7 +70,7 @@ func (n *self) room() Room {
 
 // watchDiskSpace measures free space in the background, so that a hung disk does not block the status.
 func (n *self) watchDiskSpace(ctx context.Context) {
-	for running := true; running; running = sleep(ctx, time.Second) {
+	for running := true; running; running = await.Sleep(ctx, time.Second) {
 		if free, known := backup.DiskFree(n.dir.Path); known {
 			n.diskFreeBytes.Store(&free)
 		}

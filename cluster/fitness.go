@@ -7,6 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"fencepost/cluster/internal/await"
 )
 
 const (
@@ -56,7 +58,7 @@ func (n *Node) waitForFitness(ctx context.Context, mb *member) {
 			retried = now
 			mb.store.Retry()
 		}
-		if !sleep(ctx, diskLook) {
+		if !await.Sleep(ctx, diskLook) {
 			return
 		}
 	}
@@ -86,15 +88,12 @@ const certificateLook = time.Second
 // know when it has to give way. That is before its Raft connections end, so that it
 // costs no election.
 func (n *Node) tendCertificates(ctx context.Context) {
-	for sleep(ctx, certificateLook) {
+	for await.Sleep(ctx, certificateLook) {
 		for _, c := range n.certificates() {
 			c.Look()
 		}
 		if n.certificateError() != nil {
-			select {
-			case n.unfit <- struct{}{}:
-			default:
-			}
+			await.Signal(n.unfit)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/await"
 )
 
 // formEvery is how often a node without a cluster asks its peers.
@@ -99,7 +100,7 @@ func (n *Node) findCluster(ctx context.Context) {
 			n.log.Info("waiting for a cluster", "why", why)
 			waiting = why
 		}
-		if !sleep(ctx, formEvery) {
+		if !await.Sleep(ctx, formEvery) {
 			return
 		}
 	}
@@ -228,7 +229,7 @@ func (ms *membership) PeerURLs() []string {
 		return nil
 	}
 	urls := ms.rememberedURLs()
-	for _, m := range ms.machine.members() {
+	for _, m := range ms.machine.Members() {
 		urls = append(urls, ms.cfg.url(m.HttpAddr))
 	}
 	for i, url := range urls {

@@ -9,6 +9,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/clock"
+	"fencepost/cluster/internal/gate"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -53,8 +56,8 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 			stop()
 			w.lead.ready.set(0)
 			w.lead.reading.Store(nil)
-			w.requests.gate.turnAway(ErrNoLeader)
-			w.requests.waits.reset()
+			w.requests.gate.TurnAway(ErrNoLeader)
+			w.requests.waits.Reset()
 			if !leads {
 				stop = func() {}
 				continue
@@ -77,15 +80,15 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 	default:
 	}
 	for !w.takeOffice(ctx, mb) {
-		if !sleep(ctx, leaderRetry) || mb.raft.State() != raft.Leader {
+		if !await.Sleep(ctx, leaderRetry) || mb.raft.State() != raft.Leader {
 			return
 		}
 	}
 	w.log.Info("leading", "term", w.lead.ready.term())
-	w.requests.waits.begin()
+	w.requests.waits.Begin()
 	var wg sync.WaitGroup
 	wg.Go(func() { w.members.tendMembers(ctx, mb) })
-	wg.Go(func() { w.requests.tendWaits(ctx) })
+	wg.Go(func() { w.requests.waits.Tend(ctx) })
 	w.keepTime(ctx, mb)
 	wg.Wait()
 }
@@ -95,14 +98,14 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 func (w *leaderWork) takeOffice(ctx context.Context, mb *member) bool {
 	pausesBefore := w.lead.pauses.count.Load()
 	term := mb.raft.CurrentTerm()
-	if w.lead.leaving.Load() > 0 || !await(ctx, mb.raft.Barrier(enqueueBound)) || mb.raft.CurrentTerm() != term {
+	if w.lead.leaving.Load() > 0 || awaitRaft(ctx, nil, mb.raft.Barrier(gate.Bound)) != nil || mb.raft.CurrentTerm() != term {
 		return false
 	}
-	if r := w.lead.reading.Load(); r == nil || r.term != term {
+	if r := w.lead.reading.Load(); r == nil || r.Term != term {
 		var clockMS uint64
-		w.machine.view(func(s *fsm.State) { clockMS = s.ClockMS() })
-		w.lead.reading.Store(&reading{ns: int64(clockMS) * int64(time.Millisecond), at: w.lead.clock(), term: term, clock: w.lead.clock})
-		if _, err := w.requests.propose(ctx, time.Now(), w.machine.tick()); err != nil {
+		w.machine.View(func(s *fsm.State) { clockMS = s.ClockMS() })
+		w.lead.reading.Store(clock.Start(clockMS, term, w.lead.clock))
+		if _, err := w.requests.propose(ctx, time.Now(), w.machine.Tick()); err != nil {
 			return false
 		}
 	}
@@ -130,7 +133,7 @@ func (w *leaderWork) keepTime(ctx context.Context, mb *member) {
 			if !w.recover(ctx, mb) {
 				return
 			}
-		case <-w.machine.wake:
+		case <-w.machine.Wake:
 		case <-timer.C:
 		}
 		next, wait := w.dueNext(lastTick, lastRemoval)
@@ -139,7 +142,7 @@ func (w *leaderWork) keepTime(ctx context.Context, mb *member) {
 				wait = leaderRetry // the pause is dealt with first
 				break
 			}
-			if err := w.proposeDue(ctx, next); err != nil && !sleep(ctx, leaderRetry) {
+			if err := w.proposeDue(ctx, next); err != nil && !await.Sleep(ctx, leaderRetry) {
 				return
 			}
 			switch {
@@ -159,7 +162,7 @@ func (w *leaderWork) keepTime(ctx context.Context, mb *member) {
 func (w *leaderWork) proposeDue(ctx context.Context, c *fsmpb.Command) error {
 	count := 1
 	if c.GetAdvance() != nil {
-		w.machine.view(func(s *fsm.State) { count = min(max(s.Ready(), 1), advancesAtOnce) })
+		w.machine.View(func(s *fsm.State) { count = min(max(s.Ready(), 1), advancesAtOnce) })
 	}
 	errs := make([]error, count)
 	var wg sync.WaitGroup
@@ -182,7 +185,7 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 		return nil, leaderRetry
 	}
 	expiry, removal, deadlines, many := uint64(math.MaxUint64), uint64(math.MaxUint64), false, false
-	w.machine.view(func(s *fsm.State) {
+	w.machine.View(func(s *fsm.State) {
 		if at, ok := s.NextExpiryMS(); ok {
 			expiry = at
 		}
@@ -191,7 +194,7 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 		}
 		deadlines, many = s.HasDeadline(), s.RemovesMany()
 	})
-	now := r.now()
+	now := r.Now()
 	until := func(ms uint64) time.Duration {
 		if ms > math.MaxInt64/uint64(time.Millisecond) {
 			return digestEvery
@@ -204,12 +207,12 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 	if many || until(removal) <= 0 && time.Since(lastRemoval) >= removeEvery {
 		return advance(), 0
 	}
-	if deadlines && r.age() >= tickEvery || time.Since(lastTick) >= digestEvery {
-		return w.machine.tick(), 0
+	if deadlines && r.Age() >= tickEvery || time.Since(lastTick) >= digestEvery {
+		return w.machine.Tick(), 0
 	}
 	wait := min(until(expiry), digestEvery-time.Since(lastTick))
 	if deadlines {
-		wait = min(wait, tickEvery-r.age())
+		wait = min(wait, tickEvery-r.Age())
 	}
 	if removal != math.MaxUint64 {
 		wait = min(wait, max(until(removal), removeEvery-time.Since(lastRemoval)))
@@ -222,33 +225,9 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 func (w *leaderWork) recover(ctx context.Context, mb *member) bool {
 	w.log.Warn("leadership must be proved again: this process stood still for longer than the leader lease, or could not give leadership away")
 	for !w.takeOffice(ctx, mb) {
-		if !sleep(ctx, leaderRetry) || mb.raft.State() != raft.Leader {
+		if !await.Sleep(ctx, leaderRetry) || mb.raft.State() != raft.Leader {
 			return false
 		}
 	}
-	return sleep(ctx, renewIntake)
-}
-
-// await waits for a future, but not beyond ctx.
-func await(ctx context.Context, f raft.Future) bool {
-	done := make(chan error, 1)
-	go func() { done <- f.Error() }()
-	select {
-	case err := <-done:
-		return err == nil
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// sleep waits, and says whether ctx is still alive.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
+	return await.Sleep(ctx, renewIntake)
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/clock"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -28,7 +30,7 @@ func (s *sim) renewAnywhere(ctx context.Context, name string, token uint64) (*fs
 				return r.Outcome[0], nil
 			}
 		}
-		if !sleep(ctx, 50*time.Millisecond) {
+		if !await.Sleep(ctx, 50*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 	}
@@ -36,7 +38,7 @@ func (s *sim) renewAnywhere(ctx context.Context, name string, token uint64) (*fs
 
 // seen is what this node's own state says, without asking anybody.
 func (n *simNode) seen(name string) (live bool, token uint64, left time.Duration) {
-	n.machine.view(func(st *fsm.State) {
+	n.machine.View(func(st *fsm.State) {
 		if l, ok := st.Lease(name); ok && l.Live() {
 			h := l.First()
 			live, token, left = true, h.Token, time.Duration(h.ExpiresInMS(st.ClockMS()))*time.Millisecond
@@ -196,7 +198,7 @@ func holdersOutlive(t *testing.T, s *sim, ttl time.Duration, holders int, outage
 		token := l.mustAcquire(name, ttl).Token
 		tokens[name] = token
 		wg.Go(func() {
-			for sleep(ctx, ttl/3) {
+			for await.Sleep(ctx, ttl/3) {
 				o, err := s.renewAnywhere(ctx, name, token)
 				if err == nil && o.Code != fsmpb.Code_CODE_OK {
 					t.Errorf("outage of %s: the renewal of %s was refused: %v", outage, name, o)
@@ -226,7 +228,7 @@ func holdersOutlive(t *testing.T, s *sim, ttl time.Duration, holders int, outage
 	s.connectAll()
 	l = s.leader()
 	// The clock counted two seconds past the last commit at the most.
-	if took := l.untilFree("dead", 2*ttl); took < ttl-standstill-time.Second || took > ttl+time.Second {
+	if took := l.untilFree("dead", 2*ttl); took < ttl-clock.Standstill-time.Second || took > ttl+time.Second {
 		t.Errorf("outage of %s: the dead holder's lease was free %s after the new leader", outage, took)
 	}
 	time.Sleep(2 * ttl)
@@ -335,7 +337,7 @@ func TestOldRecordsLeaveAsFastAsTheyCame(t *testing.T) {
 			}
 		}
 		requests := func() (n int) {
-			l.machine.view(func(st *fsm.State) { n = st.Counts().Requests })
+			l.machine.View(func(st *fsm.State) { n = st.Counts().Requests })
 			return n
 		}
 		if got := requests(); got != count {
@@ -377,7 +379,7 @@ func TestManyDeletedKeysLeaveWithinSeconds(t *testing.T) {
 		}
 		time.Sleep(fsm.KeepRequestMS*time.Millisecond - time.Second)
 		counts := func() (c fsm.Counts) {
-			l.machine.view(func(st *fsm.State) { c = st.Counts() })
+			l.machine.View(func(st *fsm.State) { c = st.Counts() })
 			return c
 		}
 		if c := counts(); c.Records != count || c.Requests != count/4 {

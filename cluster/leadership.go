@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/clock"
 	"fencepost/fsm"
 )
 
@@ -23,8 +25,8 @@ type leadership struct {
 	handOverTerm  atomic.Uint64 // a term in which it began to hand leadership over
 	leaving       atomic.Int32  // above 0 while leadership is being given up: nothing new goes into the log
 
-	reading atomic.Pointer[reading] // of the cluster clock; nil unless leading
-	clock   func() time.Time        // monotonic
+	reading atomic.Pointer[clock.Reading] // of the cluster clock; nil unless leading
+	clock   func() time.Time              // monotonic
 }
 
 func newLeadership(s *self) *leadership {
@@ -145,10 +147,7 @@ func (c *confirmations) confirm(ctx, closed context.Context) error {
 	}
 	mine := c.next
 	c.mu.Unlock()
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	await.Signal(c.wake)
 	select {
 	case <-mine.done:
 		return mine.err
@@ -230,10 +229,7 @@ func (l *leadership) verifyLeader(ctx context.Context) error {
 // dropReady makes the leader prove itself again before it answers reads.
 func (l *leadership) dropReady() {
 	l.ready.set(0)
-	select {
-	case l.reprove <- struct{}{}:
-	default:
-	}
+	await.Signal(l.reprove)
 }
 
 // steady says that no pause is waiting to be dealt with.
@@ -287,6 +283,6 @@ func (l *leadership) Ready() error {
 func (l *leadership) clockStands() bool {
 	r := l.reading.Load()
 	needed := false
-	l.machine.view(func(s *fsm.State) { needed = s.HasDeadline() })
-	return needed && r != nil && r.age() > standstill
+	l.machine.View(func(s *fsm.State) { needed = s.HasDeadline() })
+	return needed && r != nil && r.Age() > clock.Standstill
 }

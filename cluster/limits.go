@@ -112,7 +112,7 @@ func (n *self) usages() (list []Usage) {
 	count := func(name string, used, most int, by string) {
 		list = append(list, limitNamed(name).Usage(uint64(used), uint64(most), by))
 	}
-	n.machine.view(func(s *fsm.State) {
+	n.machine.View(func(s *fsm.State) {
 		counts := s.Counts()
 		bytes := func(name string, used, most uint64) {
 			u := limitNamed(name).Usage(used, most, "")
@@ -136,6 +136,6 @@ func (n *self) usages() (list []Usage) {
 		count(limitQueue, waiters, n.cfg.MaxQueue, lease)
 		count(limitWaiters, counts.Waiters, n.cfg.MaxWaiters, "")
 	})
-	count(limitWatchers, n.machine.feed.Watchers(), n.cfg.MaxWatchers, "")
+	count(limitWatchers, n.machine.Feed.Watchers(), n.cfg.MaxWatchers, "")
 	return list
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -214,7 +215,5 @@ func TestP15_ARestoreThatDoesNotFitIsRefused(t *testing.T) {
 
 // setLimits changes limits of a running node, which reads them while it views its state.
 func (n *Node) setLimits(change func(*Config)) {
-	n.machine.mu.Lock()
-	defer n.machine.mu.Unlock()
-	change(&n.cfg)
+	n.machine.Lock(func(*fsm.State) { change(&n.cfg) })
 }

@@ -234,7 +234,7 @@ func TestAFollowerThatLostEntriesForLongCatchesUpAtOnce(t *testing.T) {
 
 // appendTicks puts entries into a leader's log, and returns the future of the last one.
 func (n *simNode) appendTicks(count uint64) (last raft.Future) {
-	data, err := fsm.Encode(n.machine.tick())
+	data, err := fsm.Encode(n.machine.Tick())
 	if err != nil {
 		n.s.t.Fatal(err)
 	}
@@ -268,7 +268,7 @@ func TestP14_ADivergentFollowerCatchesUpFromASnapshot(t *testing.T) {
 				time.Sleep(time.Second)
 				l.mustAcquire("db", time.Minute)
 				s.sameEverywhere()
-				if got := old.machine.restored.Load(); got != 1 {
+				if got := old.machine.Restored.Load(); got != 1 {
 					t.Errorf("it has installed %d snapshots, want 1", got)
 				}
 				if entry := new(raft.Log); old.store.GetLog(at, entry) == nil && entry.Term == oldTerm {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/gate"
 	"fencepost/cluster/transport"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -120,7 +122,7 @@ func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node)
 
 // formerSelves are the ids that this node had before it was wiped.
 func (ms *membership) formerSelves(mb *member, node *fsmpb.Node) (ids []string) {
-	for _, m := range ms.machine.members() {
+	for _, m := range ms.machine.Members() {
 		if m.Name == node.Name && m.Id != node.Id {
 			ids = append(ids, m.Id)
 		}
@@ -137,19 +139,19 @@ func (ms *membership) formerSelves(mb *member, node *fsmpb.Node) (ids []string) 
 func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Node, formers []string, steps *int) error {
 	for _, id := range formers {
 		ms.log.Info("a member came back wiped: its former identity is removed", "name", node.Name, "former", id, "new", node.Id)
-		if err := change(ctx, mb.raft.RemoveServer(raft.ServerID(id), 0, enqueueBound)); err != nil {
+		if err := awaitRaft(ctx, nil, mb.raft.RemoveServer(raft.ServerID(id), 0, gate.Bound)); err != nil {
 			return err
 		}
 		*steps++
 	}
 	var commands []*fsmpb.Command
-	for _, m := range ms.machine.members() {
+	for _, m := range ms.machine.Members() {
 		if slices.Contains(formers, m.Id) && m.Name != node.Name { // it had another name
 			commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: m.Name, Id: m.Id}}})
 		}
 	}
 	right := false
-	ms.machine.view(func(s *fsm.State) { right = recorded(s, node) })
+	ms.machine.View(func(s *fsm.State) { right = recorded(s, node) })
 	if !right {
 		commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: ms.identity().ClusterID}}})
 	}
@@ -169,33 +171,18 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 		}
 		// The change that made it so may be an earlier attempt's, and is committed
 		// only if an entry after it is.
-		_, err := ms.requests.propose(ctx, time.Now(), ms.machine.tick())
+		_, err := ms.requests.propose(ctx, time.Now(), ms.machine.Tick())
 		return err
 	} else if ok && s.Suffrage == raft.Voter {
-		return change(ctx, mb.raft.AddVoter(s.ID, raft.ServerAddress(node.RaftAddr), 0, enqueueBound))
+		return awaitRaft(ctx, nil, mb.raft.AddVoter(s.ID, raft.ServerAddress(node.RaftAddr), 0, gate.Bound))
 	}
-	return change(ctx, mb.raft.AddNonvoter(raft.ServerID(node.Id), raft.ServerAddress(node.RaftAddr), 0, enqueueBound))
-}
-
-// change waits for a change of the configuration.
-func change(ctx context.Context, f raft.IndexFuture) error {
-	done := make(chan error, 1)
-	go func() { done <- f.Error() }()
-	select {
-	case err := <-done:
-		if err != nil {
-			return proposalError(err)
-		}
-		return nil
-	case <-ctx.Done():
-		return ErrOutcomeUnknown
-	}
+	return awaitRaft(ctx, nil, mb.raft.AddNonvoter(raft.ServerID(node.Id), raft.ServerAddress(node.RaftAddr), 0, gate.Bound))
 }
 
 // tendMembers finishes promotions and removals, also those that an earlier leader
 // began.
 func (ms *membership) tendMembers(ctx context.Context, mb *member) {
-	for sleep(ctx, tendEvery) {
+	for await.Sleep(ctx, tendEvery) {
 		done, err := ms.changingMembers(ctx)
 		if err != nil {
 			return
@@ -212,7 +199,7 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 			continue
 		}
 		var want *fsmpb.Node
-		for _, m := range ms.machine.members() {
+		for _, m := range ms.machine.Members() {
 			if m.Id == string(s.ID) {
 				want = m
 			}
@@ -225,7 +212,7 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 			ms.answersRaft(mb, s.ID, s.Address) != nil {
 			continue
 		}
-		if err := change(ctx, mb.raft.AddVoter(s.ID, s.Address, 0, enqueueBound)); err != nil {
+		if err := awaitRaft(ctx, nil, mb.raft.AddVoter(s.ID, s.Address, 0, gate.Bound)); err != nil {
 			ms.log.Warn("promoting a member failed", "name", want.Name, "error", err)
 			continue
 		}
@@ -236,7 +223,7 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 // knownMembers are the nodes on record, and those that only Raft's configuration has. After a
 // restart without a quorum that is all of them: nothing of the log counts as committed yet.
 func (ms *membership) knownMembers(ctx context.Context, mb *member) []*fsmpb.Node {
-	nodes := slices.Clip(ms.machine.members()) // which others read
+	nodes := slices.Clip(ms.machine.Members()) // which others read
 	var missing []raft.Server
 	for _, s := range mb.configuration().Servers {
 		if !slices.ContainsFunc(nodes, func(m *fsmpb.Node) bool { return m.Id == string(s.ID) }) {
@@ -327,7 +314,7 @@ func (ms *membership) proven(ctx context.Context, node *fsmpb.Node) error {
 	}
 	server, member := mb.server(node.Id)
 	known := false
-	ms.machine.view(func(s *fsm.State) { known = recorded(s, node) })
+	ms.machine.View(func(s *fsm.State) { known = recorded(s, node) })
 	if !member || known && string(server.Address) == node.RaftAddr {
 		return nil
 	}

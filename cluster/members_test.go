@@ -109,7 +109,7 @@ func TestJoinOfAWipedNode(t *testing.T) {
 			if _, ok := l.member.Load().server(gone); ok {
 				t.Fatalf("%s is still in Raft's configuration", gone)
 			}
-			for _, m := range l.machine.members() {
+			for _, m := range l.machine.Members() {
 				if m.Id == gone {
 					t.Fatalf("%s is still on record", gone)
 				}
@@ -125,7 +125,7 @@ func TestJoinOfAWipedNode(t *testing.T) {
 		set(record("n9", "ghost", "n9"))
 		joined(record("n9", "id9", "n9"), "ghost")
 		joined(record("other-name", "id10", "n9"), "id9")
-		if err := change(t.Context(), l.member.Load().raft.AddNonvoter("unrecorded", "n11", 0, 0)); err != nil {
+		if err := awaitRaft(t.Context(), nil, l.member.Load().raft.AddNonvoter("unrecorded", "n11", 0, 0)); err != nil {
 			t.Fatal(err)
 		}
 		joined(record("n11", "id11", "n11"), "unrecorded")

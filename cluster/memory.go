@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"fencepost/cluster/internal/await"
 	"fencepost/fsm"
 )
 
@@ -32,7 +33,7 @@ func (n *self) memoryUse(s *fsm.State) (used, limit uint64) {
 	if limit == 0 {
 		return 0, 0
 	}
-	b, now, snapshots := &n.memory, keyBytes(s), n.machine.restored.Load()
+	b, now, snapshots := &n.memory, keyBytes(s), n.machine.Restored.Load()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if measured != b.measured || snapshots != b.snapshots {
@@ -45,9 +46,9 @@ func (n *self) memoryUse(s *fsm.State) (used, limit uint64) {
 // that refuses requests makes little garbage, so it would be slow to notice that there is room again.
 func (n *self) watchMemory(ctx context.Context) {
 	var before uint64
-	for pause := time.Second; sleep(ctx, pause); {
+	for pause := time.Second; await.Sleep(ctx, pause); {
 		var used, limit, now uint64
-		n.machine.view(func(s *fsm.State) {
+		n.machine.View(func(s *fsm.State) {
 			used, limit = n.memoryUse(s)
 			now = keyBytes(s)
 		})

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"fencepost/cluster/internal/await"
 )
 
 const (
@@ -58,7 +60,7 @@ func (a ownAddress) await(ctx context.Context, log hclog.Logger, failed func(err
 			said = time.Now()
 			log.Warn("waiting for a name to resolve: check its spelling and your DNS", "error", err)
 		}
-		sleep(ctx, resolveEvery)
+		await.Sleep(ctx, resolveEvery)
 	}
 	if !said.IsZero() && ctx.Err() == nil {
 		log.Info("the name resolves now", "address", a.address)
@@ -122,7 +124,7 @@ func (n *Node) joinOnceResolved() error {
 			return err
 		}
 		n.log.Warn("a name has stopped resolving", "error", err)
-		sleep(n.closed, resolveEvery)
+		await.Sleep(n.closed, resolveEvery)
 	}
 	return nil
 }

@@ -13,6 +13,8 @@ import (
 	"fencepost/cluster/backup"
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/feed"
+	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/recovery"
 	"fencepost/cluster/storage"
 	"fencepost/cluster/transport"
@@ -22,9 +24,6 @@ import (
 // closeBound is how long a node may take to stop. Until Raft has stopped, a
 // leader sends heartbeats, and nobody takes over.
 const closeBound = 15 * time.Second
-
-// handOverLook is how often a stopping leader looks whether it still leads.
-const handOverLook = 2 * time.Millisecond
 
 // Node is one node of a cluster. All its methods may be called at any time and
 // from any goroutine; before it is a member they answer ErrNoLeader.
@@ -105,7 +104,7 @@ func newNode(cfg Config) *Node {
 	n.askPeer = func(ctx context.Context, url string) (PeerStatus, error) { return n.peers.ask(ctx, url) }
 	s.metrics.registry.MustRegister(s.expiry()...)
 	s.metrics.registry.MustRegister(newGauges(n), UsageCollector(s.usages))
-	s.machine = newMachine(q.committed, s.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers))
+	s.machine = machine.New(q.committed, s.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers))
 	s.closed, n.close = context.WithCancel(context.Background())
 	return n
 }
@@ -118,8 +117,8 @@ func (n *Node) start() {
 			n.dropReady()
 		})
 	})
-	n.wg.Go(func() { n.share(n.closed, n.renewals) })
-	n.wg.Go(func() { n.share(n.closed, n.writes) })
+	n.wg.Go(func() { n.renewals.Run(n.closed) })
+	n.wg.Go(func() { n.writes.Run(n.closed) })
 	n.wg.Go(func() { n.runConfirms(n.closed) })
 	n.wg.Go(func() { n.tendWatches(n.closed) })
 	if n.cfg.MeasureMemory != nil {
@@ -149,7 +148,7 @@ func (n *Node) join() error {
 func (n *Node) run(p *parts) error {
 	notify := make(chan bool, 16)
 	conf := n.raftConfig(notify)
-	n.machine.waitWritten = p.store.WaitWritten
+	n.machine.WaitWritten = p.store.WaitWritten
 	if len(p.bootstrap) > 0 {
 		var c raft.Configuration
 		for _, s := range p.bootstrap {
@@ -175,7 +174,7 @@ func (n *Node) run(p *parts) error {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	var of string
-	n.machine.view(func(s *fsm.State) { of = s.ClusterID() })
+	n.machine.View(func(s *fsm.State) { of = s.ClusterID() })
 	if own := n.identity().ClusterID; of != "" && of != own {
 		return errors.Join(fmt.Errorf("the data directory's snapshot is of cluster %s, its node.json of %s", of, own), r.Shutdown().Error())
 	}
@@ -202,10 +201,10 @@ func (n *Node) Close() error {
 
 func (n *Node) shutDown() error {
 	n.closing.Store(true)
-	n.machine.feed.End(ErrShuttingDown)
+	n.machine.Feed.End(ErrShuttingDown)
 	bound := time.AfterFunc(closeBound, func() { n.cfg.Exit("stopping has taken longer than " + closeBound.String()) })
 	defer bound.Stop()
-	n.gate.close(ErrShuttingDown)
+	n.gate.Close(ErrShuttingDown)
 	n.ready.hold() // before the transfer: others may lead any moment
 	mb := n.member.Load()
 	if mb != nil && mb.raft.State() == raft.Leader {
@@ -245,7 +244,7 @@ func (n *Node) handOver(mb *member) {
 				return
 			}
 		}
-		if !sleep(ctx, leaderRetry) {
+		if !await.Sleep(ctx, leaderRetry) {
 			n.log.Warn("no other node took over leadership before this one stopped")
 			return
 		}

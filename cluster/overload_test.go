@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/gate"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -36,16 +37,6 @@ func crowd(clients int, work func(client, round int)) (stop func()) {
 		})
 	}
 	return func() { over.Store(true); wg.Wait() }
-}
-
-// count is how many stand at the gate.
-func (g *gate) count() (n int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for c := range g.waiting {
-		n += g.waiting[c].Len()
-	}
-	return n
 }
 
 // keep renews a lease until stop is closed, a third of its time after each
@@ -97,8 +88,8 @@ func TestP7_OverloadCostsNoLiveHolderItsLease(t *testing.T) {
 			}
 		})
 		time.Sleep(4 * ttl)
-		if l.gate.count() == 0 || turnedAway.Load() == 0 {
-			t.Errorf("%d wait, %d were turned away: this was no overload", l.gate.count(), turnedAway.Load())
+		if free := l.gate.EnterNow(); free || turnedAway.Load() == 0 {
+			t.Errorf("a slot is free: %v; %d were turned away: this was no overload", free, turnedAway.Load())
 		}
 		close(stop)
 		for range cap(kept) {
@@ -164,7 +155,7 @@ func TestP7_TenThousandDueInOneInstant(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		l.machine.view(func(st *fsm.State) {
+		l.machine.View(func(st *fsm.State) {
 			for i := range living {
 				if lease, ok := st.Lease(fmt.Sprint(i)); !ok || !lease.Live() || lease.LastToken != tokens[i] {
 					t.Errorf("living holder %d has lost its lease: %+v", i, lease)
@@ -201,14 +192,14 @@ func acquireAll(t *testing.T, l *simNode, tokens []uint64, ttl time.Duration) {
 // fill takes all slots of the gate, until empty is called.
 func (n *simNode) fill() (empty func()) {
 	n.s.t.Helper()
-	for range maxProposals {
-		if err := n.gate.enter(n.s.t.Context(), classLeader, time.Second); err != nil {
+	for range gate.Slots {
+		if err := n.gate.Enter(n.s.t.Context(), gate.Leader, time.Second); err != nil {
 			n.s.t.Fatal(err)
 		}
 	}
 	return func() {
-		for range maxProposals {
-			n.gate.leave()
+		for range gate.Slots {
+			n.gate.Leave()
 		}
 	}
 }
@@ -229,8 +220,8 @@ func crowded(ctx context.Context, s *sim, l *simNode) (empty func(), outside <-c
 		got <- err
 	}()
 	synctest.Wait()
-	if l.gate.count() != 2 {
-		s.t.Fatalf("%d wait at the gate, want the acquisition and the write", l.gate.count())
+	if len(got) != 0 {
+		s.t.Fatalf("the acquisition or the write did not wait at the gate: %v", <-got)
 	}
 	return empty, got
 }
@@ -244,7 +235,7 @@ func TestP10_WhatEndsAtTheGateNeverHappens(t *testing.T) {
 		want error
 	}{
 		{"the caller leaves", func(cancel func(), _ *simNode) { cancel() }, ErrOverloaded},
-		{"too long", func(func(), *simNode) { time.Sleep(enqueueBound) }, ErrOverloaded},
+		{"too long", func(func(), *simNode) { time.Sleep(gate.Bound) }, ErrOverloaded},
 		{"the node stops", func(_ func(), l *simNode) { l.stop() }, ErrShuttingDown},
 		{"it no longer leads", func(_ func(), l *simNode) { l.s.cut(l) }, ErrNoLeader},
 	} {
@@ -266,16 +257,14 @@ func TestP10_WhatEndsAtTheGateNeverHappens(t *testing.T) {
 				if lease, _, err := s.leader().lease("outside"); err != nil || lease != nil {
 					t.Fatalf("it happened all the same: %+v %v", lease, err)
 				}
-				s.leader().machine.view(func(st *fsm.State) {
+				s.leader().machine.View(func(st *fsm.State) {
 					if k, ok := st.Key("outside"); ok {
 						t.Errorf("it was written all the same: %+v", k)
 					}
 				})
 				synctest.Wait()
-				l.gate.mu.Lock()
-				defer l.gate.mu.Unlock()
-				if l.gate.free != maxProposals {
-					t.Fatalf("%d of %d slots are free", l.gate.free, maxProposals)
+				if !l.down { // a closed gate admits nobody
+					l.fill()() // fails if a slot was lost
 				}
 			})
 		})
@@ -366,22 +355,6 @@ func TestP10_ADeposedLeaderRefusesNoNewToken(t *testing.T) {
 		}
 		s.connectAll()
 	})
-}
-
-// Requests wait for the next entry in the order of the time that their leases have left.
-func TestP7_TheLeastTimeLeftIsRenewedFirst(t *testing.T) {
-	s := newShared(classLeader, joinRenewals)
-	for i, left := range []uint64{5000, 100, 9000, 100, 300} {
-		s.add(&proposal{rank: left, command: renewalsOf([]*fsmpb.Renewal{{Name: fmt.Sprint(i)}})})
-	}
-	var got []string
-	_, c, _ := s.take()
-	for _, r := range c.GetRenew().Renewals {
-		got = append(got, r.Name)
-	}
-	if want := []string{"1", "3", "4", "0", "2"}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
-	}
 }
 
 // While writes take all the bytes that may be in flight, a release still gets through. But

@@ -11,34 +11,35 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"fencepost/cluster/internal/batch"
+	"fencepost/cluster/internal/gate"
+	"fencepost/cluster/internal/machine"
+	"fencepost/cluster/internal/waits"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
-
-// enqueueBound is how long a proposal waits for its turn at the gate, and then
-// for Raft to take it. One that was not taken is surely not applied.
-const enqueueBound = 2 * time.Second
 
 // requests is what clients ask for: commands, which go through the log, and reads.
 type requests struct {
 	*self
 	lead     *leadership
-	gate     *gate
+	gate     *gate.Gate
 	inFlight atomic.Int64  // bytes at the gate and at Raft that have not ended
 	begun    atomic.Uint64 // proposals that have passed the gate
 	atRaft   atomic.Int64  // those of them that have not ended
-	renewals *shared
-	writes   *shared
-	waits    *waits
+	renewals *batch.Batcher
+	writes   *batch.Batcher
+	waits    *waits.Waits
 	schema   schema
 	cleanup  cleanupReserve
 }
 
 func newRequests(s *self, l *leadership) *requests {
-	return &requests{
-		self: s, lead: l, gate: newGate(maxProposals), renewals: newShared(classLeader, joinRenewals), writes: newShared(classWrite, joinWrites),
-		waits: newWaits(), schema: ownSchema(),
-	}
+	q := &requests{self: s, lead: l, gate: gate.New(gate.Slots), schema: ownSchema()}
+	q.renewals = batch.New(gate.Leader, batch.JoinRenewals, q.gate, q.handOver, &q.inFlight)
+	q.writes = batch.New(gate.Write, batch.JoinWrites, q.gate, q.handOver, &q.inFlight)
+	q.waits = waits.New(s.cfg.WaiterGrace, func(see func(*fsm.State)) { s.machine.View(see) }, q.submit)
+	return q
 }
 
 // Release proposes a release. received is when the request came in.
@@ -59,11 +60,11 @@ func (q *requests) mutate(ctx context.Context, received time.Time, c *fsmpb.Comm
 // inFlightLimit is how many bytes may be in flight when a proposal joins them. Renewals,
 // ticks and Advances are few and have no limit; releases and cancels have as much again as
 // all others, which must not crowd them out.
-func (q *requests) inFlightLimit(c class) int64 {
+func (q *requests) inFlightLimit(c gate.Class) int64 {
 	switch c {
-	case classLeader, classAdvance:
+	case gate.Leader, gate.Advance:
 		return math.MaxInt64
-	case classEnding:
+	case gate.Ending:
 		return 2 * q.cfg.MaxInFlightBytes
 	}
 	return q.cfg.MaxInFlightBytes
@@ -77,7 +78,7 @@ const stampBytes = 2 * (1 + 10)
 // would grow without a limit.
 func (q *requests) reserve(c *fsmpb.Command) (size int64, err error) {
 	size = int64(proto.Size(c)) + stampBytes
-	if q.inFlight.Add(size) > q.inFlightLimit(classOf(c)) {
+	if q.inFlight.Add(size) > q.inFlightLimit(gate.ClassOf(c)) {
 		q.inFlight.Add(-size)
 		return 0, ErrOverloaded
 	}
@@ -107,77 +108,70 @@ func (q *requests) propose(ctx context.Context, received time.Time, c *fsmpb.Com
 	if err != nil {
 		return none, err
 	}
-	if err := q.gate.enter(ctx, classOf(c), enqueueBound); err != nil {
+	if err := q.gate.Enter(ctx, gate.ClassOf(c), gate.Bound); err != nil {
 		q.inFlight.Add(-size)
 		return none, err
 	}
-	done := make(chan verdict, 1)
-	q.handOver(c, func(v verdict) {
+	done := make(chan batch.Verdict, 1)
+	q.handOver(c, func(v batch.Verdict) {
 		q.inFlight.Add(-size)
 		done <- v
 	})
 	return q.await(ctx, received, done)
 }
 
-// A verdict is what became of an entry.
-type verdict struct {
-	applied
-	stamped time.Time
-	err     error // in place of the others
-}
-
 // handOver stamps a command, which has a slot of the gate, with the cluster clock and gives it to
 // Raft. ended is called when Raft no longer has it, be it long after everybody has given up.
-func (q *requests) handOver(c *fsmpb.Command, ended func(verdict)) {
+func (q *requests) handOver(c *fsmpb.Command, ended func(batch.Verdict)) {
 	q.begun.Add(1)
 	q.atRaft.Add(1)
-	end := func(v verdict) {
+	end := func(v batch.Verdict) {
 		q.atRaft.Add(-1)
-		q.gate.leave()
+		q.gate.Leave()
 		ended(v)
 	}
 	r := q.lead.reading.Load() // only now: the wait may have been long
 	if r == nil || q.lead.leaving.Load() > 0 {
-		end(verdict{err: ErrNoLeader})
+		end(batch.Verdict{Err: ErrNoLeader})
 		return
 	}
 	stamped := time.Now() // first: what was waited must not count time after the stamp
-	c.NowMs, c.Term = r.nowMS(), r.term
+	c.NowMs, c.Term = r.NowMS(), r.Term
 	data, err := fsm.Encode(c)
 	if err != nil {
-		end(verdict{err: err})
+		end(batch.Verdict{Err: err})
 		return
 	}
-	f := q.member.Load().raft.Apply(data, enqueueBound)
+	f := q.member.Load().raft.Apply(data, gate.Bound)
 	// In a goroutine of its own, because nothing bounds the wait: a hung disk may keep the entry for as
 	// long as it hangs.
 	go func() {
 		if err := f.Error(); err != nil {
-			end(verdict{err: proposalError(err)})
+			end(batch.Verdict{Err: proposalError(err)})
 			return
 		}
-		a, ok := f.Response().(applied)
+		a, ok := f.Response().(machine.Applied)
 		if !ok {
-			end(verdict{err: fmt.Errorf("%w: the entry is committed, but this node could not apply it", ErrOutcomeUnknown)})
+			end(batch.Verdict{Err: fmt.Errorf("%w: the entry is committed, but this node could not apply it", ErrOutcomeUnknown)})
 			return
 		}
-		if len(a.decided) > 0 {
-			q.waits.deliver(a.decided, a.index, stamped)
+		if len(a.Decided) > 0 {
+			q.waits.Deliver(a.Decided, a.Index, stamped)
 		}
 		q.metrics.commit.Observe(time.Since(stamped).Seconds())
-		end(verdict{applied: a, stamped: stamped})
+		end(batch.Verdict{Outcome: a.Outcome, Index: a.Index, Stamped: stamped})
 	}()
 }
 
 // await waits for the verdict on a request that came in at received.
-func (q *requests) await(ctx context.Context, received time.Time, done <-chan verdict) (Reply[*fsmpb.Outcome], error) {
+func (q *requests) await(ctx context.Context, received time.Time, done <-chan batch.Verdict) (Reply[*fsmpb.Outcome], error) {
 	var none Reply[*fsmpb.Outcome]
 	select {
 	case v := <-done:
-		if v.err != nil {
-			return none, v.err
+		if v.Err != nil {
+			return none, v.Err
 		}
-		return Reply[*fsmpb.Outcome]{Outcome: v.outcome, Index: v.index, Waited: max(0, v.stamped.Sub(received))}, nil
+		return Reply[*fsmpb.Outcome]{Outcome: v.Outcome, Index: v.Index, Waited: max(0, v.Stamped.Sub(received))}, nil
 	case <-ctx.Done():
 		return none, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
 	case <-q.closed.Done():
@@ -203,7 +197,7 @@ func proposalError(err error) error {
 var (
 	ErrNoLeader       = errors.New("no leader here")
 	ErrShuttingDown   = errors.New("node is shutting down")
-	ErrOverloaded     = errors.New("too much in flight")
+	ErrOverloaded     = gate.ErrOverloaded
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 )
 
@@ -211,14 +205,57 @@ var (
 func (q *requests) committed(term uint64, decided []fsm.Decision) {
 	for {
 		r := q.lead.reading.Load()
-		if r == nil || r.term != term {
+		if r == nil || r.Term != term {
 			return
 		}
-		if q.lead.reading.CompareAndSwap(r, r.rebase()) {
+		if q.lead.reading.CompareAndSwap(r, r.Rebase()) {
 			break
 		}
 	}
 	if len(decided) > 0 {
-		q.waits.noteGrants(decided, q.cfg.WaiterGrace)
+		q.waits.NoteGrants(decided)
 	}
+}
+
+// awaitRaft waits for Raft's answer, or until closed is: a shutdown leaves some questions unanswered.
+func awaitRaft(ctx context.Context, closed <-chan struct{}, f raft.Future) error {
+	answer := make(chan error, 1)
+	go func() { answer <- f.Error() }()
+	select {
+	case err := <-answer:
+		if err != nil {
+			return proposalError(err)
+		}
+		return nil
+	case <-ctx.Done():
+		return ErrOutcomeUnknown
+	case <-closed:
+		return fmt.Errorf("%w: the node is going down", ErrOutcomeUnknown)
+	}
+}
+
+// proposeShared is propose for a command that can share its entry.
+func (q *requests) proposeShared(ctx context.Context, received time.Time, s *batch.Batcher, rank uint64, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
+	size, err := q.reserve(c)
+	if err != nil {
+		return Reply[*fsmpb.Outcome]{}, err
+	}
+	p := s.Propose(c, rank, size)
+	reply, err := q.await(ctx, received, p.Done)
+	if err != nil && s.Withdraw(p) {
+		q.inFlight.Add(-size)
+		if err = gate.GivenUp(ctx); q.closing.Load() {
+			err = ErrShuttingDown
+		}
+	}
+	if err != nil {
+		reply.Key = p.Key()
+	}
+	return reply, err
+}
+
+// submit is propose for a caller that needs no outcome.
+func (q *requests) submit(ctx context.Context, c *fsmpb.Command) error {
+	_, err := q.propose(ctx, time.Now(), c)
+	return err
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/cluster/internal/waits"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -30,7 +31,7 @@ func (n *simNode) release(name string, token uint64) Reply[*fsmpb.Outcome] {
 func TestP12_WaitersThatGaveUpBlockNobody(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		time.Sleep(newLeaderGrace) // which all have at first
+		time.Sleep(waits.NewLeaderGrace) // which all have at first
 		a := l.mustAcquire("db", time.Hour).Token
 		var wg sync.WaitGroup
 		for i := range 10 {
@@ -84,7 +85,7 @@ func TestP12_AHeadThatDiesAtItsGrant(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		time.Sleep(newLeaderGrace) // which all have at first
+		time.Sleep(waits.NewLeaderGrace) // which all have at first
 		for _, n := range s.nodes {
 			n.store.each.Store(int64(2 * time.Millisecond))
 		}
@@ -233,7 +234,7 @@ func TestP12_AFailoverWithManyWaiters(t *testing.T) {
 func TestP7_AnAnsweredWaiterIsNotCancelledByALateDecision(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		time.Sleep(newLeaderGrace)
+		time.Sleep(waits.NewLeaderGrace)
 		const rounds = 20
 		lost := 0
 		for round := range rounds {
@@ -282,7 +283,7 @@ func TestAnInheritedWaiterThatWasTurnedAwayIsGivenUp(t *testing.T) {
 		old := l
 		l = s.leader(old)
 		old.restart()
-		time.Sleep(newLeaderGrace - 500*time.Millisecond)
+		time.Sleep(waits.NewLeaderGrace - 500*time.Millisecond)
 		// A second of overload.
 		empty := l.fill()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // the client's

@@ -16,7 +16,7 @@ import (
 // When memory runs short, values are refused first and acquisitions later. One principal gets
 // at most half of all leases and requests.
 func (q *requests) checkQuota(c *fsmpb.Command) (refused error) {
-	q.machine.view(func(s *fsm.State) {
+	q.machine.View(func(s *fsm.State) {
 		switch op := c.Op.(type) {
 		case *fsmpb.Command_Acquire:
 			refused = q.checkAcquire(s, op.Acquire)
@@ -105,7 +105,7 @@ func (q *requests) requestsFull(s *fsm.State, principal string) error {
 
 // canRemember says that there is room for the outcome of a release under its key.
 func (q *requests) canRemember(c *fsmpb.Release) (can bool) {
-	q.machine.view(func(s *fsm.State) {
+	q.machine.View(func(s *fsm.State) {
 		can = !q.reserveFull(s, c.Principal) || s.Remembers(c.Principal, c.Request)
 	})
 	return can

@@ -43,7 +43,7 @@ func TestP11_DeleteIsRememberedInAFullTable(t *testing.T) {
 			if r, err := remove(key, ifVersion); err != nil || r.Outcome.Code != fsmpb.Code_CODE_OK {
 				t.Errorf("a %s delete, repeated: got %v %v, want the outcome of the first time", key, r.Outcome, err)
 			}
-			l.machine.view(func(st *fsm.State) {
+			l.machine.View(func(st *fsm.State) {
 				if k, _ := st.Key("k"); string(k.Value) != "new" {
 					t.Errorf("a %s delete, repeated, took away the newer value", key)
 				}
@@ -107,7 +107,7 @@ func TestQuota(t *testing.T) {
 	if err := write(put); err != nil {
 		t.Fatal(err)
 	}
-	n.machine.view(func(s *fsm.State) { n.cfg.MaxDataBytes = s.Counts().DataBytes + opBytes(put) }) // no room for the name of the lease
+	n.machine.View(func(s *fsm.State) { n.cfg.MaxDataBytes = s.Counts().DataBytes + opBytes(put) }) // no room for the name of the lease
 	if _, ok := write(put).(*QuotaError); !ok {
 		t.Fatal("a put above the quota went through")
 	}
@@ -186,7 +186,7 @@ func TestP15_APrincipalGetsHalf(t *testing.T) {
 			t.Errorf("another principal: %v", err)
 		}
 		time.Sleep(12 * time.Minute) // all of it has gone
-		l.machine.view(func(st *fsm.State) {
+		l.machine.View(func(st *fsm.State) {
 			if use := st.UseOf("greedy"); use != (fsm.Use{}) {
 				t.Errorf("still counted: %+v", use)
 			}

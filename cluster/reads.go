@@ -64,7 +64,7 @@ func (q *requests) tryRead(ctx context.Context, see func(*fsm.State)) (ReadInfo,
 	if mb.hasNonvoters() || q.lead.handOverTerm.Load() == term {
 		// Raft counts their answers when it confirms leadership, so the read
 		// goes through the log; also after a transfer, see handOverTo.
-		if _, err := q.propose(ctx, time.Now(), q.machine.tick()); err != nil {
+		if _, err := q.propose(ctx, time.Now(), q.machine.Tick()); err != nil {
 			if errors.Is(err, ErrOutcomeUnknown) {
 				err = errNotProven
 			}

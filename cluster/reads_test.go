@@ -47,7 +47,7 @@ func TestP10_ReadAfterAPauseProvesAnew(t *testing.T) {
 func TestP10_ReadsWithANonvoterGoThroughTheLog(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		if err := change(t.Context(), l.member.Load().raft.AddNonvoter("id9", "n9", 0, 0)); err != nil {
+		if err := awaitRaft(t.Context(), nil, l.member.Load().raft.AddNonvoter("id9", "n9", 0, 0)); err != nil {
 			t.Fatal(err)
 		}
 		before := l.member.Load().raft.LastIndex()

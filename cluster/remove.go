@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/gate"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -79,7 +81,7 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 	}
 	if _, member := mb.server(node.Id); member {
 		ms.log.Info("removing a member", "name", name, "id", node.Id, "forced", force)
-		if err := ms.awaitChange(ctx, mb.raft.RemoveServer(raft.ServerID(node.Id), 0, enqueueBound)); err != nil {
+		if err := awaitRaft(ctx, ms.closed.Done(), mb.raft.RemoveServer(raft.ServerID(node.Id), 0, gate.Bound)); err != nil {
 			return err
 		}
 	}
@@ -147,7 +149,7 @@ func (ms *membership) aliveVoters(ctx context.Context, mb *member, enough func(m
 				alive[m.ID] = m
 			}
 		}
-		if enough(alive) || time.Since(since) >= ms.cfg.Election || !sleep(ctx, ms.cfg.Heartbeat/4) {
+		if enough(alive) || time.Since(since) >= ms.cfg.Election || !await.Sleep(ctx, ms.cfg.Heartbeat/4) {
 			return alive, nil
 		}
 	}
@@ -157,7 +159,7 @@ func (ms *membership) aliveVoters(ctx context.Context, mb *member, enough func(m
 // off, or a join, and then the node asks again. No change of the members is under
 // way, and all earlier ones have been committed, since this leader is ready.
 func (ms *membership) finishRemovals(ctx context.Context, mb *member) {
-	for _, node := range ms.machine.members() {
+	for _, node := range ms.machine.Members() {
 		if _, ok := mb.server(node.Id); ok {
 			continue
 		}
@@ -186,7 +188,7 @@ func (ms *membership) register(ctx context.Context, mb *member) {
 		case err == nil:
 			pause = tendEvery
 		}
-		if !sleep(ctx, pause) {
+		if !await.Sleep(ctx, pause) {
 			return
 		}
 	}
@@ -215,7 +217,7 @@ func (ms *membership) registerOnce(ctx context.Context, mb *member) error {
 func (ms *membership) rememberOthers() {
 	id := ms.identity()
 	var known []string
-	for _, m := range ms.machine.members() {
+	for _, m := range ms.machine.Members() {
 		if m.Id != id.ID {
 			known = append(known, ms.cfg.url(m.HttpAddr))
 		}
@@ -242,7 +244,7 @@ func (ms *membership) leave(mb *member) {
 		}
 	}
 	ms.logRemoved()
-	ms.machine.feed.End(ErrNoLeader)
+	ms.machine.Feed.End(ErrNoLeader)
 	if err := mb.raft.Shutdown().Error(); err != nil {
 		ms.log.Error("stopping Raft failed", "error", err)
 	}
@@ -269,7 +271,7 @@ func (ms *membership) Correct(ctx context.Context, node *fsmpb.Node) error {
 	// An entry that is committed after this look proves that this node led, and that
 	// the removal it saw is committed. The second look is for a leader that lost a
 	// removal with its leadership and led again.
-	if _, err := ms.requests.propose(ctx, time.Now(), ms.machine.tick()); err != nil {
+	if _, err := ms.requests.propose(ctx, time.Now(), ms.machine.Tick()); err != nil {
 		return ErrNoLeader // a Tick changes nothing, so this is no lie
 	}
 	if _, ok := mb.server(node.Id); ok {

@@ -12,6 +12,7 @@ import (
 
 	"fencepost/cluster/backup"
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/await"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -100,7 +101,7 @@ func (rs *restores) Restore(ctx context.Context, s *backup.Spool, o RestoreOptio
 		Id: id, Keys: h.Keys, Checksum: s.Backup.Checksum, BackupIndex: h.Index,
 		SinceMs: fsm.SinceJumpEpochMS(rs.wall().UnixMilli()), Above: o.Above, Request: o.Request,
 	}
-	rs.machine.view(func(s *fsm.State) { c.Base = s.Base() })
+	rs.machine.View(func(s *fsm.State) { c.Base = s.Base() })
 	r, err := rs.requests.propose(ctx, time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: c}})
 	if err != nil {
 		rs.log.Warn("restore outcome unknown", "staging", id, "error", err)
@@ -128,7 +129,7 @@ func (rs *restores) mayRestore(ctx context.Context, s *backup.Spool, o *RestoreO
 	var decided *fsmpb.Outcome
 	var counts fsm.Counts
 	var tooFar error
-	rs.machine.view(func(st *fsm.State) {
+	rs.machine.View(func(st *fsm.State) {
 		decided, counts = st.Decided("", o.Request), st.Counts()
 		jump := fsm.Jump{SinceMS: fsm.SinceJumpEpochMS(rs.wall().UnixMilli()), BackupIndex: h.Index, Above: o.Above, Confirmed: o.ConfirmJump}
 		_, tooFar = jump.To(st.Index())
@@ -190,7 +191,7 @@ func (rs *restores) stageStep(ctx context.Context, c *fsmpb.Command) error {
 	for tries := 1; ; tries++ {
 		r, err := rs.requests.propose(ctx, time.Now(), proto.CloneOf(c))
 		switch {
-		case errors.Is(err, ErrOverloaded) && tries < chunkTries && sleep(ctx, 10*time.Millisecond):
+		case errors.Is(err, ErrOverloaded) && tries < chunkTries && await.Sleep(ctx, 10*time.Millisecond):
 			continue
 		case errors.Is(err, ErrOutcomeUnknown):
 			return fmt.Errorf("%w: %w: %v", ErrBrokenOff, ErrNoLeader, err)
@@ -244,9 +245,9 @@ func (rs *restores) Backup() (*backup.Backup, error) {
 	default:
 		return nil, ErrTooManyBackups
 	}
-	rs.machine.mu.Lock()
-	defer rs.machine.mu.Unlock()
-	return backup.New(rs.machine.replica.Snapshot(), id, rs.wall(), func() { <-rs.backups }), nil
+	var snapshot *fsm.Snapshot
+	rs.machine.Lock(func(s *fsm.State) { snapshot = s.Snapshot() })
+	return backup.New(snapshot, id, rs.wall(), func() { <-rs.backups }), nil
 }
 
 // Spool writes an upload to the data directory, which is where its size was planned

@@ -62,7 +62,7 @@ func restoreUnder(key string, digest byte) RestoreOptions {
 func (n *simNode) waitStaged(keys int) {
 	for range 2000 {
 		staged, restoring := 0, false
-		n.machine.view(func(s *fsm.State) { staged, restoring = s.Staged() })
+		n.machine.View(func(s *fsm.State) { staged, restoring = s.Staged() })
 		if restoring && staged >= keys {
 			return
 		}
@@ -254,7 +254,7 @@ func TestP9_P14_LeaderDiesInTheMiddleOfARestore(t *testing.T) {
 			}
 			old := l.contents()
 			var floor uint64
-			l.machine.view(func(st *fsm.State) { floor = st.RestoreFloor() })
+			l.machine.View(func(st *fsm.State) { floor = st.RestoreFloor() })
 			answer := make(chan error, 1)
 			go func() {
 				_, err := l.restore(t.Context(), backup, restoreUnder(fmt.Sprint("round", round), 0))
@@ -284,7 +284,7 @@ func TestP9_P14_LeaderDiesInTheMiddleOfARestore(t *testing.T) {
 				t.Fatalf("seed %d, round %d: told that nothing was replaced (%v), but it was", seed, round, err)
 			}
 			var after uint64
-			l.machine.view(func(st *fsm.State) { after = st.RestoreFloor() })
+			l.machine.View(func(st *fsm.State) { after = st.RestoreFloor() })
 			if (now == backedUp) != (after > floor) {
 				t.Fatalf("seed %d, round %d: floor %d, then %d", seed, round, floor, after)
 			}
@@ -307,14 +307,14 @@ func TestP9_P14_LeaderDiesInTheMiddleOfARestore(t *testing.T) {
 		if ended["broken off"] == 0 {
 			t.Errorf("seed %d: no restore was hit in the middle: %v", seed, ended)
 		}
-		l.machine.view(func(st *fsm.State) {
+		l.machine.View(func(st *fsm.State) {
 			if n, restoring := st.Staged(); restoring {
 				t.Logf("%d keys are staged", n)
 			}
 		})
 		time.Sleep(2 * stagingTTL) // what is left of the last one goes
 		l = s.leader()
-		l.machine.view(func(st *fsm.State) {
+		l.machine.View(func(st *fsm.State) {
 			if _, restoring := st.Staged(); restoring {
 				t.Error("a staging that nobody goes on with is kept")
 			}
@@ -362,7 +362,7 @@ func TestP10_P11_RestoreRepeatedWhileItRuns(t *testing.T) {
 			t.Errorf("told %d %v, and %d %v", a.Index, a.error, b.Index, b.error)
 		}
 		var floor uint64
-		l.machine.view(func(st *fsm.State) { floor = st.RestoreFloor() })
+		l.machine.View(func(st *fsm.State) { floor = st.RestoreFloor() })
 		if floor != a.Index {
 			t.Errorf("restored at %d, told %d", floor, a.Index)
 		}
@@ -419,7 +419,7 @@ func TestP15_RestoresThatAreRefused(t *testing.T) {
 		l.mustWrite(l.mustAcquire("a", time.Hour).Token, "k", "v", 5)
 		saved := l.backedUp()
 		var before, after uint64
-		l.machine.view(func(st *fsm.State) { before = st.Index() })
+		l.machine.View(func(st *fsm.State) { before = st.Index() })
 		for _, cut := range []int{0, 1, len(saved) / 10, len(saved) / 2, len(saved) * 99 / 100, len(saved) - 1} {
 			if _, err := l.restore(t.Context(), saved[:cut], RestoreOptions{Force: true}); !errors.Is(err, fsm.ErrBadSnapshot) {
 				t.Errorf("cut to %d bytes: %v", cut, err)
@@ -457,7 +457,7 @@ func TestP15_RestoresThatAreRefused(t *testing.T) {
 			t.Errorf("above the quota: %v", err)
 		}
 		l.setLimits(func(c *Config) { c.MaxDataBytes = 1 << 30 })
-		l.machine.view(func(st *fsm.State) { after = st.Index() })
+		l.machine.View(func(st *fsm.State) { after = st.Index() })
 		if after > before+1 { // a Tick, perhaps
 			t.Errorf("what was refused left entries: index %d, then %d", before, after)
 		}
@@ -487,7 +487,7 @@ func TestP5_AnotherClustersBackup(t *testing.T) {
 		l := s.leader()
 		l.mustWrite(l.mustAcquire("a", time.Hour).Token, "ours", "v", 2)
 		who := func() (text string) { // a node records its version when it likes
-			for _, m := range l.machine.members() {
+			for _, m := range l.machine.Members() {
 				text += fmt.Sprintln(m.Name, m.Id, m.RaftAddr, m.HttpAddr, m.Voter)
 			}
 			return text
@@ -511,7 +511,7 @@ func TestP5_AnotherClustersBackup(t *testing.T) {
 			t.Errorf("contents %s", got)
 		}
 		var id string
-		l.machine.view(func(st *fsm.State) { id = st.ClusterID() })
+		l.machine.View(func(st *fsm.State) { id = st.ClusterID() })
 		if got := who(); got != members || id != "c1" {
 			t.Errorf("cluster %s, members\n%s, were\n%s", id, got, members)
 		}

@@ -28,7 +28,7 @@ func (rs *restores) checkRoom(ctx context.Context, mb *member, s *backup.Spool) 
 	own := rs.room()
 	own.DiskFree = nil // the spool has checked it, and takes some of it now
 	all := own.shortages(rs.cfg.Name, s)
-	members := rs.machine.members()
+	members := rs.machine.Members()
 	rooms := make([]*Room, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {

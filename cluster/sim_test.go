@@ -319,7 +319,7 @@ func (s *sim) sameEverywhere() {
 		same := true
 		for _, n := range s.nodes {
 			var a at
-			n.machine.view(func(st *fsm.State) { a = at{st.Index(), st.Digest()} })
+			n.machine.View(func(st *fsm.State) { a = at{st.Index(), st.Digest()} })
 			seen = append(seen, a)
 			same = same && a == seen[0]
 		}

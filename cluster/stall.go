@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"fencepost/cluster/internal/await"
 )
 
 const (
@@ -27,8 +29,8 @@ func (w *leaderWork) watchCommits(ctx context.Context, mb *member) {
 	look := max(minStallLook, w.cfg.Election)
 	self := w.identity().ID
 	var term, applied, begun uint64
-	for stalled := 0; sleep(ctx, look); {
-		nowApplied, nowBegun := w.machine.entries.Load(), w.requests.begun.Load()
+	for stalled := 0; await.Sleep(ctx, look); {
+		nowApplied, nowBegun := w.machine.Entries.Load(), w.requests.begun.Load()
 		switch {
 		case !mb.leads(term) || nowApplied != applied:
 			stalled = 0
@@ -76,7 +78,7 @@ func (w *leaderWork) resign(ctx context.Context, mb *member, term uint64) {
 	mb.transport.Resign(term, abstainElections*w.cfg.Election)
 	bound := stuckDiskBounds*w.cfg.DiskBound + 2*w.cfg.LeaderLease
 	for range bound / leaderRetry {
-		if !sleep(ctx, leaderRetry) || !mb.leads(term) {
+		if !await.Sleep(ctx, leaderRetry) || !mb.leads(term) {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"fencepost/cluster/certs"
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -21,7 +22,7 @@ type self struct {
 	cfg     Config
 	log     hclog.Logger
 	metrics *metrics
-	machine *machine
+	machine *machine.Machine
 	started time.Time
 	headroom
 
@@ -101,7 +102,7 @@ type ReadInfo struct {
 // request looks at it.
 func (n *self) Status() Status {
 	id := n.identity()
-	s := Status{Name: id.Name, ID: id.ID, ClusterID: id.ClusterID, Index: n.machine.index.Load(), ClockMS: n.machine.clock.Load(), Watchers: n.machine.feed.Watchers()}
+	s := Status{Name: id.Name, ID: id.ID, ClusterID: id.ClusterID, Index: n.machine.Index.Load(), ClockMS: n.machine.Clock.Load(), Watchers: n.machine.Feed.Watchers()}
 	mb := n.member.Load()
 	if s.Removed = n.removed.Load(); s.Removed {
 		s.LastContact = time.Since(n.started)
@@ -119,7 +120,7 @@ func (n *self) Status() Status {
 	}
 	_, leader := mb.raft.LeaderWithID()
 	s.LeaderID = string(leader)
-	for _, m := range n.machine.members() {
+	for _, m := range n.machine.Members() {
 		if m.Id == s.LeaderID {
 			s.LeaderURL = n.cfg.url(m.HttpAddr)
 		}
@@ -135,7 +136,7 @@ func (n *self) Status() Status {
 // Live says why this process should be restarted, if it should. A node that was removed
 // would come back as it is, so it is not ready, and live.
 func (n *self) Live() error {
-	if n.machine.failed.Load() {
+	if n.machine.Failed.Load() {
 		return errors.New("an entry of the log could not be applied")
 	}
 	return nil
@@ -208,7 +209,7 @@ func (n *self) leadsNode(term uint64, other raft.ServerID) bool {
 // leaderName is the name of the node that leads, as far as this one knows.
 func (n *self) leaderName() string {
 	id := n.Status().LeaderID
-	for _, m := range n.machine.members() {
+	for _, m := range n.machine.Members() {
 		if m.Id == id {
 			return m.Name
 		}
@@ -228,7 +229,7 @@ func (n *self) knowsLeader() bool {
 // look reads the state that is applied here, which may be old.
 func (n *self) look(see func(*fsm.State)) ReadInfo {
 	var info ReadInfo
-	n.machine.view(func(s *fsm.State) {
+	n.machine.View(func(s *fsm.State) {
 		info.Index = s.Index()
 		see(s)
 	})
@@ -237,13 +238,13 @@ func (n *self) look(see func(*fsm.State)) ReadInfo {
 
 // knowsRestore says that this node has applied the outcome of a restore under this request's key.
 func (n *self) knowsRestore(id *fsmpb.Request) (was bool) {
-	n.machine.view(func(s *fsm.State) { was = s.Remembers("", id) })
+	n.machine.View(func(s *fsm.State) { was = s.Remembers("", id) })
 	return was
 }
 
 // registered says that the state has this node as it is.
 func (n *self) registered() (right bool) {
-	n.machine.view(func(s *fsm.State) { right = recorded(s, n.ownRecord()) })
+	n.machine.View(func(s *fsm.State) { right = recorded(s, n.ownRecord()) })
 	return right
 }
 

@@ -376,7 +376,7 @@ func TestP9_StartingEndsARecovery(t *testing.T) {
 	}
 	// Recorded under its own address, as the only member.
 	eventually(t, "it has recorded itself", func() bool {
-		m := n.machine.members()
+		m := n.machine.Members()
 		return len(m) == 1 && m[0].Id == report.ID && m[0].RaftAddr == n.cfg.RaftAddr
 	})
 	reply, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "new", Holder: "h", TtlMs: 1000})

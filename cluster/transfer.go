@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/await"
 	"fencepost/fsm"
 )
 
@@ -127,7 +128,7 @@ func (ms *membership) handOverTo(ctx context.Context, mb *member, to Member) err
 	if err := ms.stepDownFor(ctx, mb, to); err != nil {
 		return err
 	}
-	if !pollUntil(ctx, 4*ms.cfg.Election, func() bool {
+	if !await.Until(ctx, 4*ms.cfg.Election, func() bool {
 		_, id := mb.raft.LeaderWithID()
 		return id != "" && string(id) != ms.identity().ID
 	}) {
@@ -147,14 +148,14 @@ func (ms *membership) stepDownFor(ctx context.Context, mb *member, to Member) er
 	}
 	term, last := mb.raft.CurrentTerm(), mb.raft.LastIndex()
 	has := func(index uint64) bool { return mb.transport.Matched(raft.ServerID(to.ID), term) >= index }
-	ready := pollUntil(ctx, ms.cfg.Election, func() bool { return has(last) || !mb.leads(term) })
+	ready := await.Until(ctx, ms.cfg.Election, func() bool { return has(last) || !mb.leads(term) })
 	if ready {
 		defer ms.lead.leaving.Add(-1)
 		if ms.lead.leaving.Add(1) > 1 {
 			return ErrNoLeader // another transfer came first
 		}
 		// Proposals that finish here get a definite answer. A slow disk of our own is no reason to stay.
-		pollUntil(ctx, ms.cfg.Election, func() bool { return ms.requests.atRaft.Load() == 0 && has(mb.raft.LastIndex()) || !mb.leads(term) })
+		await.Until(ctx, ms.cfg.Election, func() bool { return ms.requests.atRaft.Load() == 0 && has(mb.raft.LastIndex()) || !mb.leads(term) })
 		ready = has(mb.raft.LastIndex())
 	}
 	switch {
@@ -190,22 +191,10 @@ func (ms *membership) callElection(ctx context.Context, mb *member, term uint64,
 			failed()
 		}
 	}()
-	if !pollUntil(ctx, ms.cfg.Election, func() bool { return !mb.leads(term) }) {
+	if !await.Until(ctx, ms.cfg.Election, func() bool { return !mb.leads(term) }) {
 		return fmt.Errorf("%w: %s was told to take over, and has not done so yet", ErrOutcomeUnknown, to.Name)
 	}
 	return nil
-}
-
-// pollUntil waits until done is true. It returns false after the timeout, or when ctx ends.
-func pollUntil(ctx context.Context, timeout time.Duration, done func() bool) bool {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for !done() {
-		if !sleep(ctx, handOverLook) {
-			return done()
-		}
-	}
-	return true
 }
 
 func (m *member) leads(term uint64) bool {
@@ -216,23 +205,6 @@ func (m *member) leads(term uint64) bool {
 func (m *member) rpcHeader(id string) raft.RPCHeader {
 	return raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: m.transport.EncodePeer(raft.ServerID(id), m.transport.LocalAddr()),
-	}
-}
-
-// awaitChange waits for Raft's answer, or for a shutdown, which leaves some questions unanswered.
-func (ms *membership) awaitChange(ctx context.Context, f raft.Future) error {
-	answer := make(chan error, 1)
-	go func() { answer <- f.Error() }()
-	select {
-	case err := <-answer:
-		if err != nil {
-			return proposalError(err)
-		}
-		return nil
-	case <-ctx.Done():
-		return ErrOutcomeUnknown
-	case <-ms.closed.Done():
-		return fmt.Errorf("%w: the node is going down", ErrOutcomeUnknown)
 	}
 }
 

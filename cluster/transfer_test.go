@@ -157,7 +157,7 @@ func TestReadinessIsHeldDown(t *testing.T) {
 // isMember says what the leader knows of a node: in Raft, and in the state.
 func (s *sim) isMember(l *simNode, id string) (inRaft, inState bool) {
 	_, inRaft = l.member.Load().server(id)
-	for _, m := range l.machine.members() {
+	for _, m := range l.machine.Members() {
 		inState = inState || m.Id == id
 	}
 	return inRaft, inState
@@ -296,7 +296,7 @@ func TestRemovalIsFinishedByTheNextLeader(t *testing.T) {
 		}
 		time.Sleep(3 * tendEvery)
 		var names []string
-		next.machine.view(func(st *fsm.State) {
+		next.machine.View(func(st *fsm.State) {
 			for _, m := range st.Nodes() {
 				names = append(names, m.Name)
 			}

@@ -55,7 +55,7 @@ func (n *self) oldestMember(mb *member) (name string, lowest uint32) {
 			name, lowest = of, understands
 		}
 	}
-	members := n.machine.members()
+	members := n.machine.Members()
 	for _, m := range members {
 		note(m.Name, m.Understands)
 	}

@@ -136,7 +136,7 @@ func killedDirectory(t *testing.T) (dir string) {
 func work(t *testing.T, n *Node, name string) {
 	t.Helper()
 	eventually(t, "it has recorded itself", func() bool {
-		m := n.machine.members()
+		m := n.machine.Members()
 		return len(m) == 1 && m[0].RaftAddr == n.cfg.RaftAddr
 	})
 	request := &fsmpb.Request{Key: name, Path: "acquire " + name, Digest: []byte(name)}
@@ -150,7 +150,7 @@ func work(t *testing.T, n *Node, name string) {
 	if err != nil || w.Outcome.Code != fsmpb.Code_CODE_OK {
 		t.Fatal(w.Outcome, err)
 	}
-	if _, err := n.propose(t.Context(), time.Now(), n.machine.tick()); err != nil {
+	if _, err := n.propose(t.Context(), time.Now(), n.machine.Tick()); err != nil {
 		t.Fatal(err)
 	}
 }

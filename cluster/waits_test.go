@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/cluster/internal/waits"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -39,7 +40,7 @@ func (s *sim) insist(ctx context.Context, name, key string, ttl, wait time.Durat
 }
 
 func (n *simNode) queued(name string) (length int) {
-	n.machine.view(func(s *fsm.State) { length = s.QueueLength(name) })
+	n.machine.View(func(s *fsm.State) { length = s.QueueLength(name) })
 	return length
 }
 
@@ -134,7 +135,7 @@ func TestP12_WaitersOverFailovers(t *testing.T) {
 func TestAWaiterWhoseClientIsGoneIsCancelled(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		time.Sleep(newLeaderGrace) // which all have at first
+		time.Sleep(waits.NewLeaderGrace) // which all have at first
 		l.mustAcquire("db", time.Hour)
 		goAway := l.leave("db", "w", time.Minute, time.Hour)
 		goAway()
@@ -144,12 +145,12 @@ func TestAWaiterWhoseClientIsGoneIsCancelled(t *testing.T) {
 		}
 		// It comes back, and stands where it stood.
 		var ticket uint64
-		l.machine.view(func(st *fsm.State) { ticket = st.Waiters("db", 1)[0].Ticket })
+		l.machine.View(func(st *fsm.State) { ticket = st.Waiters("db", 1)[0].Ticket })
 		ctx, cancel := context.WithCancel(t.Context())
 		back := make(chan struct{})
 		go func() { _, _ = l.ask(ctx, "db", "w", time.Minute, time.Hour); close(back) }()
 		time.Sleep(10 * l.cfg.WaiterGrace)
-		l.machine.view(func(st *fsm.State) {
+		l.machine.View(func(st *fsm.State) {
 			if ws := st.Waiters("db", 2); len(ws) != 1 || ws[0].Ticket != ticket {
 				t.Fatalf("got %v, want the one with ticket %d", ws, ticket)
 			}
@@ -171,7 +172,7 @@ func TestAWaiterWhoseClientIsGoneIsCancelled(t *testing.T) {
 func TestAGrantThatNobodyPickedUp(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		time.Sleep(newLeaderGrace) // which all have at first
+		time.Sleep(waits.NewLeaderGrace) // which all have at first
 		token := l.mustAcquire("db", time.Hour).Token
 		goAway := l.leave("db", "dead", time.Hour, time.Hour)
 		next := make(chan *fsmpb.Outcome, 1)
@@ -214,7 +215,7 @@ func TestAGrantThatNobodyPickedUp(t *testing.T) {
 func TestAGrantToAClientThatLeftBeforeTheAnswer(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		time.Sleep(newLeaderGrace) // which all have at first
+		time.Sleep(waits.NewLeaderGrace) // which all have at first
 		resume := l.store.stall()
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
@@ -290,22 +291,16 @@ func TestANewLeaderCancelsWaitersThatNobodyComesBackFor(t *testing.T) {
 		wg.Wait() // the node went down: unknown
 		l := s.leader(old)
 		wg.Go(func() { _, _ = l.ask(ctx, "db", "alive", time.Minute, time.Hour) })
-		time.Sleep(newLeaderGrace - time.Second)
+		time.Sleep(waits.NewLeaderGrace - time.Second)
 		if l.queued("db") != 3 {
 			t.Fatalf("%d wait, want 3 still", l.queued("db"))
 		}
 		time.Sleep(2 * time.Second)
-		l.machine.view(func(st *fsm.State) {
+		l.machine.View(func(st *fsm.State) {
 			if ws := st.Waiters("db", 3); len(ws) != 1 || ws[0].Acquire.Holder != "alive" {
 				t.Fatalf("got %v, want the one that came back", ws)
 			}
 		})
-		l.waits.mu.Lock()
-		remembered := len(l.waits.byKey)
-		l.waits.mu.Unlock()
-		if remembered != 1 {
-			t.Errorf("%d requests are remembered, want 1", remembered)
-		}
 		cancel()
 		wg.Wait()
 	})
@@ -419,7 +414,7 @@ func TestP7_AnAnswerAndACancelExcludeEachOther(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			go func() { // as near to the commit as can be
 				for held := false; !held && ctx.Err() == nil; {
-					l.machine.view(func(st *fsm.State) { _, held = st.Lease(name) })
+					l.machine.View(func(st *fsm.State) { _, held = st.Lease(name) })
 					time.Sleep(time.Duration(i%5) * 10 * time.Microsecond)
 				}
 				cancel()
@@ -452,7 +447,7 @@ func TestP7_AnAnswerAndACancelExcludeEachOther(t *testing.T) {
 }
 
 func (n *simNode) held() (count int) {
-	n.machine.view(func(s *fsm.State) { count = s.Counts().Held })
+	n.machine.View(func(s *fsm.State) { count = s.Counts().Held })
 	return count
 }
 
@@ -522,7 +517,7 @@ func (s *sim) grantInherited(key string) (next *simNode) {
 func TestAnInheritedWaiterHasFiveSecondsForItsGrant(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.grantInherited("w")
-		time.Sleep(newLeaderGrace - time.Second)
+		time.Sleep(waits.NewLeaderGrace - time.Second)
 		if r, err := l.ask(t.Context(), "db", "w", time.Hour, time.Hour); err != nil || r.Outcome.Code != fsmpb.Code_CODE_OK {
 			t.Fatalf("got %v %v, want the lease", r.Outcome, err)
 		}
@@ -535,11 +530,11 @@ func TestAnInheritedWaiterHasFiveSecondsForItsGrant(t *testing.T) {
 func TestAnInheritedWaiterThatIsDeadGivesItsGrantBack(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.grantInherited("dead")
-		time.Sleep(newLeaderGrace / 2)
+		time.Sleep(waits.NewLeaderGrace / 2)
 		if lease, _, err := l.lease("db"); err != nil || !lease.Live() {
 			t.Fatalf("it was not granted: %+v %v", lease, err)
 		}
-		time.Sleep(newLeaderGrace/2 + l.cfg.WaiterGrace)
+		time.Sleep(waits.NewLeaderGrace/2 + l.cfg.WaiterGrace)
 		if lease, _, err := l.lease("db"); err != nil || lease.Live() {
 			t.Fatalf("nobody has it, and it is held: %+v %v", lease, err)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"fencepost/cluster/feed"
+	"fencepost/cluster/internal/await"
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 // watches with these errors as well: another node may know more (P13).
 func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
 	replaying := from == 0 && !n.caughtUp() // old events would come as new ones
-	w, err := n.machine.feed.Watch(from, renewals)
+	w, err := n.machine.Feed.Watch(from, renewals)
 	if err != nil {
 		return nil, err
 	}
@@ -54,17 +55,17 @@ func (n *Node) tendWatches(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.machine.feed.Due():
+		case <-n.machine.Feed.Due():
 			began := time.Now()
-			n.machine.feed.Announce()
-			if !sleep(ctx, max(announcePace, time.Since(began))) {
+			n.machine.Feed.Announce()
+			if !await.Sleep(ctx, max(announcePace, time.Since(began))) {
 				return
 			}
 		case <-look.C:
 			if n.knowsLeader() {
 				known = time.Now()
 			} else if time.Since(known) >= leaderless {
-				n.machine.feed.End(ErrNoLeader)
+				n.machine.Feed.End(ErrNoLeader)
 			}
 		}
 	}

@@ -89,7 +89,7 @@ func TestP13_EventsMakeTheStateOnEveryNode(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		began := time.Now().UnixNano()
 		lists := map[uint64]holdings{}
-		note := func(n *simNode) { n.machine.view(func(st *fsm.State) { lists[st.Index()] = listState(st) }) }
+		note := func(n *simNode) { n.machine.View(func(st *fsm.State) { lists[st.Index()] = listState(st) }) }
 		for round := range 12 {
 			l := s.leader()
 			g := l.mustAcquire(fmt.Sprint("l", round%5), 200*time.Millisecond)

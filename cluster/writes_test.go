@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"fencepost/cluster/internal/batch"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -103,109 +103,6 @@ func TestWritesShareAnEntry(t *testing.T) {
 	})
 }
 
-// Clients that have their answers come back with the next request. The next entry waits for them, but
-// not for long.
-func TestAnEntryWaitsForThoseWhoComeBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newShared(classWrite, joinWrites)
-		now := false // the last one that was added should not wait
-		due := func() bool {
-			synctest.Wait()
-			was := now
-			now = false
-			select {
-			case <-s.wake:
-				return true
-			default:
-				return was
-			}
-		}
-		add := func(n int) {
-			for range n {
-				now = s.add(&proposal{command: &fsmpb.Command{Op: &fsmpb.Command_Write{Write: putOf(rand.Text(), 1)}}})
-			}
-		}
-		due()
-		add(3)
-		if !due() {
-			t.Error("the first requests of all have to wait")
-		}
-		s.take()
-		add(4)
-		if due() {
-			t.Error("an entry is due while another is in flight")
-		}
-		s.ended(3, time.Millisecond)
-		add(2)
-		if due() {
-			t.Error("one that was answered is not back, and the next entry is due")
-		}
-		add(1)
-		if !due() {
-			t.Error("all are back, and no entry is due")
-		}
-		if taken, _, _ := s.take(); len(taken) != 7 {
-			t.Errorf("the next entry has %d of 7", len(taken))
-		}
-		add(1)
-		s.ended(7, time.Hour)
-		if time.Sleep(patienceLimit - time.Nanosecond); due() {
-			t.Error("an entry is due before anybody is back")
-		}
-		if time.Sleep(time.Nanosecond); !due() {
-			t.Error("an entry waits for longer than the limit")
-		}
-		s.take()
-		s.ended(2, time.Millisecond)
-		time.Sleep(time.Second)
-		due()
-		if add(1); !due() {
-			t.Error("after a pause, a request has to wait for others")
-		}
-	})
-}
-
-// Only a crowd that came back in time gets the long wait. Few clients, and clients that pause, must not pay for it.
-func TestHowLongAnEntryWaits(t *testing.T) {
-	const ms = time.Millisecond
-	for name, tt := range map[string]struct {
-		entries []int         // how many requests come for each
-		took    time.Duration // how long each takes to commit
-		want    time.Duration // how long the last one waits
-	}{
-		"a crowd came once":                  {[]int{minCrowd, 1}, ms, 2 * ms},
-		"a crowd came back, and is late now": {[]int{minCrowd, minCrowd, 1}, ms, 4 * ms},
-		"the long wait has a limit":          {[]int{minCrowd, minCrowd, 1}, 3 * ms, patienceLimit},
-		"only a straggler is late":           {[]int{minCrowd, minCrowd, minCrowd - 1}, ms, 2 * ms},
-		"a few came back":                    {[]int{minCrowd - 1, minCrowd - 1, 1}, ms, 2 * ms},
-		"the last wait timed out":            {[]int{minCrowd + 1, minCrowd + 1, minCrowd, 1}, ms, 2 * ms},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			s := newShared(classWrite, joinWrites)
-			<-s.wake
-			entry := func(requests int) (waited time.Duration) {
-				began := time.Now()
-				for range requests {
-					s.add(&proposal{command: &fsmpb.Command{Op: &fsmpb.Command_Write{Write: putOf(rand.Text(), 1)}}})
-				}
-				for !s.due() {
-					<-s.wake
-				}
-				taken, _, _ := s.take()
-				s.ended(len(taken), tt.took)
-				return time.Since(began)
-			}
-			var got time.Duration
-			for _, requests := range tt.entries {
-				got = entry(requests)
-			}
-			if got != tt.want {
-				t.Errorf("%s: the last entry waited %s, want %s", name, got, tt.want)
-			}
-		})
-	}
-}
-
 // A key has one version for each write of it, so writes that name the same key have an entry each.
 // A version that is only checked counts as well.
 func TestWritesOfAKeyShareNoEntry(t *testing.T) {
@@ -225,33 +122,6 @@ func TestWritesOfAKeyShareNoEntry(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestAnEntryOfWritesIsBounded(t *testing.T) {
-	calls := func(n int, size int64, ops int) (all []*proposal) {
-		for i := range n {
-			w := &fsmpb.Write{}
-			for k := range ops {
-				w.Ops = append(w.Ops, &fsmpb.WriteOp{Key: fmt.Sprint(i, k)})
-			}
-			all = append(all, &proposal{size: size, command: &fsmpb.Command{Op: &fsmpb.Command_Write{Write: w}}})
-		}
-		return all
-	}
-	for _, tt := range []struct {
-		waiting []*proposal
-		want    int
-	}{
-		{calls(2*maxSharedOps, 1, 1), maxSharedOps},
-		{calls(10, 1, maxSharedOps/4), 4},
-		{calls(10, maxSharedBytes/4, 1), 4},
-		{calls(10, 2*maxSharedBytes, 1), 1},
-		{calls(10, 1, 2*maxSharedOps), 1},
-	} {
-		if _, got := joinWrites(tt.waiting); got != tt.want {
-			t.Errorf("%d writes of %d bytes are joined, want %d", got, tt.waiting[0].size, tt.want)
-		}
-	}
 }
 
 // A caller who leaves before the entry is made takes the write along; the others are done.
@@ -317,7 +187,7 @@ func TestP11_TheKeyThatAnEntryGives(t *testing.T) {
 			if done.err != nil || done.Key != "" || !errors.Is(unknown.err, ErrOutcomeUnknown) || unknown.Key == "" {
 				t.Fatalf("%s: %+v, then %+v", name, done, unknown)
 			}
-			if got := repeat(name, keyOf(entry, i)); got != done.Index {
+			if got := repeat(name, batch.KeyOf(entry, i)); got != done.Index {
 				t.Errorf("%s, repeated, has version %d, and had %d", name, got, done.Index)
 			}
 			first := repeat(name, unknown.Key)
@@ -339,12 +209,7 @@ func TestP10_WritesOfAnEntryFailTogether(t *testing.T) {
 		answers := l.together(func() {
 			s.cut(l)
 			go func() {
-				inFlight := func() int {
-					l.writes.mu.Lock()
-					defer l.writes.mu.Unlock()
-					return l.writes.inFlight
-				}
-				for inFlight() == 0 {
+				for l.atRaft.Load() == 0 {
 					time.Sleep(time.Microsecond)
 				}
 				_, err := l.Write(t.Context(), time.Now(), putOf("behind", token))

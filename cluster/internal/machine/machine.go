@@ -1,4 +1,5 @@
-package cluster
+// Package machine puts the state machine of package fsm under Raft, and lets others read it meanwhile.
+package machine
 
 import (
 	"errors"
@@ -11,13 +12,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/feed"
+	"fencepost/cluster/internal/await"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
 
-// machine is the state machine as Raft drives it. Apply, Snapshot and Restore
-// are called by Raft's state machine goroutine alone; view by anybody.
-type machine struct {
+// Machine is the state machine as Raft drives it. Apply, Snapshot and Restore
+// are called by Raft's state machine goroutine alone; View by anybody.
+type Machine struct {
 	mu      sync.RWMutex // guards replica: Apply and Restore write, readers read
 	replica *fsm.Replica
 	decoder fsm.Decoder // only Apply uses it
@@ -25,85 +27,85 @@ type machine struct {
 	// committed is called after each entry, with its term and what it decided. mu is not held, and nobody has
 	// been told of the entry yet.
 	committed func(term uint64, decided []fsm.Decision)
-	// waitWritten waits until an entry is in this node's own log.
-	waitWritten func(index uint64) error
+	// WaitWritten waits until an entry is in this node's own log.
+	WaitWritten func(index uint64) error
 	// broken ends the node: it could not apply an entry, and would differ from the others.
 	broken func(error)
-	failed atomic.Bool
+	Failed atomic.Bool
 
-	// wake has a buffer of one and says that the next expiry is earlier than
+	// Wake has a buffer of one and says that the next expiry is earlier than
 	// the leader's timer knows, or that the clock has to be kept moving again.
-	wake        chan struct{}
+	Wake        chan struct{}
 	nextExpiry  uint64 // as of the last Apply; only Apply uses it
 	hasDeadline bool   // the same
 
-	entries      atomic.Uint64 // applied since the node started
-	lastSnapshot atomic.Uint64 // bytes of the last snapshot that was taken or restored
+	Entries      atomic.Uint64 // applied since the node started
+	LastSnapshot atomic.Uint64 // bytes of the last snapshot that was taken or restored
 
-	restored atomic.Uint64 // snapshots, since the node started
+	Restored atomic.Uint64 // snapshots, since the node started
 
-	feed *feed.Feed // the events, for watchers
+	Feed *feed.Feed // the events, for watchers
 
 	// What every request looks at, readable without the lock.
-	index atomic.Uint64                 // public, of the last entry applied
-	clock atomic.Uint64                 // the cluster clock after it, in milliseconds
+	Index atomic.Uint64                 // public, of the last entry applied
+	Clock atomic.Uint64                 // the cluster clock after it, in milliseconds
 	nodes atomic.Pointer[[]*fsmpb.Node] // the members in name order
 }
 
-// applied is what Apply answers to the proposer.
-type applied struct {
-	outcome *fsmpb.Outcome
-	index   uint64         // public, of the entry
-	decided []fsm.Decision // of requests that had waited
+// Applied is what Apply answers to the proposer.
+type Applied struct {
+	Outcome *fsmpb.Outcome
+	Index   uint64         // public, of the entry
+	Decided []fsm.Decision // of requests that had waited
 }
 
-func newMachine(committed func(uint64, []fsm.Decision), broken func(error), feed *feed.Feed) *machine {
-	return &machine{
-		replica: fsm.NewReplica(fsm.New()), committed: committed, broken: broken, feed: feed,
-		waitWritten: func(uint64) error { return nil },
-		wake:        make(chan struct{}, 1), nextExpiry: math.MaxUint64,
+func New(committed func(uint64, []fsm.Decision), broken func(error), feed *feed.Feed) *Machine {
+	return &Machine{
+		replica: fsm.NewReplica(fsm.New()), committed: committed, broken: broken, Feed: feed,
+		WaitWritten: func(uint64) error { return nil },
+		Wake:        make(chan struct{}, 1), nextExpiry: math.MaxUint64,
 	}
 }
 
-func (m *machine) Apply(l *raft.Log) any {
-	if l.Type != raft.LogCommand || m.failed.Load() {
+func (m *Machine) Apply(l *raft.Log) any {
+	if l.Type != raft.LogCommand || m.Failed.Load() {
 		return nil
 	}
-	if m.waitWritten(l.Index) != nil {
-		m.failed.Store(true) // the process ends
+	if m.WaitWritten(l.Index) != nil {
+		m.Failed.Store(true) // the process ends
 		return nil
 	}
 	a, err := m.apply(l)
 	if err != nil {
-		m.failed.Store(true)
+		m.Failed.Store(true)
 		m.broken(fmt.Errorf("entry %d of the log cannot be applied: %w", l.Index, err))
 		return nil
 	}
-	m.entries.Add(1)
-	m.committed(l.Term, a.decided)
+	m.Entries.Add(1)
+	m.committed(l.Term, a.Decided)
 	return a
 }
 
-func (m *machine) apply(l *raft.Log) (applied, error) {
+func (m *Machine) apply(l *raft.Log) (Applied, error) {
 	c, err := m.decoder.Decode(l.Data)
 	if err != nil {
-		return applied{}, err
+		return Applied{}, err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	o, events, err := m.replica.Apply(l.Index, l.Term, c)
 	if err != nil {
-		return applied{}, err
+		return Applied{}, err
 	}
 	index := m.replica.Index()
 	m.noteDeadlines()
-	m.index.Store(index)
-	m.clock.Store(m.replica.ClockMS())
-	m.feed.Append(index, l.AppendedAt, events)
+	m.Index.Store(index)
+	m.Clock.Store(m.replica.ClockMS())
+	m.Feed.Append(index, l.AppendedAt, events)
 	if c.GetSetNode() != nil || c.GetRemoveNode() != nil {
 		m.noteNodes()
 	}
-	return applied{o, index, decisions(events)}, nil
+	return Applied{o, index, decisions(events)}, nil
 }
 
 // decisions are those that events made about requests which had waited.
@@ -116,13 +118,13 @@ func decisions(events []fsm.Event) (ds []fsm.Decision) {
 	return ds
 }
 
-func (m *machine) noteNodes() {
+func (m *Machine) noteNodes() {
 	nodes := m.replica.Nodes()
 	m.nodes.Store(&nodes)
 }
 
-// members are the nodes of the cluster as last recorded, in name order.
-func (m *machine) members() []*fsmpb.Node {
+// Members are the nodes of the cluster as last recorded, in name order.
+func (m *Machine) Members() []*fsmpb.Node {
 	if p := m.nodes.Load(); p != nil {
 		return *p
 	}
@@ -131,30 +133,34 @@ func (m *machine) members() []*fsmpb.Node {
 
 // noteDeadlines wakes the leader's timer if a lease now ends earlier than it knows, or if this is
 // the first deadline after a time without any.
-func (m *machine) noteDeadlines() {
+func (m *Machine) noteDeadlines() {
 	next, ok := m.replica.NextExpiryMS()
 	if !ok {
 		next = math.MaxUint64
 	}
 	has := m.replica.HasDeadline()
 	if next < m.nextExpiry || has && !m.hasDeadline {
-		select {
-		case m.wake <- struct{}{}:
-		default:
-		}
+		await.Signal(m.Wake)
 	}
 	m.nextExpiry, m.hasDeadline = next, has
 }
 
-// view runs see on the state. see must not block, nor keep the state.
-func (m *machine) view(see func(*fsm.State)) {
+// View runs see on the state. see must not block, nor keep the state.
+func (m *Machine) View(see func(*fsm.State)) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	see(m.replica.State)
 }
 
-// tick is an entry that only moves the clock.
-func (m *machine) tick() *fsmpb.Command {
+// Lock is View for a caller that must be alone with the state, such as one that takes a snapshot.
+func (m *Machine) Lock(see func(*fsm.State)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	see(m.replica.State)
+}
+
+// Tick is an entry that only moves the clock.
+func (m *Machine) Tick() *fsmpb.Command {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.replica.Tick()
@@ -164,21 +170,21 @@ func (m *machine) tick() *fsmpb.Command {
 //
 // It fails once an entry could not be applied. Raft would count that entry as part of the snapshot,
 // and a restart would continue behind it.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
-	if m.failed.Load() {
+func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
+	if m.Failed.Load() {
 		return nil, errors.New("an entry could not be applied")
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return persisted{m.replica.Snapshot(), &m.lastSnapshot}, nil
+	return persisted{m.replica.Snapshot(), &m.LastSnapshot}, nil
 }
 
-func (m *machine) Restore(r io.ReadCloser) error {
+func (m *Machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	in := &countingReader{Reader: r}
 	s, err := fsm.ReadSnapshot(in)
 	if errors.Is(err, fsm.ErrUnknown) { // Raft would try again for ever, or an older one
-		m.failed.Store(true)
+		m.Failed.Store(true)
 		m.broken(fmt.Errorf("a snapshot cannot be used: %w", err))
 	}
 	if err != nil {
@@ -189,12 +195,12 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	m.replica = fsm.NewReplica(s)
 	m.nextExpiry, m.hasDeadline = math.MaxUint64, false
 	m.noteDeadlines()
-	m.index.Store(s.Index())
-	m.clock.Store(s.ClockMS())
-	m.feed.Reset(s.Index())
+	m.Index.Store(s.Index())
+	m.Clock.Store(s.ClockMS())
+	m.Feed.Reset(s.Index())
 	m.noteNodes()
-	m.restored.Add(1)
-	m.lastSnapshot.Store(in.n)
+	m.Restored.Add(1)
+	m.LastSnapshot.Store(in.n)
 	return nil
 }
 

@@ -1,8 +1,10 @@
-package cluster
+// Package gate admits proposals to Raft by priority, a bounded number at a time.
+package gate
 
 import (
 	"container/list"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -11,45 +13,51 @@ import (
 )
 
 const (
-	// maxProposals is how many proposals may be in flight at Raft, whose own
+	// Slots is how many proposals may be in flight at Raft, whose own
 	// queue is first come, first served: what has gone through the gate can no
 	// longer be overtaken. Four times what one disk write carries: one of these is
 	// being written here, one by the followers, one is being applied and
 	// answered, and one stands ready. Half as many cost over a third of the writes
 	// at 256 clients, in simulation with a disk of 4 ms.
-	maxProposals = 4 * maxAppendEntries
-	// lowerTurn is which of the slots handed to waiters go to a lower class.
+	Slots = 256
+	// Bound is how long a proposal waits for its turn at the gate, and then
+	// for Raft to take it. One that was not taken is surely not applied.
+	Bound = 2 * time.Second
+	// lowerTurn is which of the slots handed to waiters go to a lower Class.
 	lowerTurn = 16
 )
 
-// class orders the proposals that wait for Raft: overload must not cost a live
+// ErrOverloaded says that a proposal got no turn.
+var ErrOverloaded = errors.New("too much in flight")
+
+// A Class orders the proposals that wait for Raft: overload must not cost a live
 // holder its lease (P7). The lowest number goes first.
-type class int
+type Class int
 
 const (
-	classLeader  class = iota // renewals and ticks, one of each at a time, and members
-	classEnding               // releases, and Cancels of what waits
-	classAdvance              // leases that are over, and the next in line: a few at a time
-	classWrite
-	classAcquire // what makes new work, and whatever is not named in classOf
-	classes      // how many there are
+	Leader  Class = iota // renewals and ticks, one of each at a time, and members
+	Ending               // releases, and Cancels of what waits
+	Advance              // leases that are over, and the next in line: a few at a time
+	Write
+	Acquire // what makes new work, and whatever is not named in ClassOf
+	classes // how many there are
 )
 
-func classOf(c *fsmpb.Command) class {
+func ClassOf(c *fsmpb.Command) Class {
 	switch c.Op.(type) {
 	case *fsmpb.Command_Renew, *fsmpb.Command_Tick, *fsmpb.Command_SetNode, *fsmpb.Command_RemoveNode:
-		return classLeader
+		return Leader
 	case *fsmpb.Command_Release, *fsmpb.Command_Cancel:
-		return classEnding
+		return Ending
 	case *fsmpb.Command_Advance:
-		return classAdvance
+		return Advance
 	case *fsmpb.Command_Write, *fsmpb.Command_Writes, *fsmpb.Command_RestoreBegin, *fsmpb.Command_RestoreChunk, *fsmpb.Command_RestoreCommit:
-		return classWrite
+		return Write
 	}
-	return classAcquire
+	return Acquire
 }
 
-// gate admits proposals to Raft, so many at a time. Below that bound nobody
+// A Gate admits proposals to Raft, so many at a time. Below that bound nobody
 // waits. Above it a slot that becomes free goes to the highest class that waits,
 // and in it to who came first; but every sixteenth goes to one of the lower
 // classes that wait, the lowest first and then in turn, so that a steady stream
@@ -57,31 +65,31 @@ func classOf(c *fsmpb.Command) class {
 //
 // Its methods may be called from any goroutine. How many may wait is bounded by
 // their bytes (Config.MaxInFlightBytes).
-type gate struct {
+type Gate struct {
 	mu      sync.Mutex // guards what follows, and all waiters
 	free    int        // slots; 0 while anybody waits
 	closed  error      // what everybody is told from now on; nil: open
 	waiting [classes]list.List
 	handed  uint64 // slots that went to waiters
-	lower   class  // which got the last slot of a lower class
+	lower   Class  // which got the last slot of a lower Class
 }
 
 // waiter is one proposal in a queue.
 type waiter struct {
-	class   class
+	class   Class
 	place   *list.Element // nil: decided
 	err     error         // if decided: nil is a slot
 	decided chan struct{} // closed then
 }
 
-func newGate(slots int) *gate { return &gate{free: slots, lower: classes} }
+func New(slots int) *Gate { return &Gate{free: slots, lower: classes} }
 
-// enter waits for a slot, which leave gives back. After an error there is none
+// Enter waits for a slot, which leave gives back. After an error there is none
 // to give back, and surely nothing was handed over: the error is one of the
 // sentinels that say so (P10), ErrOverloaded if ctx or the bound came first.
-func (g *gate) enter(ctx context.Context, c class, bound time.Duration) error {
+func (g *Gate) Enter(ctx context.Context, c Class, bound time.Duration) error {
 	if ctx.Err() != nil {
-		return givenUp(ctx)
+		return GivenUp(ctx)
 	}
 	w, err := g.queue(c)
 	if w == nil {
@@ -94,15 +102,15 @@ func (g *gate) enter(ctx context.Context, c class, bound time.Duration) error {
 		return w.err
 	case <-ctx.Done():
 		g.withdraw(w)
-		return givenUp(ctx)
+		return GivenUp(ctx)
 	case <-timer.C:
 		g.withdraw(w)
 		return fmt.Errorf("%w: no turn within %s", ErrOverloaded, bound)
 	}
 }
 
-// enterNow takes a slot if there is one.
-func (g *gate) enterNow() bool {
+// EnterNow takes a slot if there is one.
+func (g *Gate) EnterNow() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closed != nil || g.free == 0 {
@@ -112,14 +120,14 @@ func (g *gate) enterNow() bool {
 	return true
 }
 
-// givenUp names the cause without being it: a context that ended elsewhere means
+// GivenUp names the cause without being it: a context that ended elsewhere means
 // an unknown outcome, and here it does not.
-func givenUp(ctx context.Context) error {
+func GivenUp(ctx context.Context) error {
 	return fmt.Errorf("%w: given up before its turn: %v", ErrOverloaded, context.Cause(ctx))
 }
 
 // queue takes a slot, or a place in the queue if there is none.
-func (g *gate) queue(c class) (*waiter, error) {
+func (g *Gate) queue(c Class) (*waiter, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
@@ -135,7 +143,7 @@ func (g *gate) queue(c class) (*waiter, error) {
 }
 
 // withdraw ends a wait. A slot that came at the same moment goes to the next.
-func (g *gate) withdraw(w *waiter) {
+func (g *Gate) withdraw(w *waiter) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
@@ -146,36 +154,36 @@ func (g *gate) withdraw(w *waiter) {
 	}
 }
 
-// leave gives a slot back.
-func (g *gate) leave() {
+// Leave gives a slot back.
+func (g *Gate) Leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.pass()
 }
 
-// turnAway ends all waits with the error.
-func (g *gate) turnAway(err error) {
+// TurnAway ends all waits with the error.
+func (g *Gate) TurnAway(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for c := range g.waiting {
 		for g.waiting[c].Len() > 0 {
-			g.decide(g.first(class(c)), err)
+			g.decide(g.first(Class(c)), err)
 		}
 	}
 }
 
-// close ends all waits, and nobody enters from now on.
-func (g *gate) close(err error) {
+// Close ends all waits, and nobody enters from now on.
+func (g *Gate) Close(err error) {
 	g.mu.Lock()
 	g.closed = err
 	g.mu.Unlock()
-	g.turnAway(err)
+	g.TurnAway(err)
 }
 
 // The methods below are called with the lock held.
 
 // pass hands a slot to whose turn it is.
-func (g *gate) pass() {
+func (g *Gate) pass() {
 	c := g.next()
 	if c == classes {
 		g.free++
@@ -185,8 +193,8 @@ func (g *gate) pass() {
 }
 
 // next is the class whose turn it is; classes: nobody waits.
-func (g *gate) next() class {
-	highest := class(0)
+func (g *Gate) next() Class {
+	highest := Class(0)
 	for highest < classes && g.waiting[highest].Len() == 0 {
 		highest++
 	}
@@ -207,9 +215,9 @@ func (g *gate) next() class {
 	return highest
 }
 
-func (g *gate) first(c class) *waiter { return g.waiting[c].Front().Value.(*waiter) }
+func (g *Gate) first(c Class) *waiter { return g.waiting[c].Front().Value.(*waiter) }
 
-func (g *gate) decide(w *waiter, err error) {
+func (g *Gate) decide(w *waiter, err error) {
 	g.waiting[w.class].Remove(w.place)
 	w.place, w.err = nil, err
 	close(w.decided)

@@ -1,4 +1,5 @@
-package cluster
+// Package waits keeps track of the acquisitions that a leader answers, and cancels those whose clients have gone.
+package waits
 
 import (
 	"context"
@@ -6,39 +7,47 @@ import (
 	"sync"
 	"time"
 
+	"fencepost/cluster/internal/await"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
 
-// newLeaderGrace is how long a new leader waits for the clients of the waiters that it finds in the
+// NewLeaderGrace is how long a new leader waits for the clients of the waiters that it finds in the
 // log. They notice the failover by a broken connection, and then have to find the new leader.
-const newLeaderGrace = 5 * time.Second
+const NewLeaderGrace = 5 * time.Second
+
+// cancelRetry spaces attempts at a Cancel that failed.
+const cancelRetry = 50 * time.Millisecond
 
 // cancelsAtOnce bounds how many Cancels are under way.
 const cancelsAtOnce = 64
 
-// waits are the acquisitions that this leader answers. A client is attached while it waits for its
+// Waits are the acquisitions that this leader answers. A client is attached while it waits for its
 // answer. If no client has been attached to an acquisition for the waiter grace, it is cancelled.
 // Waits belong to one term: the queue itself is replicated, and the next leader begins with new
 // ones.
-type waits struct {
+type Waits struct {
+	grace   time.Duration
+	view    func(func(*fsm.State))
+	propose func(context.Context, *fsmpb.Command) error
+
 	mu         sync.Mutex // guards what follows
-	byKey      map[string]*wait
+	byKey      map[string]*Wait
 	departures []departure   // requests that nobody was attached to any more, in order
 	notBefore  time.Time     // nothing is given up before this
 	ended      chan struct{} // closed when the term is over
 	wake       chan struct{} // buffer of one: there are departures
 }
 
-// wait is one acquisition, with all attempts at it that came to this leader. The mutex of waits
+// Wait is one acquisition, with all attempts at it that came to this leader. The mutex of waits
 // guards it.
-type wait struct {
+type Wait struct {
 	key       string        // see waitKey
 	cancel    *fsmpb.Cancel // of it
 	attached  int           // attempts that wait here now
 	expiring  bool          // nobody is attached: it will be cancelled
 	until     time.Time     // so long
-	decided   *decision     // the latest
+	decided   *Decision     // the latest
 	changed   chan struct{} // closed at the next decision
 	abandoned bool          // an attempt ended without an answer
 	answered  bool          // an attempt was answered with a lease: it is never cancelled
@@ -48,42 +57,43 @@ type wait struct {
 }
 
 // delivered says that a client has been answered with the lease, or is being answered.
-func (w *wait) delivered() bool { return w.answered || len(w.claimed) > 0 }
+func (w *Wait) delivered() bool { return w.answered || len(w.claimed) > 0 }
 
 // departure says when to cancel a request that no client is attached to. It is void if one has come
 // back.
 type departure struct {
-	w     *wait
+	w     *Wait
 	until time.Time
 }
 
-// decision is the outcome that a later entry gave to a request in the queue.
-type decision struct {
-	outcome *fsmpb.Outcome
-	index   uint64    // public, of that entry
-	stamped time.Time // when the entry was
+// Decision is the outcome that a later entry gave to a request in the queue.
+type Decision struct {
+	Outcome *fsmpb.Outcome
+	Index   uint64    // public, of that entry
+	Stamped time.Time // when the entry was
 }
 
-func newWaits() *waits {
-	return &waits{byKey: map[string]*wait{}, ended: make(chan struct{}), wake: make(chan struct{}, 1)}
+// New makes Waits that read the state with view, and cancel with propose.
+func New(grace time.Duration, view func(func(*fsm.State)), propose func(context.Context, *fsmpb.Command) error) *Waits {
+	return &Waits{grace: grace, view: view, propose: propose, byKey: map[string]*Wait{}, ended: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
-// reset ends a term. Attached clients learn that the outcome is unknown here, and repeat their
+// Reset ends a term. Attached clients learn that the outcome is unknown here, and repeat their
 // request at the next leader.
-func (q *waits) reset() {
+func (q *Waits) Reset() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	close(q.ended)
-	q.byKey, q.departures, q.ended = map[string]*wait{}, nil, make(chan struct{})
-	q.notBefore = time.Now().Add(newLeaderGrace)
+	q.byKey, q.departures, q.ended = map[string]*Wait{}, nil, make(chan struct{})
+	q.notBefore = time.Now().Add(NewLeaderGrace)
 }
 
-// begin is called when the leader of a new term is ready. Nothing is cancelled until clients have
+// Begin is called when the leader of a new term is ready. Nothing is cancelled until clients have
 // had the time to find it.
-func (q *waits) begin() {
+func (q *Waits) Begin() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.notBefore = time.Now().Add(newLeaderGrace)
+	q.notBefore = time.Now().Add(NewLeaderGrace)
 }
 
 // waitKey identifies a request as the state machine does: by its key and by what it asks for. The
@@ -92,8 +102,8 @@ func waitKey(principal string, r *fsmpb.Request) string {
 	return fsm.RequestKey(principal, r) + "\x00" + string(r.Digest)
 }
 
-// attach begins an attempt, before its entry is proposed. From then on nobody cancels the request.
-func (q *waits) attach(c *fsmpb.Acquire) (*wait, <-chan struct{}) {
+// Attach begins an attempt, before its entry is proposed. From then on nobody cancels the request.
+func (q *Waits) Attach(c *fsmpb.Acquire) (*Wait, <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w := q.byKey[waitKey(c.Principal, c.Request)]
@@ -105,53 +115,53 @@ func (q *waits) attach(c *fsmpb.Acquire) (*wait, <-chan struct{}) {
 	return w, q.ended
 }
 
-func (q *waits) add(c *fsmpb.Cancel) *wait {
-	w := &wait{key: waitKey(c.Principal, c.Request), cancel: c, changed: make(chan struct{})}
+func (q *Waits) add(c *fsmpb.Cancel) *Wait {
+	w := &Wait{key: waitKey(c.Principal, c.Request), cancel: c, changed: make(chan struct{})}
 	q.byKey[w.key] = w
 	return w
 }
 
-// leaving is how an attempt ended.
-type leaving uint8
+// Leaving is how an attempt ended.
+type Leaving uint8
 
 const (
-	refused    leaving = iota // or not accepted: there is nothing to cancel, as far as it knows
-	answered                  // with a lease
-	unanswered                // its client has gone, or the outcome is not known
-	passedOn                  // with a lease, to the node that forwarded it: see Claim
+	Refused    Leaving = iota // or not accepted: there is nothing to cancel, as far as it knows
+	Answered                  // with a lease
+	Unanswered                // its client has gone, or the outcome is not known
+	PassedOn                  // with a lease, to the node that forwarded it: see Claim
 )
 
-// detach ends an attempt. The request will be cancelled if its client has gone without an answer
+// Detach ends an attempt. The request will be cancelled if its client has gone without an answer
 // and no other attempt is there. unclaimed says that a lease which was passed on will be cancelled
 // unless it is claimed.
-func (q *waits) detach(w *wait, how leaving, grace time.Duration) (unclaimed bool) {
+func (q *Waits) Detach(w *Wait, how Leaving) (unclaimed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w.attached--
-	if how == passedOn {
-		how = answered
+	if how == PassedOn {
+		how = Answered
 		if unclaimed = w.granted && !w.delivered() && q.byKey[w.key] == w; unclaimed {
-			how = unanswered
+			how = Unanswered
 		}
 	}
-	w.abandoned = w.abandoned || how == unanswered
-	w.answered = w.answered || how == answered
+	w.abandoned = w.abandoned || how == Unanswered
+	w.answered = w.answered || how == Answered
 	switch {
 	case w.attached > 0 || q.byKey[w.key] != w: // others wait, or the term is over
 	case w.abandoned && !w.delivered():
-		q.startGrace(w, grace)
+		q.startGrace(w)
 	default:
 		delete(q.byKey, w.key)
 	}
 	return unclaimed
 }
 
-// claim counts the lease as answered. It fails if this attempt is being cancelled. The Cancel of an
+// Claim counts the lease as answered. It fails if this attempt is being cancelled. The Cancel of an
 // earlier attempt does no harm.
-func (q *waits) claim(key string, attempt uint64) bool {
+func (q *Waits) Claim(c *fsmpb.Acquire, attempt uint64) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	w := q.byKey[key]
+	w := q.byKey[waitKey(c.Principal, c.Request)]
 	if w == nil || !w.granted || attempt <= w.cancelled {
 		return false
 	}
@@ -159,36 +169,33 @@ func (q *waits) claim(key string, attempt uint64) bool {
 	return true
 }
 
-// unclaim takes a claim back, for a client that has gone before it was answered.
-func (q *waits) unclaim(key string, attempt uint64, grace time.Duration) {
+// Unclaim takes a claim back, for a client that has gone before it was answered.
+func (q *Waits) Unclaim(c *fsmpb.Acquire, attempt uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	w := q.byKey[key]
+	w := q.byKey[waitKey(c.Principal, c.Request)]
 	if w == nil || !slices.Contains(w.claimed, attempt) {
 		return
 	}
 	w.claimed = slices.DeleteFunc(w.claimed, func(a uint64) bool { return a == attempt })
 	if w.attached == 0 && !w.delivered() {
-		q.startGrace(w, grace)
+		q.startGrace(w)
 	}
 }
 
 // startGrace begins the time after which a request without an attached client is cancelled.
-func (q *waits) startGrace(w *wait, grace time.Duration) {
-	w.expiring, w.until = true, time.Now().Add(grace)
+func (q *Waits) startGrace(w *Wait) {
+	w.expiring, w.until = true, time.Now().Add(q.grace)
 	if w.until.Before(q.notBefore) {
 		w.until = q.notBefore
 	}
 	q.departures = append(q.departures, departure{w, w.until})
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
+	await.Signal(q.wake)
 }
 
-// noteGrants takes the grants of an entry. It is called in the order of the log, before any later
+// NoteGrants takes the grants of an entry. It is called in the order of the log, before any later
 // attempt can have been answered. A grant that no client waits for is cancelled after the grace.
-func (q *waits) noteGrants(decided []fsm.Decision, grace time.Duration) {
+func (q *Waits) NoteGrants(decided []fsm.Decision) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, d := range decided {
@@ -199,15 +206,15 @@ func (q *waits) noteGrants(decided []fsm.Decision, grace time.Duration) {
 		w := q.byKey[waitKey(c.Principal, c.Request)]
 		if w == nil {
 			w = q.add(c)
-			q.startGrace(w, grace)
+			q.startGrace(w)
 		}
 		w.granted = true
 	}
 }
 
-// deliver gives the decisions of an entry to the clients that wait for them. It may be called later
+// Deliver gives the decisions of an entry to the clients that wait for them. It may be called later
 // than noteGrants, and out of order.
-func (q *waits) deliver(decided []fsm.Decision, index uint64, stamped time.Time) {
+func (q *Waits) Deliver(decided []fsm.Decision, index uint64, stamped time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, d := range decided {
@@ -216,25 +223,25 @@ func (q *waits) deliver(decided []fsm.Decision, index uint64, stamped time.Time)
 		if w == nil {
 			continue
 		}
-		w.decided = &decision{d.Outcome, index, stamped}
+		w.decided = &Decision{d.Outcome, index, stamped}
 		close(w.changed)
 		w.changed = make(chan struct{})
 	}
 }
 
-// decisionAfter is the decision of an entry after this index, or nil and what is closed at the next
+// DecisionAfter is the decision of an entry after this index, or nil and what is closed at the next
 // decision.
-func (q *waits) decisionAfter(w *wait, index uint64) (*decision, <-chan struct{}) {
+func (q *Waits) DecisionAfter(w *Wait, index uint64) (*Decision, <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if w.decided != nil && w.decided.index > index {
+	if w.decided != nil && w.decided.Index > index {
 		return w.decided, nil
 	}
 	return nil, w.changed
 }
 
 // expired removes the departures whose time is over, and says when to look again.
-func (q *waits) expired() (up []*wait, next time.Duration) {
+func (q *Waits) expired() (up []*Wait, next time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.departures) > 0 {
@@ -248,12 +255,12 @@ func (q *waits) expired() (up []*wait, next time.Duration) {
 			up = append(up, d.w)
 		}
 	}
-	return up, newLeaderGrace
+	return up, NewLeaderGrace
 }
 
 // adopt returns a waiter of an earlier leader for cancelling, unless its client has come back. If
 // that client is turned away, the waiter is cancelled later.
-func (q *waits) adopt(c *fsmpb.Acquire) *wait {
+func (q *Waits) adopt(c *fsmpb.Acquire) *Wait {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w := q.byKey[waitKey(c.Principal, c.Request)]; w != nil {
@@ -267,7 +274,7 @@ func (q *waits) adopt(c *fsmpb.Acquire) *wait {
 // attempt. That is so for a place in the queue, for a lease that this leader saw granted to a
 // waiter, and for the lease of the first attempt if that came here and was abandoned. Any other
 // lease may have been the answer to an attempt that this leader has forgotten or never saw.
-func (q *waits) mayCancel(w *wait, attempt uint64, queued bool) bool {
+func (q *Waits) mayCancel(w *Wait, attempt uint64, queued bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	may := q.byKey[w.key] == w && w.attached == 0 && !w.delivered() && (queued || w.granted || w.abandoned && attempt == 1)
@@ -278,7 +285,7 @@ func (q *waits) mayCancel(w *wait, attempt uint64, queued bool) bool {
 }
 
 // forget removes a request that was cancelled, unless a client has come back.
-func (q *waits) forget(w *wait) {
+func (q *Waits) forget(w *Wait) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w.attached == 0 && !w.expiring && q.byKey[w.key] == w {
@@ -286,9 +293,9 @@ func (q *waits) forget(w *wait) {
 	}
 }
 
-// tendWaits cancels, for a term of leadership, what no client waits for any more.
-func (q *requests) tendWaits(ctx context.Context) {
-	inherited := time.NewTimer(max(newLeaderGrace, q.cfg.WaiterGrace))
+// Tend cancels, for a term of leadership, what no client waits for any more.
+func (q *Waits) Tend(ctx context.Context) {
+	inherited := time.NewTimer(max(NewLeaderGrace, q.grace))
 	defer inherited.Stop()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -296,22 +303,22 @@ func (q *requests) tendWaits(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-q.waits.wake:
+		case <-q.wake:
 		case <-timer.C:
 		case <-inherited.C:
 			q.cancelAll(ctx, q.orphans())
 		}
-		up, next := q.waits.expired()
+		up, next := q.expired()
 		q.cancelAll(ctx, up)
 		timer.Reset(max(next, time.Millisecond))
 	}
 }
 
 // orphans are the waiters of earlier leaders whose clients have not come back.
-func (q *requests) orphans() (ws []*wait) {
-	q.machine.view(func(s *fsm.State) {
+func (q *Waits) orphans() (ws []*Wait) {
+	q.view(func(s *fsm.State) {
 		s.AllWaiters(func(w *fsm.Waiter) bool {
-			if w := q.waits.adopt(w.Acquire); w != nil {
+			if w := q.adopt(w.Acquire); w != nil {
 				ws = append(ws, w)
 			}
 			return true
@@ -321,7 +328,7 @@ func (q *requests) orphans() (ws []*wait) {
 }
 
 // cancelAll cancels requests, and returns when that is committed or the term is over.
-func (q *requests) cancelAll(ctx context.Context, up []*wait) {
+func (q *Waits) cancelAll(ctx context.Context, up []*Wait) {
 	room := make(chan struct{}, cancelsAtOnce)
 	var wg sync.WaitGroup
 	for _, w := range up {
@@ -337,18 +344,18 @@ func (q *requests) cancelAll(ctx context.Context, up []*wait) {
 // cancelWaiter cancels what a request has as of its latest attempt. It reads the attempt first, and
 // then whether a client is attached. A later attempt gets a greater number, so the Cancel does
 // nothing to it.
-func (q *requests) cancelWaiter(ctx context.Context, w *wait) {
-	defer q.waits.forget(w)
+func (q *Waits) cancelWaiter(ctx context.Context, w *Wait) {
+	defer q.forget(w)
 	for {
 		var attempt uint64
 		var queued, ok bool
-		q.machine.view(func(s *fsm.State) { attempt, queued, ok = s.Attempt(w.cancel.Principal, w.cancel.Request) })
-		if !ok || !q.waits.mayCancel(w, attempt, queued) {
+		q.view(func(s *fsm.State) { attempt, queued, ok = s.Attempt(w.cancel.Principal, w.cancel.Request) })
+		if !ok || !q.mayCancel(w, attempt, queued) {
 			return
 		}
 		c := &fsmpb.Cancel{Name: w.cancel.Name, Principal: w.cancel.Principal, Request: w.cancel.Request, Attempt: attempt}
-		_, err := q.propose(ctx, time.Now(), &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
-		if err == nil || !sleep(ctx, leaderRetry) {
+		err := q.propose(ctx, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
+		if err == nil || !await.Sleep(ctx, cancelRetry) {
 			return
 		}
 	}

@@ -1,4 +1,5 @@
-package cluster
+// Package batch is group commit: it puts writes, or renewals, that arrive together into one entry of the log.
+package batch
 
 import (
 	"context"
@@ -7,8 +8,11 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/gate"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -23,20 +27,23 @@ const (
 	minCrowd = 16
 )
 
-// shared collects commands of one kind while an entry of theirs is in flight, and puts them
+// A Batcher collects commands of one kind while an entry of theirs is in flight, and puts them
 // into the next one together. An idle cluster commits a lone command at once.
 //
 // Most clients send their next request when they have an answer. So an entry waits for a moment
 // until as many requests have come as the last entry answered. Otherwise half of the clients would
 // always wait while the entry of the other half is in flight.
-type shared struct {
-	class class // of the entries
+type Batcher struct {
+	class    gate.Class // of the entries
+	gate     *gate.Gate
+	handOver HandOver
+	bytes    *atomic.Int64 // in flight; the size of a proposal is subtracted when it is answered
 	// join makes one command of the first that wait, and says of how many.
-	join func(waiting []*proposal) (*fsmpb.Command, int)
+	join func(waiting []*Proposal) (*fsmpb.Command, int)
 	wake chan struct{} // buffer of one: it may be time for the next entry
 
 	mu        sync.Mutex    // guards what follows
-	waiting   []*proposal   // by rank
+	waiting   []*Proposal   // by rank
 	inFlight  int           // entries
 	more      bool          // the last entry had no room for all that waited, so the next one may begin at once
 	answered  int           // proposals since nothing was in flight, less those that came since: their clients may come back
@@ -45,34 +52,48 @@ type shared struct {
 	extension time.Duration // extra time that this wait may get when the timer fires
 }
 
-// A proposal is a command that can share its entry.
-type proposal struct {
+// A Proposal is a command that can share its entry.
+type Proposal struct {
 	command *fsmpb.Command
 	rank    uint64 // the lowest goes first, and among equals who came first
 	size    int64
-	done    chan verdict   // buffer of one
+	Done    chan Verdict   // buffer of one
 	entry   *fsmpb.Command // that it was put into; nil: it waits
 	place   int            // among the writes of the entry
 }
 
-func newShared(of class, join func([]*proposal) (*fsmpb.Command, int)) *shared {
-	s := &shared{class: of, join: join, wake: make(chan struct{}, 1)}
+// A Verdict is what became of an entry, or of one proposal in it.
+type Verdict struct {
+	Outcome *fsmpb.Outcome
+	Index   uint64 // public, of the entry
+	Stamped time.Time
+	Err     error // in place of the others
+}
+
+// HandOver gives Raft a command that has a slot of the gate. It gives the slot back, and then calls ended.
+type HandOver func(c *fsmpb.Command, ended func(Verdict))
+
+// New makes a Batcher, which does its work while Run runs. join is JoinWrites or JoinRenewals.
+func New(of gate.Class, join func([]*Proposal) (*fsmpb.Command, int), g *gate.Gate, handOver HandOver, bytes *atomic.Int64) *Batcher {
+	s := &Batcher{class: of, join: join, gate: g, handOver: handOver, bytes: bytes, wake: make(chan struct{}, 1)}
 	s.patience = time.AfterFunc(0, s.timedOut)
 	return s
 }
 
-func (s *shared) signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
+// Propose has a command wait for its entry. Its verdict comes through Done, unless it is withdrawn.
+func (s *Batcher) Propose(c *fsmpb.Command, rank uint64, size int64) *Proposal {
+	p := &Proposal{command: c, rank: rank, size: size, Done: make(chan Verdict, 1)}
+	if s.add(p) && !s.proposeNow() {
+		await.Signal(s.wake)
 	}
+	return p
 }
 
 // add lets a proposal wait. now: it is time for the next entry.
-func (s *shared) add(p *proposal) (now bool) {
+func (s *Batcher) add(p *Proposal) (now bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at, _ := slices.BinarySearchFunc(s.waiting, p.rank, func(w *proposal, rank uint64) int {
+	at, _ := slices.BinarySearchFunc(s.waiting, p.rank, func(w *Proposal, rank uint64) int {
 		if w.rank <= rank {
 			return -1
 		}
@@ -87,7 +108,7 @@ func (s *shared) add(p *proposal) (now bool) {
 }
 
 // take removes what the next entry carries, and makes its command; nothing if no entry may begin. more: something is left.
-func (s *shared) take() (taken []*proposal, c *fsmpb.Command, more bool) {
+func (s *Batcher) take() (taken []*Proposal, c *fsmpb.Command, more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.waiting) == 0 || !s.mayBegin() {
@@ -107,10 +128,10 @@ func (s *shared) take() (taken []*proposal, c *fsmpb.Command, more bool) {
 }
 
 // mayBegin says the same as due. The caller has the lock.
-func (s *shared) mayBegin() bool { return s.more || s.inFlight == 0 && len(s.waiting) >= s.enough }
+func (s *Batcher) mayBegin() bool { return s.more || s.inFlight == 0 && len(s.waiting) >= s.enough }
 
 // ended says that an entry with so many proposals is over, and how long it took.
-func (s *shared) ended(count int, took time.Duration) {
+func (s *Batcher) ended(count int, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.answered += count
@@ -123,7 +144,7 @@ func (s *shared) ended(count int, took time.Duration) {
 		}
 		s.enough, s.answered = min(len(s.waiting)+s.answered, maxSharedOps), 0
 		if len(s.waiting) >= s.enough {
-			s.signal()
+			await.Signal(s.wake)
 		}
 	}
 }
@@ -131,7 +152,7 @@ func (s *shared) ended(count int, took time.Duration) {
 // timedOut ends the wait for more requests. But if a crowd came in time for the last entry and most of it is
 // missing now, the wait is extended once. Answering a crowd can take longer than a commit, and
 // the entry would begin just as the first requests arrive. A few stragglers get no extension.
-func (s *shared) timedOut() {
+func (s *Batcher) timedOut() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.extension > 0 && len(s.waiting) < s.enough/2 {
@@ -140,18 +161,18 @@ func (s *shared) timedOut() {
 		return
 	}
 	s.enough = 0
-	s.signal()
+	await.Signal(s.wake)
 }
 
 // due says whether it is time for the next entry.
-func (s *shared) due() bool {
+func (s *Batcher) due() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mayBegin()
 }
 
-// withdraw says whether the proposal was still waiting. Then it will not happen.
-func (s *shared) withdraw(p *proposal) bool {
+// Withdraw says whether the proposal was still waiting. Then it will not happen.
+func (s *Batcher) Withdraw(p *Proposal) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.Index(s.waiting, p)
@@ -161,32 +182,9 @@ func (s *shared) withdraw(p *proposal) bool {
 	return i >= 0
 }
 
-// proposeShared is propose for a command that can share its entry.
-func (q *requests) proposeShared(ctx context.Context, received time.Time, s *shared, rank uint64, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
-	size, err := q.reserve(c)
-	if err != nil {
-		return Reply[*fsmpb.Outcome]{}, err
-	}
-	p := &proposal{command: c, rank: rank, size: size, done: make(chan verdict, 1)}
-	if s.add(p) && !q.proposeNow(s) {
-		s.signal()
-	}
-	reply, err := q.await(ctx, received, p.done)
-	if err != nil && s.withdraw(p) {
-		q.inFlight.Add(-size)
-		if err = givenUp(ctx); q.closing.Load() {
-			err = ErrShuttingDown
-		}
-	}
-	if entry := p.entry.GetWrites(); err != nil && entry != nil {
-		reply.Key = keyOf(entry, p.place)
-	}
-	return reply, err
-}
-
-// share proposes what waits until the node closes. An entry waits for the ones before it, unless
+// Run proposes what waits until ctx ends. An entry waits for the ones before it, unless
 // more waits than it can carry.
-func (q *requests) share(ctx context.Context, s *shared) {
+func (s *Batcher) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -194,43 +192,43 @@ func (q *requests) share(ctx context.Context, s *shared) {
 		case <-s.wake:
 		}
 		for more := s.due(); more; {
-			more = q.proposeNext(s, q.gate.enter(ctx, s.class, enqueueBound))
+			more = s.proposeNext(s.gate.Enter(ctx, s.class, gate.Bound))
 		}
 	}
 }
 
-// proposeNow does what share does, in the goroutine of a request: to wake another one takes longer. done is
-// false if share is needed nevertheless, because the gate has no free slot, or more is left.
-func (q *requests) proposeNow(s *shared) (done bool) {
+// proposeNow does what Run does, in the goroutine of a request: to wake another one takes longer. done is
+// false if Run is needed nevertheless, because the gate has no free slot, or more is left.
+func (s *Batcher) proposeNow() (done bool) {
 	defer func() {
 		if p := recover(); p != nil { // HTTP handlers survive a panic, and the entry would be in flight for ever
 			stack := debug.Stack()
 			go panic(fmt.Sprintf("%v, while proposing\n%s", p, stack))
 		}
 	}()
-	return q.gate.enterNow() && !q.proposeNext(s, nil)
+	return s.gate.EnterNow() && !s.proposeNext(nil)
 }
 
 // proposeNext hands the next entry over, if one may begin. The caller has a slot of the gate. If not, err says why.
 // A request that was withdrawn before is not in the entry. more: the entry had no room for all that waited.
-func (q *requests) proposeNext(s *shared, err error) (more bool) {
+func (s *Batcher) proposeNext(err error) (more bool) {
 	taken, c, more := s.take()
 	switch {
 	case len(taken) == 0:
 		if err == nil {
-			q.gate.leave()
+			s.gate.Leave()
 		}
 		return false
 	case err != nil:
 		s.ended(len(taken), 0)
-		q.answer(taken, verdict{err: err})
+		s.answer(taken, Verdict{Err: err})
 		return more
 	}
 	began := time.Now()
 	hand := func() {
-		q.handOver(c, func(v verdict) {
+		s.handOver(c, func(v Verdict) {
 			s.ended(len(taken), time.Since(began))
-			q.answer(taken, v)
+			s.answer(taken, v)
 		})
 	}
 	if more {
@@ -242,18 +240,18 @@ func (q *requests) proposeNext(s *shared, err error) (more bool) {
 }
 
 // answer gives each proposal its part of the verdict on their entry.
-func (q *requests) answer(all []*proposal, v verdict) {
-	renewals, writes := v.outcome.GetRenewals(), v.outcome.GetWrites()
+func (s *Batcher) answer(all []*Proposal, v Verdict) {
+	renewals, writes := v.Outcome.GetRenewals(), v.Outcome.GetWrites()
 	for i, p := range all {
-		q.inFlight.Add(-p.size)
+		s.bytes.Add(-p.size)
 		switch n := len(p.command.GetRenew().GetRenewals()); {
-		case v.err != nil:
+		case v.Err != nil:
 		case n > 0:
-			v.outcome, renewals = &fsmpb.Outcome{Renewals: renewals[:n]}, renewals[n:]
+			v.Outcome, renewals = &fsmpb.Outcome{Renewals: renewals[:n]}, renewals[n:]
 		default:
-			v.outcome = writes[i]
+			v.Outcome = writes[i]
 		}
-		p.done <- v
+		p.Done <- v
 		if i%wokenAtOnce == wokenAtOnce-1 {
 			runtime.Gosched()
 		}

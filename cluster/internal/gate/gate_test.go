@@ -1,4 +1,4 @@
-package cluster
+package gate
 
 import (
 	"context"
@@ -17,25 +17,27 @@ import (
 	"fencepost/scripts/bubble"
 )
 
+var errClosed, errTurnedAway = errors.New("closed"), errors.New("turned away")
+
 // line is a gate of one slot, and those that wait at it in fake time.
 type line struct {
 	t    *testing.T
-	gate *gate
+	gate *Gate
 	in   chan string // who has the slot
 }
 
 func newLine(t *testing.T) *line {
-	l := &line{t: t, gate: newGate(1), in: make(chan string, 4096)}
-	if err := l.gate.enter(t.Context(), classWrite, time.Second); err != nil {
+	l := &line{t: t, gate: New(1), in: make(chan string, 4096)}
+	if err := l.gate.Enter(t.Context(), Write, time.Second); err != nil {
 		t.Fatal(err)
 	}
 	return l
 }
 
 // wait puts somebody at the end of its class's queue.
-func (l *line) wait(who string, c class) {
+func (l *line) wait(who string, c Class) {
 	go func() {
-		if err := l.gate.enter(l.t.Context(), c, time.Hour); err == nil {
+		if err := l.gate.Enter(l.t.Context(), c, time.Hour); err == nil {
 			l.in <- who
 		}
 	}()
@@ -45,7 +47,7 @@ func (l *line) wait(who string, c class) {
 // next is who gets the slot when it is given back.
 func (l *line) next() string {
 	l.t.Helper()
-	l.gate.leave()
+	l.gate.Leave()
 	synctest.Wait()
 	if len(l.in) != 1 {
 		l.t.Fatalf("%d went in for one slot", len(l.in))
@@ -60,10 +62,10 @@ func TestP7_GateAdmitsByClass(t *testing.T) {
 		l := newLine(t)
 		for _, who := range []struct {
 			name  string
-			class class
+			class Class
 		}{
-			{"acquire1", classAcquire}, {"write1", classWrite}, {"acquire2", classAcquire}, {"advance", classAdvance},
-			{"release1", classEnding}, {"renew", classLeader}, {"write2", classWrite}, {"release2", classEnding},
+			{"acquire1", Acquire}, {"write1", Write}, {"acquire2", Acquire}, {"advance", Advance},
+			{"release1", Ending}, {"renew", Leader}, {"write2", Write}, {"release2", Ending},
 		} {
 			l.wait(who.name, who.class)
 		}
@@ -79,17 +81,17 @@ func TestP7_GateAdmitsByClass(t *testing.T) {
 }
 
 func TestP7_ClassesOfCommands(t *testing.T) {
-	for want, commands := range map[class][]*fsmpb.Command{
-		classLeader: {
+	for want, commands := range map[Class][]*fsmpb.Command{
+		Leader: {
 			{Op: &fsmpb.Command_Renew{}}, {Op: &fsmpb.Command_Tick{}}, {Op: &fsmpb.Command_SetNode{}}, {Op: &fsmpb.Command_RemoveNode{}},
 		},
-		classEnding:  {{Op: &fsmpb.Command_Release{}}},
-		classAdvance: {{Op: &fsmpb.Command_Advance{}}},
-		classWrite:   {{Op: &fsmpb.Command_Write{}}},
-		classAcquire: {{Op: &fsmpb.Command_Acquire{}}, {}},
+		Ending:  {{Op: &fsmpb.Command_Release{}}},
+		Advance: {{Op: &fsmpb.Command_Advance{}}},
+		Write:   {{Op: &fsmpb.Command_Write{}}},
+		Acquire: {{Op: &fsmpb.Command_Acquire{}}, {}},
 	} {
 		for _, c := range commands {
-			if got := classOf(c); got != want {
+			if got := ClassOf(c); got != want {
 				t.Errorf("%T: class %d, want %d", c.Op, got, want)
 			}
 		}
@@ -100,9 +102,9 @@ func TestP7_ClassesOfCommands(t *testing.T) {
 // next to go in.
 func TestP7_RenewalOvertakesWhatWaits(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		g := newGate(maxProposals)
-		for i := range maxProposals {
-			if err := g.enter(t.Context(), classWrite, time.Nanosecond); err != nil {
+		g := New(Slots)
+		for i := range Slots {
+			if err := g.Enter(t.Context(), Write, time.Nanosecond); err != nil {
 				t.Fatalf("write %d waited below the bound: %v", i, err)
 			}
 		}
@@ -110,19 +112,19 @@ func TestP7_RenewalOvertakesWhatWaits(t *testing.T) {
 		renewed := make(chan int64, 1)
 		for range 500 {
 			go func() {
-				if g.enter(t.Context(), classAcquire, time.Hour) == nil {
+				if g.Enter(t.Context(), Acquire, time.Hour) == nil {
 					acquisitions.Add(1)
 				}
 			}()
 		}
 		synctest.Wait()
 		go func() {
-			if g.enter(t.Context(), classLeader, time.Hour) == nil {
+			if g.Enter(t.Context(), Leader, time.Hour) == nil {
 				renewed <- acquisitions.Load()
 			}
 		}()
 		synctest.Wait()
-		g.leave()
+		g.Leave()
 		synctest.Wait()
 		select {
 		case before := <-renewed:
@@ -132,19 +134,19 @@ func TestP7_RenewalOvertakesWhatWaits(t *testing.T) {
 		default:
 			t.Fatal("the slot did not go to the renewal")
 		}
-		g.close(ErrShuttingDown)
+		g.Close(errClosed)
 	})
 }
 
 // However steady the stream of a higher class, the lowest that waits gets every
 // sixteenth slot, and where several wait below it, each gets its turn.
 func TestGateStarvesNoClass(t *testing.T) {
-	for _, lower := range [][]class{{classAcquire}, {classWrite}, {classWrite, classAcquire}, {classEnding, classAdvance, classWrite, classAcquire}} {
+	for _, lower := range [][]Class{{Acquire}, {Write}, {Write, Acquire}, {Ending, Advance, Write, Acquire}} {
 		bubble.Test(t, func(t *testing.T) {
 			l := newLine(t)
 			const rounds = 3
 			for range rounds * lowerTurn * int(classes) {
-				l.wait("above", classLeader)
+				l.wait("above", Leader)
 			}
 			for range rounds {
 				for _, c := range lower {
@@ -165,7 +167,7 @@ func TestGateStarvesNoClass(t *testing.T) {
 					}
 				}
 			}
-			l.gate.close(ErrShuttingDown)
+			l.gate.Close(errClosed)
 		})
 	}
 }
@@ -176,7 +178,7 @@ func TestP10_GateErrorsAreDefinite(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := newLine(t)
 		began := time.Now()
-		err := l.gate.enter(t.Context(), classWrite, 2*time.Second)
+		err := l.gate.Enter(t.Context(), Write, 2*time.Second)
 		if !errors.Is(err, ErrOverloaded) || time.Since(began) != 2*time.Second {
 			t.Errorf("beyond the bound: %v after %s", err, time.Since(began))
 		}
@@ -186,27 +188,27 @@ func TestP10_GateErrorsAreDefinite(t *testing.T) {
 			if early {
 				cancel()
 			}
-			go func() { got <- l.gate.enter(ctx, classWrite, time.Hour) }()
+			go func() { got <- l.gate.Enter(ctx, Write, time.Hour) }()
 			synctest.Wait()
 			cancel()
-			if err := <-got; !errors.Is(err, ErrOverloaded) || errors.Is(err, context.Canceled) || errors.Is(err, ErrOutcomeUnknown) {
+			if err := <-got; !errors.Is(err, ErrOverloaded) || errors.Is(err, context.Canceled) {
 				t.Errorf("cancelled (before: %v): %v", early, err)
 			}
 		}
 		ended := make(chan error, 2)
-		for _, end := range []func(){func() { l.gate.turnAway(ErrNoLeader) }, func() { l.gate.close(ErrShuttingDown) }} {
-			for _, c := range []class{classLeader, classAcquire} {
-				go func() { ended <- l.gate.enter(t.Context(), c, time.Hour) }()
+		for _, end := range []func(){func() { l.gate.TurnAway(errTurnedAway) }, func() { l.gate.Close(errClosed) }} {
+			for _, c := range []Class{Leader, Acquire} {
+				go func() { ended <- l.gate.Enter(t.Context(), c, time.Hour) }()
 			}
 			synctest.Wait()
 			end()
 			first, second := <-ended, <-ended
-			if first != second || first != ErrNoLeader && first != ErrShuttingDown {
+			if first != second || first != errTurnedAway && first != errClosed {
 				t.Errorf("turned away: %v, %v", first, second)
 			}
 		}
-		l.gate.leave()
-		if err := l.gate.enter(t.Context(), classLeader, time.Hour); err != ErrShuttingDown {
+		l.gate.Leave()
+		if err := l.gate.Enter(t.Context(), Leader, time.Hour); err != errClosed {
 			t.Errorf("after it was closed, with a free slot: %v", err)
 		}
 	})
@@ -215,7 +217,7 @@ func TestP10_GateErrorsAreDefinite(t *testing.T) {
 // Whatever waits end how and when, no slot is lost and none is made.
 func TestGateLosesNoSlot(t *testing.T) {
 	const slots, clients, rounds = 4, 64, 300
-	g := newGate(slots)
+	g := New(slots)
 	var inside, admitted, refused atomic.Int64
 	var wg sync.WaitGroup
 	for client := range clients {
@@ -233,7 +235,7 @@ func TestGateLosesNoSlot(t *testing.T) {
 				if random.IntN(4) == 0 {
 					bound = time.Duration(random.IntN(20)) * time.Microsecond
 				}
-				if g.enter(ctx, class(random.IntN(int(classes))), bound) == nil {
+				if g.Enter(ctx, Class(random.IntN(int(classes))), bound) == nil {
 					if now := inside.Add(1); now > slots {
 						t.Errorf("%d are inside", now)
 					}
@@ -242,12 +244,12 @@ func TestGateLosesNoSlot(t *testing.T) {
 						runtime.Gosched() // so that others come meanwhile, and wait
 					}
 					inside.Add(-1)
-					g.leave()
+					g.Leave()
 				} else {
 					refused.Add(1)
 				}
 				if random.IntN(50) == 0 {
-					g.turnAway(ErrNoLeader)
+					g.TurnAway(errTurnedAway)
 				}
 				cancel()
 				<-left

@@ -1,0 +1,65 @@
+package waits
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"fencepost/fsm"
+	"fencepost/fsm/fsmpb"
+)
+
+func acquireOf(key string) *fsmpb.Acquire {
+	return &fsmpb.Acquire{Name: "db", Holder: key, TtlMs: 60_000, WaitMs: 60_000, Request: &fsmpb.Request{Key: key, Path: "acquire db", Digest: []byte("db")}}
+}
+
+// While a Cancel of an attempt is under way, only a later attempt can claim the lease.
+func TestP7_AClaimAndACancelExcludeEachOther(t *testing.T) {
+	q, c := New(time.Second, nil, nil), acquireOf("k")
+	w, _ := q.Attach(c)
+	w.granted = true
+	if !q.Detach(w, PassedOn) || !q.mayCancel(w, 1, false) {
+		t.Fatal("nobody has claimed it, and it may not be cancelled")
+	}
+	if q.Claim(c, 1) {
+		t.Error("claimed while it is being cancelled")
+	}
+	if again, _ := q.Attach(c); again != w || !q.Detach(w, PassedOn) {
+		t.Fatal("the repetition needs no claim")
+	}
+	if !q.Claim(c, 2) || q.mayCancel(w, 2, false) {
+		t.Error("the repetition can't claim it, or it may be cancelled all the same")
+	}
+}
+
+// A new leader cancels the waiters whose clients don't come back, and then forgets them.
+func TestInheritedWaitersAreCancelledAndForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex // guards state
+		state := fsm.New()
+		view := func(see func(*fsm.State)) {
+			mu.Lock()
+			defer mu.Unlock()
+			see(state)
+		}
+		propose := func(_ context.Context, c *fsmpb.Command) (err error) {
+			view(func(s *fsm.State) { _, _, err = s.Apply(s.Index()+1, 1, c) })
+			return err
+		}
+		for _, key := range []string{"holder", "dead", "alive"} {
+			if err := propose(t.Context(), &fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: acquireOf(key)}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		q := New(time.Second, view, propose)
+		q.Attach(acquireOf("alive"))
+		ctx, cancel := context.WithTimeout(t.Context(), 2*NewLeaderGrace)
+		defer cancel()
+		q.Tend(ctx)
+		if ws := state.Waiters("db", 3); len(ws) != 1 || ws[0].Acquire.Holder != "alive" || len(q.byKey) != 1 {
+			t.Errorf("%v wait and %d requests are remembered, want only the one that came back", ws, len(q.byKey))
+		}
+	})
+}
