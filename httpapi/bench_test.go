@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"fencepost/fsm"
+	"fencepost/httpapi/internal/document"
 )
 
 // discard is a ResponseWriter that costs nothing.
@@ -78,7 +79,7 @@ func BenchmarkEvents(b *testing.B) {
 		b.Run(string(e.Kind), func(b *testing.B) {
 			b.ReportAllocs()
 			defer cpu(b)()
-			s := &stream{x: &exchange{h: &Handler{}}}
+			s := &stream{x: &exchange{encoder: new(document.Encoder)}}
 			for b.Loop() {
 				s.b = s.b[:0]
 				s.appendEvent(&e, "2026-01-02T03:04:05.678Z", true)

@@ -11,60 +11,20 @@ import (
 
 // collector tells the figures of the state as this node has applied it, at the
 // time of the scrape. No name, key or holder ever becomes a label.
-type collector struct {
-	node Node
+type collector struct{ node Node }
 
-	hasLeader, isLeader, index, floor                    *prometheus.Desc
-	held, waiters, keys, watchers                        *prometheus.Desc
-	grants, renewals, expirations, releases, staleWrites *prometheus.Desc
-	dataBytes                                            *prometheus.Desc
-}
+// Describe names no metric, since some may be missing from a scrape.
+func (collector) Describe(chan<- *prometheus.Desc) {}
 
-func newCollector(node Node) *collector {
-	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("fencepost_"+name, help, labels, nil)
+func (c collector) Collect(ch chan<- prometheus.Metric) {
+	send := func(kind prometheus.ValueType, name, help string, v uint64, labels prometheus.Labels) {
+		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc("fencepost_"+name, help, nil, labels), kind, float64(v))
 	}
-	return &collector{
-		node:        node,
-		hasLeader:   desc("has_leader", "1 if this node knows a leader."),
-		isLeader:    desc("is_leader", "1 if this node leads."),
-		index:       desc("index", "Index of the last entry applied here."),
-		floor:       desc("floor", "Tokens at or below it are refused on every key."),
-		held:        desc("leases_held", "Leases that are held."),
-		waiters:     desc("waiters", "Requests queued for a lease."),
-		keys:        desc("keys", "Guarded keys with a value."),
-		watchers:    desc("watchers", "Watches served by this node."),
-		grants:      desc("grants_total", "Leases granted since the cluster was made."),
-		renewals:    desc("renewals_total", "Leases renewed since the cluster was made."),
-		expirations: desc("expirations_total", "Leases ended by the clock since the cluster was made."),
-		releases:    desc("releases_total", "Leases released since the cluster was made."),
-		staleWrites: desc("stale_writes_refused_total", "Guarded writes refused for their token since the cluster was made.", "reason"),
-		dataBytes:   desc("data_bytes", "Bytes of keys, values and watermarks that count against the quota."),
-	}
-}
-
-func (c *collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range [...]*prometheus.Desc{
-		c.hasLeader, c.isLeader, c.index, c.floor, c.held, c.waiters, c.keys, c.watchers,
-		c.grants, c.renewals, c.expirations, c.releases, c.staleWrites, c.dataBytes,
-	} {
-		ch <- d
-	}
-}
-
-func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	status := c.node.Status()
-	gauge := func(d *prometheus.Desc, v float64) { ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v) }
-	flag := func(d *prometheus.Desc, v bool) {
-		if v {
-			gauge(d, 1)
-		} else {
-			gauge(d, 0)
-		}
-	}
-	flag(c.hasLeader, status.IsLeader || status.LeaderURL != "")
-	flag(c.isLeader, status.IsLeader)
-	gauge(c.watchers, float64(status.Watchers))
+	gauge := func(name, help string, v uint64) { send(prometheus.GaugeValue, name, help, v, nil) }
+	status, flag := c.node.Status(), map[bool]uint64{true: 1}
+	gauge("has_leader", "1 if this node knows a leader.", flag[status.IsLeader || status.LeaderURL != ""])
+	gauge("is_leader", "1 if this node leads.", flag[status.IsLeader])
+	gauge("watchers", "Watches served by this node.", uint64(status.Watchers))
 
 	var counts fsm.Counts
 	var totals fsm.Totals
@@ -75,23 +35,23 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	if err != nil {
 		return // the rest is missing from the scrape rather than wrong
 	}
-	gauge(c.index, float64(index))
-	gauge(c.floor, float64(floor))
-	gauge(c.held, float64(counts.Held))
-	gauge(c.waiters, float64(counts.Waiters))
-	gauge(c.keys, float64(counts.Keys))
-	gauge(c.dataBytes, float64(counts.DataBytes))
-	counter := func(d *prometheus.Desc, v uint64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...)
+	gauge("index", "Index of the last entry applied here.", index)
+	gauge("floor", "Tokens at or below it are refused on every key.", floor)
+	gauge("leases_held", "Leases that are held.", uint64(counts.Held))
+	gauge("waiters", "Requests queued for a lease.", uint64(counts.Waiters))
+	gauge("keys", "Guarded keys with a value.", uint64(counts.Keys))
+	gauge("data_bytes", "Bytes of keys, values and watermarks that count against the quota.", uint64(counts.DataBytes))
+	counter := func(name, what string, v uint64, labels prometheus.Labels) {
+		send(prometheus.CounterValue, name+"_total", what+" since the cluster was made.", v, labels)
 	}
-	counter(c.grants, totals.Grants)
-	counter(c.renewals, totals.Renewals)
-	counter(c.expirations, totals.Expirations)
-	counter(c.releases, totals.Releases)
-	counter(c.staleWrites, totals.BelowWatermark, wire.ReasonBelowWatermark)
-	counter(c.staleWrites, totals.NewerIssued, wire.ReasonNewerIssued)
-	counter(c.staleWrites, totals.NotOnRecord, wire.ReasonNotOnRecord)
-	counter(c.staleWrites, totals.WrongLease, string(wire.CodeWrongLease))
-	counter(c.staleWrites, totals.NotHeld, wire.ReasonNotHeld)
-	counter(c.staleWrites, totals.NotIssued, string(wire.CodeTokenNotIssued))
+	counter("grants", "Leases granted", totals.Grants, nil)
+	counter("renewals", "Leases renewed", totals.Renewals, nil)
+	counter("expirations", "Leases ended by the clock", totals.Expirations, nil)
+	counter("releases", "Leases released", totals.Releases, nil)
+	for reason, n := range map[string]uint64{
+		wire.ReasonBelowWatermark: totals.BelowWatermark, wire.ReasonNewerIssued: totals.NewerIssued, wire.ReasonNotOnRecord: totals.NotOnRecord,
+		wire.ReasonNotHeld: totals.NotHeld, string(wire.CodeWrongLease): totals.WrongLease, string(wire.CodeTokenNotIssued): totals.NotIssued,
+	} {
+		counter("stale_writes_refused", "Guarded writes refused for their token", n, prometheus.Labels{"reason": reason})
+	}
 }

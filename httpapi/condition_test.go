@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/httpapi/internal/admission"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/bubble"
 )
@@ -27,7 +28,7 @@ func TestStatusShowsAThrottledClient(t *testing.T) {
 				t.Errorf("%s sees %+v", caller, l)
 			}
 		}
-		time.Sleep(throttledFor)
+		time.Sleep(admission.ThrottledFor)
 		if l := rate("ops"); l.Full {
 			t.Errorf("later: %+v", l)
 		}

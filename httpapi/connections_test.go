@@ -11,13 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/httpapi/internal/connection"
 	"fencepost/scripts/bubble"
 )
 
 // Above the limit, the connection ends that has been idle for longest, and none on which a request
 // is being served.
 func TestIdleConnectionsLockNobodyOut(t *testing.T) {
-	all := newConnections(3)
+	all := connection.NewPool(3)
 	serving, end := make(chan struct{}), make(chan struct{})
 	s := httptest.NewUnstartedServer(paced{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/long" {
@@ -26,7 +27,7 @@ func TestIdleConnectionsLockNobodyOut(t *testing.T) {
 		}
 		fmt.Fprint(w, "ok")
 	}), all})
-	s.Config.ConnState, s.Config.ConnContext = all.changed, withConnection
+	s.Config.ConnState, s.Config.ConnContext = all.Changed, connection.With
 	s.Start()
 	defer s.Close()
 	open := func() net.Conn {

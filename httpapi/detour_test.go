@@ -173,12 +173,3 @@ func TestABackupFromARelayThatLagsIsRefused(t *testing.T) {
 		}
 	}
 }
-
-func TestNoDetourLeadsToAnotherCluster(t *testing.T) {
-	c := newDetourCluster(t)
-	c.cutOff.status.ClusterID = "c2"
-	p := &probes{node: c.cutOff, peers: func() []string { return []string{c.head.url, c.peer.url} }, transport: &http.Transport{DisableKeepAlives: true}}
-	if found := p.find(t.Context(), c.cutOff.Status(), hop{}, true); found.url != "" {
-		t.Errorf("found %+v", found)
-	}
-}

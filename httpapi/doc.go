@@ -21,38 +21,20 @@
 // # Where a request is answered
 //
 // The leader answers mutations and linearizable reads. A follower forwards them
-// to it, once, or redirects if it is asked to (forward.go). One that is cut off from the
-// leader finds a way through its peers (detour.go). Stale reads, watches,
+// to it, once, or redirects if it is asked to. One that is cut off from the
+// leader finds a way through its peers. Stale reads, watches,
 // health and metrics are answered where they arrive.
 //
-// # Files
+// # Parts
 //
-//	handler.go   what it needs of a node; a request from start to end
-//	operations.go
-//	             every call: its path, what answers it, and its description
-//	routes.go    finding the call of a request
-//	exchange.go  one request and its answer
-//	problem.go   answers that are no success
-//	outcome.go   what an entry decided, as an answer
-//	leases.go    acquire, renew, release; leaseread.go reading them
-//	keys.go      put, delete, fence; keyread.go reading them; txn.go many at once
-//	terraform.go Terraform's backend "http": locks, and states in parts
-//	watch.go     what a watch asks for, and its stream; event.go one event on it
-//	members.go   the cluster's status, and joining it; membership.go leaving it
-//	permission.go
-//	             who may do what (package access); audit.go what is logged of it
-//	snapshot.go  backups
-//	origins.go   which web pages may ask; page.go our own (package ui)
-//	ops.go       health and the API's description
-//	admission.go how many requests are at work at a time
-//	clients.go   what one client may take of all that
-//	transfers.go how much memory large bodies and answers take
-//	forward.go   followers; underway.go what they have forwarded
-//	detour.go    finding the leader without Raft, with detourprobes.go; forwardhop.go where a request goes next
-//	serverkey.go the Idempotency-Key of a request that has none; forwardupload.go backups on their way to the leader
-//	names.go, headers.go, query.go, body.go, limits.go
-//	             reading requests
-//	document.go  reading and writing JSON; encode.go writing it fast
-//	metrics.go   what is measured; collector.go what the state tells
-//	server.go    the http.Server; connections.go how many it serves
+// This package has the routes (operations.go), authentication, decoding and rendering. Handler.admit
+// does what comes before every operation, and Handler.refuse answers every error. The rest is under internal:
+//
+//	service     the operations, with validation, permissions, retries and outcomes
+//	terraform   Terraform's protocol, on top of service
+//	admission   who runs when, and how many bytes each may take
+//	forward     passing a request to the leader
+//	document    reading and writing JSON
+//	problem     refusals as errors
+//	connection  how many connections are kept
 package httpapi

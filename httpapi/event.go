@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"fencepost/fsm"
+	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
 )
 
@@ -57,7 +58,7 @@ func (s *stream) appendEvent(e *fsm.Event, at string, last bool) {
 // appendMessage writes the name of an event and its document.
 func (s *stream) appendMessage(kind string, document any) {
 	s.b = append(append(append(s.b, "event: "...), kind...), "\ndata: "...)
-	s.b = append(s.x.h.encoder.document(s.b, document), '\n')
+	s.b = append(s.x.encoder.Append(s.b, document), '\n')
 }
 
 // appendPosition writes a line that moves the reader on without an event.
@@ -75,8 +76,8 @@ func (s *stream) appendCompacted(oldest uint64) {
 func eventDocument(e *fsm.Event) wire.Event {
 	d := wire.Event{
 		Index: e.Index, Kind: string(e.Kind), Holder: e.Holder, Token: e.Token, PreviousHolder: e.PreviousHolder, PreviousToken: e.PreviousToken,
-		Ticket: e.Ticket, Slots: e.Slots, Take: e.Take, TTLMS: e.TTLMS, GraceMS: e.GraceMS, QueueLength: uint64(max(0, e.QueueLength)), Metadata: metadata(e.Metadata),
-		Lease: e.Lease, Watermark: e.Watermark, Version: e.Version, Reason: reasonOf(e.Reason), Principal: e.Principal,
+		Ticket: e.Ticket, Slots: e.Slots, Take: e.Take, TTLMS: e.TTLMS, GraceMS: e.GraceMS, QueueLength: uint64(max(0, e.QueueLength)), Metadata: service.Metadata(e.Metadata),
+		Lease: e.Lease, Watermark: e.Watermark, Version: e.Version, Reason: service.ReasonOf(e.Reason), Principal: e.Principal,
 	}
 	switch kindsOf(e.Kind) {
 	case leaseEvents:

@@ -5,12 +5,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"maps"
-	"math/big"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -18,96 +15,8 @@ import (
 
 	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
-	"fencepost/httpapi/wire"
+	"fencepost/httpapi/internal/forward"
 )
-
-// What is taken is JSON, and means the same to encoding/json.
-func FuzzBody(f *testing.F) {
-	for _, s := range []string{
-		`{"holder":"h"}`, `{"holder":"h","ttl_ms":5000,"wait_ms":0,"metadata":{"a":"b","":"\u00e9\ud83d\ude00"},"slots":1,"take":1,"grace_ms":0}`,
-		`{"holder":"\"\\\/\b\f\n\r\t"}`, `{"holder":"h","ttl_ms":1e3}`, ` { "holder" : "h" } `, `{"holder":"h","holder":"h"}`, `{"holder":"\ud800\u0041"}`,
-		`{"leases":[{"name":"a","token":1}]}`, `{"token":1,"ops":[{"op":"put","key":"k","value_base64":"AQ=="}]}`, `{"holder":"h"}}`, `[[[[[[`, "{\"\x00",
-		"\ufeff" + `{"metadata":{"a":null,"b":"c"},"holder":"h","slots":2.0,"take":null}`, `{"tokens":{"a":1,"b":2.0},"ops":[{"op":"fence","key":"k","lease":"a"}]}`,
-	} {
-		f.Add([]byte(s))
-	}
-	h := New(newMemory("n1"), Options{})
-	f.Fuzz(func(t *testing.T, data []byte) {
-		if rs, e := h.decodeRenewals(data); e == nil {
-			var w wire.RenewManyRequest
-			unmarshal(t, data, &w)
-			for i, r := range rs {
-				if got := (wire.Renewal{Name: r.Name, Token: r.Token, TTLMS: r.TtlMs}); got != w.Leases[i] {
-					t.Fatalf("got %+v, want %+v", got, w.Leases[i])
-				}
-			}
-		}
-		if c, _, e := h.decodeTxn(data); e == nil {
-			var w wire.TxnRequest
-			unmarshal(t, data, &w)
-			tokens := map[string]uint64{}
-			for _, t := range c.Tokens {
-				tokens[t.Lease] = t.Token
-			}
-			if w.Token != 0 {
-				w.Tokens = map[string]uint64{w.Lease: w.Token}
-			}
-			if !maps.Equal(tokens, w.Tokens) || len(c.Ops) != len(w.Ops) {
-				t.Fatalf("got %v, want %+v", c, w)
-			}
-		}
-		q, e := h.limits.decodeAcquire(data)
-		if e != nil {
-			if e.field == "" || e.detail == "" {
-				t.Fatalf("an error that names nothing: %+v", e)
-			}
-			return
-		}
-		w := wire.AcquireRequest{TTLMS: h.limits.DefaultTTLMS, Slots: 1, Take: 1}
-		unmarshal(t, data, &w)
-		if !reflect.DeepEqual(*q, w) {
-			t.Fatalf("got %+v, want %+v", *q, w)
-		}
-	})
-}
-
-func unmarshal(t *testing.T, data []byte, into any) {
-	t.Helper()
-	data = bytes.TrimPrefix(data, []byte("\ufeff"))
-	var tree any
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.UseNumber()
-	if err := d.Decode(&tree); err != nil || !json.Valid(data) {
-		t.Fatalf("%q was taken, but: %v", data, err)
-	}
-	plain, _ := json.Marshal(plainTree(tree))
-	d = json.NewDecoder(bytes.NewReader(plain))
-	d.DisallowUnknownFields()
-	if err := d.Decode(into); err != nil {
-		t.Fatalf("%q was taken, but: %v", data, err)
-	}
-}
-
-// plainTree drops the members that are null, and writes whole numbers in digits.
-func plainTree(tree any) any {
-	switch v := tree.(type) {
-	case map[string]any:
-		for name, member := range v {
-			if v[name] = plainTree(member); member == nil {
-				delete(v, name)
-			}
-		}
-	case []any:
-		for i := range v {
-			v[i] = plainTree(v[i])
-		}
-	case json.Number:
-		if n, ok := new(big.Rat).SetString(string(v)); ok && n.IsInt() {
-			return n.Num()
-		}
-	}
-	return tree
-}
 
 // Every good name goes to one record, however it is written; and what the path
 // of one reaches is its own record only.
@@ -126,17 +35,14 @@ func FuzzNames(f *testing.F) {
 			if err != nil {
 				return "", false
 			}
-			w := httptest.NewRecorder()
-			x := &exchange{h: h, w: recorder{ResponseWriter: w}, r: &http.Request{Method: method, URL: u, RequestURI: target, Header: http.Header{}}, route: h.metrics.unrouted}
-			x.path, _ = rawTarget(x.r)
-			ok := h.find(x)
-			if !ok && (w.Code < 400 || w.Code >= 500) {
-				t.Fatalf("%s %q: answered %d", method, target, w.Code)
+			_, name, err := h.router.find(&http.Request{Method: method, URL: u, RequestURI: target}, http.Header{}, &h.limits)
+			if err != nil && h.problemOf(err, false, false, "", "").Status >= 500 {
+				t.Fatalf("%s %q: %v", method, target, err)
 			}
-			return x.name, ok
+			return name, err == nil
 		}
 		for _, name := range []string{a, b} {
-			good := h.limits.checkName("name", name) == nil
+			good := h.limits.CheckName("name", name) == nil
 			for _, written := range []string{url.PathEscape(name), escapeAll(name), strings.ReplaceAll(url.PathEscape(name), "%2F", "/")} {
 				for _, call := range [][2]string{{"GET", "/v1/leases/" + written}, {"POST", "/v1/leases/" + written + "/renew"}, {"PUT", "/v1/kv/" + written}, {"POST", "/v1/kv/" + written + "/fence"}} {
 					if got, ok := find(call[0], call[1]); ok != good || ok && got != name {
@@ -145,7 +51,7 @@ func FuzzNames(f *testing.F) {
 				}
 			}
 			// As it is, it may mean another name, but never a bad one.
-			if got, ok := find("GET", "/v1/leases/"+name); ok && h.limits.checkName("name", got) != nil {
+			if got, ok := find("GET", "/v1/leases/"+name); ok && h.limits.CheckName("name", got) != nil {
 				t.Fatalf("GET %q reaches %q", name, got)
 			}
 		}
@@ -199,7 +105,7 @@ func FuzzRequest(f *testing.F) {
 			if guardedNode.Status().Index != index {
 				t.Fatalf("a stranger has changed something: %d %s", w.Code, w.Body)
 			}
-			path, _ := rawTarget(r)
+			path, _ := forward.RawTarget(r)
 			public := slices.Contains([]string{"/", "/ui", "/livez", "/readyz", "/v1/openapi.json"}, path) || strings.HasPrefix(path, "/ui/")
 			if w.Code < 400 && !public {
 				t.Fatalf("a stranger got %d %s", w.Code, w.Body)

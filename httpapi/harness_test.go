@@ -35,6 +35,7 @@ type memory struct {
 	onUnclaim  func(*fsmpb.Acquire, uint64)
 	onWrite    func(*fsmpb.Write) (cluster.Reply[*fsmpb.Outcome], error)
 	onRenew    func() error
+	seeRenew   func([]*fsmpb.Renewal)
 	onRead     func() error
 	onJoin     func(*fsmpb.Node) error
 	onBackup   func() (*backup.Backup, error)
@@ -95,6 +96,9 @@ func (m *memory) Write(ctx context.Context, received time.Time, c *fsmpb.Write) 
 }
 
 func (m *memory) Renew(ctx context.Context, rs []*fsmpb.Renewal) (cluster.Reply[[]*fsmpb.Outcome], error) {
+	if m.seeRenew != nil {
+		m.seeRenew(rs)
+	}
 	if m.onRenew != nil {
 		return cluster.Reply[[]*fsmpb.Outcome]{}, m.onRenew()
 	}

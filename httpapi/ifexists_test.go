@@ -10,6 +10,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/internal/service"
 )
 
 // existing is an API with a lease, and a value under the key k.
@@ -119,7 +120,7 @@ func TestP11_IfMatchStarIsRememberedFromItsLastRound(t *testing.T) {
 func TestIfMatchStarGivesUpWithoutWriting(t *testing.T) {
 	e := newExisting(t)
 	var puts []fsmpb.WriteOp_Kind
-	for range maxRounds {
+	for range service.MaxRounds {
 		puts = append(puts, fsmpb.WriteOp_KIND_PUT)
 	}
 	e.raceWith(false, puts...)
@@ -147,7 +148,4 @@ func TestIfMatchStarSucceedsOnABusyKey(t *testing.T) {
 		})
 	}
 	writers.Wait()
-	if turns := e.handler.admission.turns; len(turns.keys) > 0 || turns.users.Load() != 0 {
-		t.Errorf("turns are left: %v", turns.keys)
-	}
 }

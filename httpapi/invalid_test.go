@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"fencepost/httpapi/internal/document"
 )
 
 // invalid checks that the request is refused with 400, names the field, and
@@ -328,7 +330,7 @@ func TestLimits(t *testing.T) {
 }
 
 func mustNumber(s string) uint64 {
-	n, _ := wholeNumber(s)
+	n, _ := document.WholeNumber(s)
 	return n
 }
 

@@ -1,28 +1,24 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding/base64"
 	"net/http"
 	"strconv"
 	"strings"
 
 	"fencepost/fsm"
+	"fencepost/httpapi/internal/admission"
+	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
 )
 
-// getKey answers GET /v1/kv/{key}: the bare value, or a document about it.
-func (x *exchange) getKey() {
-	if !x.query.stale && x.elsewhere(false) {
-		return
-	}
-	var k *fsm.Key
-	info, err := x.h.node.Read(x.r.Context(), x.query.stale, func(s *fsm.State) { k, _ = s.Key(x.name) })
-	if err != nil {
-		x.failed(err, false)
-		return
-	}
-	x.noteRead(info)
-	h := x.w.Header()
+// get answers with the bare value, or a document about it.
+func (ks keys) get(x *exchange) error {
+	r, err := ks.service.GetKey(x.r.Context(), &x.caller, service.Read{Attempt: x.attempt(), Name: x.name, Stale: x.query.stale})
+	x.note(r.Meta)
+	k, h := r.Value, x.w.Header()
 	h["Vary"] = []string{"Accept"}
 	if k != nil {
 		h[wire.HeaderWatermark] = []string{strconv.FormatUint(k.Watermark, 10)}
@@ -30,30 +26,56 @@ func (x *exchange) getKey() {
 			h[wire.HeaderFencingLease] = []string{k.Lease}
 		}
 	}
-	if k == nil || !k.Present {
-		p := &wire.Problem{Code: wire.CodeNotFound, Detail: "the key has no value"}
-		if k != nil {
-			p.Watermark = new(k.Watermark)
-		}
-		x.problem(p)
-		return
+	if err != nil {
+		return err
 	}
-	h["Etag"] = []string{entityTag(k.Version)}
+	tag := entityTag(k.Version)
+	h["Etag"] = []string{tag}
 	h[wire.HeaderFencingToken] = []string{strconv.FormatUint(k.Token, 10)}
-	if !x.readPreconditionsHold(k.Version) || !x.reserve(len(k.Value)) {
-		return
+	if match := x.r.Header["If-Match"]; len(match) > 0 && !listsTag(match, tag, false) { // RFC 9110, 13.2.2
+		return &problem.Error{
+			Code: wire.CodeVersionMismatch, Version: new(k.Version),
+			Detail: "the key has version " + strconv.FormatUint(k.Version, 10) + ": If-Match must list " + tag + ", with the quotes and without W/",
+		}
+	}
+	if listsTag(x.r.Header["If-None-Match"], tag, true) {
+		x.w.WriteHeader(http.StatusNotModified)
+		return nil
+	}
+	if err := x.ticket.Reserve(x.r.Context(), len(k.Value)); err != nil {
+		return err
 	}
 	if acceptsJSON(x.r) {
-		x.okLarge(keyDocument(k, true), len(k.Key)+base64.StdEncoding.EncodedLen(len(k.Value))+192)
-		return
+		return x.ok(keyDocument(k, true), len(k.Key)+base64.StdEncoding.EncodedLen(len(k.Value))+192)
 	}
 	// The value is whatever some client wrote. A browser must not run it under this origin.
 	h["Content-Security-Policy"] = []string{"sandbox"}
-	contentType := k.ContentType
-	if contentType == "" {
-		contentType = "application/octet-stream"
+	return x.send(http.StatusOK, cmp.Or(k.ContentType, "application/octet-stream"), k.Value)
+}
+
+func entityTag(version uint64) string { return `"` + strconv.FormatUint(version, 10) + `"` }
+
+// listsTag says whether the lines of a header are *, or a list of entity tags that has this one.
+// With weak, W/ before a tag is ignored. A line is read up to its first syntax error.
+func listsTag(lines []string, tag string, weak bool) bool {
+	for _, line := range lines {
+		if line == "*" {
+			return true
+		}
+		for {
+			rest, isWeak := strings.CutPrefix(strings.TrimLeft(line, " \t,"), "W/")
+			rest, opened := strings.CutPrefix(rest, `"`)
+			opaque, rest, closed := strings.Cut(rest, `"`) // a tag may contain commas
+			if !opened || !closed {
+				break
+			}
+			if `"`+opaque+`"` == tag && (weak || !isWeak) {
+				return true
+			}
+			line = rest
+		}
 	}
-	x.answer(http.StatusOK, contentType, k.Value)
+	return false
 }
 
 // acceptsJSON says whether the client names JSON among what it accepts. "*/*"
@@ -72,25 +94,16 @@ func acceptsJSON(r *http.Request) bool {
 	return false
 }
 
-// listKeys answers GET /v1/kv. A page ends early when its values get large, so
-// that no answer takes up half a gigabyte.
-func (x *exchange) listKeys() {
-	if !x.query.stale && x.elsewhere(false) {
-		return
+// list ends a page early when its values get large, so that no answer takes up half a gigabyte.
+func (ks keys) list(x *exchange) error {
+	r, err := ks.service.ListKeys(x.r.Context(), &x.caller, x.query.list(x.attempt()))
+	if x.note(r.Meta); err != nil {
+		return err
 	}
-	var page []*fsm.Key
-	var more bool
-	info, err := x.h.node.Read(x.r.Context(), x.query.stale, func(s *fsm.State) {
-		page, more = s.Keys(x.query.prefix, x.query.after, x.query.limit)
-	})
-	if err != nil {
-		x.failed(err, false)
-		return
-	}
-	x.noteRead(info)
+	page, more := r.Value.Items, r.Value.More
 	size, values := 64, 0 // bytes of the answer, about, and of the values in it
 	for i, k := range page {
-		if values += len(k.Value); x.query.values && values > x.h.limits.PageBytes && i > 0 {
+		if values += len(k.Value); x.query.values && values > x.limits.PageBytes && i > 0 {
 			page, more = page[:i], true
 			break
 		}
@@ -98,21 +111,21 @@ func (x *exchange) listKeys() {
 			size += base64.StdEncoding.EncodedLen(len(k.Value))
 		}
 	}
-	if !x.reserve(size) {
-		return
+	if err := x.ticket.Reserve(x.r.Context(), size); err != nil {
+		return err
 	}
 	answer := &wire.Keys{Keys: make([]wire.Key, len(page))}
 	for i, k := range page {
-		x.h.low.item(i)
+		x.w.low.Item(i)
 		answer.Keys[i] = *keyDocument(k, x.query.values)
-		if x.query.values && len(k.Value) >= stepBytes {
-			x.h.low.step()
+		if x.query.values && len(k.Value) >= admission.StepBytes {
+			x.w.low.Step()
 		}
 	}
 	if more {
 		answer.Next = page[len(page)-1].Key
 	}
-	x.okLarge(answer, size)
+	return x.ok(answer, size)
 }
 
 func keyDocument(k *fsm.Key, value bool) *wire.Key {

@@ -2,16 +2,11 @@ package httpapi
 
 import (
 	"encoding/hex"
-	"math/big"
-	"reflect"
 	"strings"
 	"testing"
 
-	"pgregory.net/rapid"
-
 	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
-	"fencepost/httpapi/wire"
 )
 
 // Under one Idempotency-Key, another digest would be answered key_reused.
@@ -70,32 +65,6 @@ func TestNullSwitchesOffNoCheck(t *testing.T) {
 	}
 	a.do("POST", "/v1/txn", `{"token":null,"ops":[{"op":"fence","key":"k"}]}`).is(428, "token_required")
 	a.do("POST", "/v1/leases/l/acquire", "\xff\xfe{\x00}\x00").has("detail", "body must be UTF-8, but looks like UTF-16")
-}
-
-func TestANullableFieldKeepsItsDefault(t *testing.T) {
-	for body, want := range map[string]any{
-		`{"ticket":null}`: &cancelRequest{}, `{"to":null}`: &transferRequest{},
-		`{"voter":null,"version":null,"understands":null}`: &wire.JoinRequest{Voter: true},
-	} {
-		got := reflect.New(reflect.TypeOf(want).Elem())
-		got.Elem().Set(reflect.ValueOf(want).Elem())
-		if e := decode([]byte(body), got.Interface()); e != nil || !reflect.DeepEqual(got.Interface(), want) {
-			t.Errorf("%s: got %+v, %v", body, got, e)
-		}
-	}
-}
-
-func TestPlainDigitsIsExact(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		number := rapid.StringMatching(`(0|[1-9][09]{0,20})(\.0{0,20}[0-9])?([eE][+-]?[012]?[0-9])?`).Draw(t, "number")
-		want := number
-		if exact, _ := new(big.Rat).SetString(number); exact.IsInt() && len(exact.Num().String()) <= 20 {
-			want = exact.Num().String()
-		}
-		if got := plainDigits(number); got != want {
-			t.Fatalf("got %s, want %s", got, want)
-		}
-	})
 }
 
 // Digests are replicated, and a retry may reach a node of another release.

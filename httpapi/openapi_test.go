@@ -20,6 +20,7 @@ import (
 
 	"github.com/invopop/jsonschema"
 
+	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/wire"
 )
 
@@ -164,7 +165,7 @@ func wholeNumbers(t reflect.Type) *jsonschema.Schema {
 
 func (d *description) document() []byte {
 	paths := object{}
-	for _, o := range operations() {
+	for _, o := range descriptions() {
 		if paths[o.path] == nil {
 			paths[o.path] = object{}
 		}
@@ -211,7 +212,7 @@ func (d *description) json(v any) string {
 	return strings.TrimSpace(b.String())
 }
 
-func (d *description) operation(o operation) object {
+func (d *description) operation(o described) object {
 	made := object{"operationId": o.id, "tags": []string{o.tag}, "summary": o.summary, "parameters": d.parametersOf(o)}
 	if o.description != "" {
 		made["description"] = o.description
@@ -254,7 +255,7 @@ func (d *description) operation(o operation) object {
 	return made
 }
 
-func (d *description) parametersOf(o operation) []object {
+func (d *description) parametersOf(o described) []object {
 	uses := []object{}
 	for _, p := range parameters {
 		used := strings.Contains(o.path, "{"+p.name+"}") || strings.Contains(o.query, " "+p.name+" ")
@@ -283,7 +284,7 @@ func (d *description) content(example any) object {
 	if media, ok := example.(string); ok {
 		return object{media: object{}}
 	}
-	return object{contentTypeJSON: object{"schema": d.schema(reflect.TypeOf(example)), "example": json.RawMessage(new(encoder).document(nil, example))}}
+	return object{contentTypeJSON: object{"schema": d.schema(reflect.TypeOf(example)), "example": json.RawMessage(new(document.Encoder).Append(nil, example))}}
 }
 
 // problem is an answer with one of several codes of a status.

@@ -4,284 +4,79 @@ import (
 	"net/http"
 
 	"fencepost/httpapi/access"
-	"fencepost/httpapi/wire"
+	"fencepost/httpapi/internal/admission"
 )
 
-// operation is a call of the API: where it is, what answers it, and what openapi.json says of it.
+// operation is a call of the API: where it is, and what answers it. descriptions_test.go has what
+// openapi.json says of it.
 type operation struct {
 	method string
 	path   string // may have a {name} or {key}, and behind it the verb of a POST
 	query  string // names of its parameters, with a space around each
 	need   permission
-	run    func(*exchange)
+	class  admission.Class
+	body   func(*exchange) error // receives it; nil only for a GET
+	run    func(*exchange) error
 
-	id, tag, summary, description string
-	// request and answer are examples of the documents, or the media type of what is none.
-	request, answer any
-	problems        []wire.Code // beside those of all calls
+	moves, streamed bool // see forward.Request
 }
 
 // Parameters of more than one call.
 const (
-	noQuery   = ""
 	readQuery = " consistency "
 	listQuery = " prefix limit after consistency "
 	// Terraform sends the parameters of its configuration with each call.
 	terraformQuery = " ttl ID "
 )
 
+// handlers decode a request, call an operation, and encode its result.
+type handlers struct {
+	leases  leases
+	keys    keys
+	states  states
+	members members
+	watches watches
+	backups backups
+	health  health
+	pages   pages
+}
+
 // operations is every call of the API.
-func operations() []operation {
-	held := wire.Holder{Holder: "worker-1", Token: 41, TTLMS: 10000, ExpiresInMS: 8211, Renewals: 3, Take: 1}
-	lease := wire.Lease{
-		Name: "jobs/nightly", Held: true, Holder: "worker-1", Token: 41, TTLMS: 10000, ExpiresInMS: 8211, Renewals: 3,
-		LastToken: 41, Slots: 1, Holders: []wire.Holder{held},
-	}
-	key := wire.Key{Key: "reports/today", ValueBase64: new("aGVsbG8="), Version: 57, Token: 41, Watermark: 41, ContentType: "text/plain", Lease: "jobs/nightly"}
-	lock := wire.TerraformLock{ID: "0b2d5a3e-5f0c-4f0e-9a51-8c1f3f6f2f11", Operation: "OperationTypeApply", Who: "alice@laptop"}
-	fenced := []wire.Code{
-		wire.CodeKeyExpired, wire.CodeStaleToken, wire.CodeWrongLease, wire.CodeVersionMismatch,
-		wire.CodeTokenNotIssued, wire.CodeKeyReused, wire.CodeTokenRequired, wire.CodeQuotaReached,
-	}
+func operations(h handlers) []operation {
 	return []operation{
-		{
-			method: http.MethodPost, path: "/v1/leases/{name}/acquire", need: named(access.Acquire), run: (*exchange).acquire,
-			id: "acquire", tag: "Leases", summary: "Acquire a lease",
-			description: "The token is the index of the entry that granted the lease. So of two acquisitions, also of different leases, the later one has the greater token, whatever fails. " +
-				"With wait_ms the request waits in a queue, first come, first served, also across a failover. If the connection breaks, repeat the request with the same Idempotency-Key: it keeps its place. " +
-				"A waiter whose client does not come back within 2 s is cancelled. 409 lease_lost answers a repetition whose lease has ended since.",
-			request: wire.AcquireRequest{Holder: "worker-1", TTLMS: 10000, Metadata: map[string]string{"host": "10.0.0.7"}},
-			answer: wire.Acquired{
-				Name: "jobs/nightly", Holder: "worker-1", Token: 41, TTLMS: 10000, ExpiresInMS: 10000, PreviousToken: 17, OldestToken: 41,
-				Slots: 1, Take: 1, Metadata: map[string]string{"host": "10.0.0.7"},
-			},
-			problems: []wire.Code{wire.CodeLeaseHeld, wire.CodeSlotsDiffer, wire.CodeCancelled, wire.CodeLeaseLost, wire.CodeKeyExpired, wire.CodeKeyReused, wire.CodeQuotaReached, wire.CodeQueueFull},
-		},
-		{
-			method: http.MethodPost, path: "/v1/leases/{name}/renew", need: named(access.Acquire), run: (*exchange).renew,
-			id: "renew", tag: "Leases", summary: "Renew a lease",
-			description: "Never shortens a lease, and may be repeated freely: a key is not needed, and not remembered.",
-			request:     wire.RenewRequest{Token: 41},
-			answer:      wire.Renewed{Name: "jobs/nightly", Token: 41, TTLMS: 10000, ExpiresInMS: 10000},
-			problems:    []wire.Code{wire.CodeLeaseLost},
-		},
-		{
-			method: http.MethodPost, path: "/v1/leases/{name}/release", need: releasing, run: (*exchange).release,
-			id: "release", tag: "Leases", summary: "Release a lease",
-			request:  wire.ReleaseRequest{Token: 41},
-			answer:   wire.Released{Released: true},
-			problems: []wire.Code{wire.CodeKeyExpired, wire.CodeKeyReused},
-		},
-		{
-			method: http.MethodPost, path: "/v1/leases/{name}/cancel", need: releasing, run: (*exchange).cancel,
-			id: "cancel", tag: "Leases", summary: "Cancel an acquire",
-			description: "With the Idempotency-Key of the acquire. Its wait ends, or the lease that it was granted is released. An acquire that has not arrived yet will be answered cancelled. " +
-				"Afterwards do not use that key again, nor the lease. " +
-				"Or, for operators, with the ticket of somebody who waits: the wait ends as if its time were up, and a lease that was granted in the meantime stays.",
-			request:  wire.CancelRequest{Ticket: 57},
-			answer:   wire.Cancelled{Cancelled: true},
-			problems: []wire.Code{wire.CodeKeyExpired, wire.CodeQuotaReached},
-		},
-		{
-			method: http.MethodGet, path: "/v1/leases/{name}", query: readQuery, need: named(access.Read), run: (*exchange).getLease,
-			id: "getLease", tag: "Leases", summary: "Read a lease",
-			answer:   lease,
-			problems: []wire.Code{wire.CodeNotFound},
-		},
-		{
-			method: http.MethodGet, path: "/v1/leases", query: listQuery, need: prefixed(access.Read), run: (*exchange).listLeases,
-			id: "listLeases", tag: "Leases", summary: "List leases in name order",
-			answer: wire.Leases{Leases: []wire.Lease{lease}},
-		},
-		{
-			method: http.MethodPost, path: "/v1/renew", need: each, run: (*exchange).renewMany,
-			id: "renewMany", tag: "Leases", summary: "Renew many leases",
-			description: "Each renewal is answered by itself, in the order asked.",
-			request:     wire.RenewManyRequest{Leases: []wire.Renewal{{Name: "a", Token: 41}, {Name: "b", Token: 12}}},
-			answer: wire.RenewedMany{Results: []wire.RenewResult{
-				{Name: "a", Token: 41, ExpiresInMS: 10000}, {Name: "b", Token: 12, Code: wire.CodeLeaseLost, Reason: wire.ReasonSuperseded},
-			}},
-		},
-		{
-			method: http.MethodGet, path: "/v1/kv/{key}", query: readQuery, need: named(access.Read), run: (*exchange).getKey,
-			id: "getKey", tag: "Keys", summary: "Read a key",
-			description: "The answer is the bare value, or, with Accept: application/json, a document about it. The version is in ETag, the lease that the key belongs to in Fencing-Lease, " +
-				"the token of the write that put the value in Fencing-Token, and the greatest token that was recorded for the key in Fencing-Watermark. The last may be there although the key has no value. " +
-				"If-Match (412) and If-None-Match (304) follow RFC 9110. A move or a fence leaves the version alone, so a 304 has the current Fencing headers.",
-			answer:   key,
-			problems: []wire.Code{wire.CodeNotFound, wire.CodeVersionMismatch},
-		},
-		{
-			method: http.MethodPut, path: "/v1/kv/{key}", need: named(access.Write), run: (*exchange).put,
-			id: "putKey", tag: "Keys", summary: "Write a key, guarded",
-			description: "The body is the bare value, up to 512 KiB; Content-Range and Content-Encoding are refused. Its Content-Type is stored, except application/x-www-form-urlencoded, which curl -d says of everything. " +
-				"A key belongs to the lease that created it, and only that lease can change it, unless it was created as open. " +
-				"The token must be on record and not below the key's watermark. Checks and write are one entry.",
-			request:  "*/*",
-			answer:   wire.Put{Key: "reports/today", Version: 57, Watermark: 41},
-			problems: fenced,
-		},
-		{
-			method: http.MethodDelete, path: "/v1/kv/{key}", need: named(access.Write), run: (*exchange).remove,
-			id: "deleteKey", tag: "Keys", summary: "Delete a key, guarded",
-			description: "The watermark stays.",
-			answer:      wire.Deleted{Key: "reports/today", Deleted: true, Watermark: 41},
-			problems:    fenced,
-		},
-		{
-			method: http.MethodPost, path: "/v1/kv/{key}/fence", need: named(access.Write), run: (*exchange).raise,
-			id: "fenceKey", tag: "Keys", summary: "Raise a key's watermark",
-			answer:   wire.Fenced{Key: "reports/today", Watermark: 41},
-			problems: fenced,
-		},
-		{
-			method: http.MethodGet, path: "/v1/kv", query: listQuery + "values ", need: prefixed(access.Read), run: (*exchange).listKeys,
-			id: "listKeys", tag: "Keys", summary: "List keys in key order",
-			answer: wire.Keys{Keys: []wire.Key{key}},
-		},
-		{
-			method: http.MethodPost, path: "/v1/txn", need: each, run: (*exchange).txn,
-			id: "txn", tag: "Keys", summary: "Write many keys, all or nothing",
-			description: "A refusal names the operation in op_index. Conditions and the guard go into the body, not into headers. To write keys of several leases, send tokens in place of token, and name the lease of each operation but a check. " +
-				"The operation move gives a key to another lease (to), or opens it (open); all tokens must then be live, as with the guard held.",
-			request:  wire.TxnRequest{Token: 41, Ops: []wire.TxnOp{{Op: wire.OpPut, Key: "a", ValueBase64: new("aGVsbG8=")}, {Op: wire.OpCheck, Key: "b", IfVersion: new(uint64)}}},
-			answer:   wire.Txn{Version: 58, Results: []wire.TxnResult{{Op: wire.OpPut, Key: "a", Version: 58, Watermark: 41}, {Op: wire.OpCheck, Key: "b"}}},
-			problems: append([]wire.Code{wire.CodeNotFound}, fenced...),
-		},
-		{
-			method: http.MethodGet, path: terraformPath + "{name}", query: terraformQuery + "back ", need: named(access.Read), run: (*exchange).getState,
-			id: "getState", tag: "Terraform", summary: "Read a state", description: "For the backend http of Terraform and OpenTofu.",
-			answer: contentTypeJSON, problems: []wire.Code{wire.CodeNotFound},
-		},
-		{
-			method: http.MethodPost, path: terraformPath + "{name}", query: terraformQuery, need: named(access.Write), run: (*exchange).putState,
-			id: "putState", tag: "Terraform", summary: "Save a state under its lock",
-			description: "Up to 4 MiB. 409 lease_lost: somebody else has locked the state since.",
-			request:     contentTypeJSON, answer: wire.Put{Key: "tf/network/0", Version: 57, Watermark: 41},
-			problems: append([]wire.Code{wire.CodeLeaseLost}, fenced...),
-		},
-		{
-			method: methodLock, path: terraformPath + "{name}", query: terraformQuery, need: named(access.Acquire), run: (*exchange).lockState,
-			id: "lockState", tag: "Terraform", summary: "Lock a state",
-			description: "The lock is the lease tf/{name}. 423, with the lock of whoever has it: somebody else has. Repeated with the same ID it succeeds.",
-			request:     lock, answer: lock, problems: []wire.Code{wire.CodeSlotsDiffer, wire.CodeQuotaReached},
-		},
-		{
-			method: methodUnlock, path: terraformPath + "{name}", query: terraformQuery, need: releasing, run: (*exchange).unlockState,
-			id: "unlockState", tag: "Terraform", summary: "Unlock a state",
-			description: "Without a body, whoever has the lock: that is terraform force-unlock.",
-			request:     lock, answer: wire.Released{Released: true}, problems: []wire.Code{wire.CodeLeaseLost},
-		},
-		{
-			method: http.MethodGet, path: "/v1/watch", query: " prefix kind from renewals follow ", need: prefixed(access.Watch), run: (*exchange).watch,
-			id: "watch", tag: "Watch", summary: "Watch events as they happen",
-			description: "A stream of server-sent events from the node asked, in index order and without a gap. The name of an event is its kind, its data an Event document. " +
-				"Only the last event of an entry has an id, its index: after a resume with Last-Event-ID all events of an entry may come again. " +
-				"The stream begins with an id, and a quiet one has a bare id every 10 s. To watch what happens after a list, use the Fencepost-Index of its first page + 1 as from. " +
-				"A node that has lost the leader, or shuts down, ends its streams: resume at another. " +
-				"A watch that was too slow ends with the event compacted, whose data is a Compacted document: list again.",
-			answer:   wire.ContentTypeEvents,
-			problems: []wire.Code{wire.CodeCompacted},
-		},
-		{
-			method: http.MethodGet, path: "/v1/cluster", query: readQuery, need: known, run: (*exchange).cluster,
-			id: "cluster", tag: "Cluster", summary: "Status of the cluster",
-			description: "As the leader sees it; without a leader, or with consistency=stale, as the node asked does. " +
-				"With consistency=stale and the header Prefer: return=minimal, it only lists the other members and does not probe them, which is cheap enough to poll.",
-			answer: wire.Cluster{
-				ClusterID: "6f1d09aa", Leader: "n1", Term: 4, Index: 57, ClockMS: 3600000,
-				Nodes: []wire.Node{{Name: "n1", ID: "n1-6f1d", RaftAddr: "10.0.0.1:7101", HTTPAddr: "10.0.0.1:7001", Role: wire.RoleVoter, Leader: true, Healthy: true, AppliedIndex: 57}},
-			},
-		},
-		{
-			method: http.MethodPost, path: "/v1/cluster/members", need: nodes, run: (*exchange).join,
-			id: "join", tag: "Cluster", summary: "Make a node a member, or correct its record",
-			description: "The member may still be catching up when this is answered.",
-			request:     wire.JoinRequest{Name: "n4", ID: "n4-09aa", RaftAddr: "10.0.0.4:7101", HTTPAddr: "10.0.0.4:7001", Voter: true},
-			answer:      wire.Joined{Joined: true},
-			problems:    []wire.Code{wire.CodeNameInUse, wire.CodeRemoved, wire.CodeUnproven, wire.CodeWrongCluster},
-		},
-		{
-			method: http.MethodDelete, path: "/v1/cluster/members/{name}", query: " force ", need: admin, run: (*exchange).removeMember,
-			id: "removeMember", tag: "Cluster", summary: "End the membership of a node",
-			description: "A leader that is to be removed hands leadership over first. The node stops taking part, says so in /readyz, and joins again only with an empty data directory. " +
-				"May be repeated: 404 then says that it is done. With force, also if the other voters could not go on without it now.",
-			answer:   wire.MemberRemoved{Removed: true, Name: "n3"},
-			problems: []wire.Code{wire.CodeNotFound, wire.CodeLosesQuorum, wire.CodeNotEligible},
-		},
-		{
-			method: http.MethodPost, path: "/v1/cluster/transfer", need: admin, run: (*exchange).transfer,
-			id: "transfer", tag: "Cluster", summary: "Hand leadership over",
-			description: "Without a target, to the voter that is furthest: repeated after 504, that may hand it over once more.",
-			request:     wire.TransferRequest{To: "n2"},
-			answer:      wire.Transferred{Leader: "n2"},
-			problems:    []wire.Code{wire.CodeNotFound, wire.CodeNotEligible},
-		},
-		{
-			method: http.MethodGet, path: "/v1/cluster/formation", need: nodes, run: (*exchange).formation,
-			id: "formation", tag: "Cluster", summary: "What nodes tell each other", description: "Not for clients.",
-			answer: contentTypeJSON,
-		},
-		{
-			method: http.MethodGet, path: "/v1/snapshot", query: readQuery, need: admin, run: (*exchange).backup,
-			id: "backup", tag: "Operations", summary: "Take a backup",
-			description: "A consistent backup of the guarded keys and their watermarks at one index, by the node asked. Its header has the cluster's id, the index and the time, and its end a checksum, " +
-				"so a backup that was cut off is not taken for a whole one. It has every write that was acknowledged before the request: a node that cannot catch up with the leader refuses, unless consistency=stale. Leases are not in it.",
-			answer: wire.ContentTypeBackup,
-		},
-		{
-			method: http.MethodPost, path: "/v1/snapshot/restore", query: " force above confirm_jump ", need: admin, run: (*exchange).restore,
-			id: "restore", tag: "Operations", summary: "Restore a backup",
-			description: "Replaces all guarded keys and watermarks by the backup's, on all nodes by one entry. The body is verified whole before anything is touched, and until that entry the old contents are served: " +
-				"a restore that breaks off changes nothing. The entry's index, which becomes the floor, is above every token that was issued before, here or where the backup is from, and at least 2^22 for each second since 2020. " +
-				"All leases are over (lease_lost, restored) and their tokens are refused on every key; a name is granted again when its last holder's time and grace would have been over. " +
-				"Waits end with cancelled, and watchers get the event restored. With force, also another cluster's backup. " +
-				"A repetition under its Idempotency-Key is told the first outcome; with another backup or another above it is refused (422).",
-			request:  wire.ContentTypeBackup,
-			answer:   wire.Restored{Restored: true, Index: 4194304, ClusterID: "6f1d09aa", BackupIndex: 57, Taken: "2026-01-02T03:04:05Z", Keys: 12, DataBytes: 4096},
-			problems: []wire.Code{wire.CodeOtherCluster, wire.CodeKeyExpired, wire.CodeKeyReused, wire.CodeQuotaReached},
-		},
-		{
-			method: http.MethodGet, path: "/v1/whoami", need: known, run: (*exchange).whoami,
-			id: "whoami", tag: "Operations", summary: "What you may do",
-			description: "As the permissions of the node asked say.",
-			answer:      wire.Caller{Principal: "payroll", Read: []string{"salary/"}, Acquire: []string{"payroll"}, Write: []string{"salary/"}},
-		},
-		{
-			method: http.MethodGet, path: "/livez", need: everybody, run: (*exchange).live,
-			id: "live", tag: "Operations", summary: "Liveness check",
-			answer: contentTypeText, problems: []wire.Code{wire.CodeNotLive},
-		},
-		{
-			method: http.MethodGet, path: "/readyz", need: everybody, run: (*exchange).ready,
-			id: "ready", tag: "Operations", summary: "May requests be sent here?",
-			answer: contentTypeText, problems: []wire.Code{wire.CodeNotReady, wire.CodeShuttingDown},
-		},
-		{
-			method: http.MethodGet, path: "/metrics", need: known, run: (*exchange).scrape,
-			id: "metrics", tag: "Operations", summary: "Prometheus metrics", answer: "*/*",
-		},
-		{
-			method: http.MethodGet, path: "/", need: everybody, run: (*exchange).home,
-			id: "home", tag: "Web page", summary: "Go to the web page",
-		},
-		{
-			method: http.MethodGet, path: "/ui", need: everybody, run: (*exchange).home,
-			id: "homeWithoutSlash", tag: "Web page", summary: "Go to the web page",
-		},
-		{
-			method: http.MethodGet, path: "/ui/", need: everybody, run: (*exchange).webPage,
-			id: "webPage", tag: "Web page", summary: "The web page",
-			description: "Its files are the same for everybody, and tell nothing of the cluster but its addresses. What it shows, it asks the API for, with the token of whoever looks at it.",
-			answer:      "text/html",
-		},
-		{
-			method: http.MethodGet, path: "/ui/static/{file}", need: everybody, run: (*exchange).webPagePart,
-			id: "webPagePart", tag: "Web page", summary: "A part of the web page", answer: "*/*", problems: []wire.Code{wire.CodeNotFound},
-		},
-		{
-			method: http.MethodGet, path: "/v1/openapi.json", need: everybody, run: (*exchange).openAPI,
-			id: "openAPI", tag: "Operations", summary: "This document", answer: contentTypeJSON,
-		},
+		{method: http.MethodPost, path: "/v1/leases/{name}/acquire", need: may(access.Acquire), class: admission.Common, body: jsonBody, run: h.leases.acquire},
+		{method: http.MethodPost, path: "/v1/leases/{name}/renew", need: may(access.Acquire), class: admission.Renewal, body: jsonBody, run: h.leases.renew},
+		{method: http.MethodPost, path: "/v1/leases/{name}/release", need: releasing, class: admission.Ending, body: jsonBody, run: h.leases.release},
+		{method: http.MethodPost, path: "/v1/leases/{name}/cancel", need: releasing, class: admission.Ending, body: jsonBody, run: h.leases.cancel},
+		{method: http.MethodGet, path: "/v1/leases/{name}", query: readQuery, need: may(access.Read), class: admission.Common, run: h.leases.get},
+		{method: http.MethodGet, path: "/v1/leases", query: listQuery, need: may(access.Read), class: admission.Heavy, run: h.leases.list},
+		{method: http.MethodPost, path: "/v1/renew", need: each, class: admission.Batch, body: batchBody, run: h.leases.renewMany},
+		{method: http.MethodGet, path: "/v1/kv/{key}", query: readQuery, need: may(access.Read), class: admission.Keys, run: h.keys.get},
+		{method: http.MethodPut, path: "/v1/kv/{key}", need: may(access.Write), class: admission.Keys, body: valueBody, run: h.keys.put},
+		{method: http.MethodDelete, path: "/v1/kv/{key}", need: may(access.Write), class: admission.Keys, body: fenceOnly, run: h.keys.remove},
+		{method: http.MethodPost, path: "/v1/kv/{key}/fence", need: may(access.Write), class: admission.Keys, body: fenceOnly, run: h.keys.raise},
+		{method: http.MethodGet, path: "/v1/kv", query: listQuery + "values ", need: may(access.Read), class: admission.Heavy, run: h.keys.list},
+		{method: http.MethodPost, path: "/v1/txn", need: each, class: admission.Keys, body: batchBody, run: h.keys.txn},
+		{method: http.MethodGet, path: terraformPath + "{name}", query: terraformQuery + "back ", need: may(access.Read), class: admission.Common, run: h.states.get},
+		{method: http.MethodPost, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Write), class: admission.Common, body: stateBody, run: h.states.put},
+		{method: methodLock, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Acquire), class: admission.Common, body: lockBody, run: h.states.lock},
+		{method: methodUnlock, path: terraformPath + "{name}", query: terraformQuery, need: releasing, class: admission.Common, body: lockBody, run: h.states.unlock},
+		{method: http.MethodGet, path: "/v1/watch", query: " prefix kind from renewals follow ", need: may(access.Watch), class: admission.Common, run: h.watches.watch},
+		{method: http.MethodGet, path: "/v1/cluster", query: readQuery, need: known, class: admission.Common, run: h.members.status},
+		{method: http.MethodPost, path: "/v1/cluster/members", need: nodes, class: admission.Unqueued, body: jsonBody, run: h.members.join},
+		{method: http.MethodDelete, path: "/v1/cluster/members/{name}", query: " force ", need: admin, class: admission.Unqueued, body: noBody, moves: true, run: h.members.remove},
+		{method: http.MethodPost, path: "/v1/cluster/transfer", need: admin, class: admission.Unqueued, body: jsonBody, moves: true, run: h.members.transfer},
+		{method: http.MethodGet, path: "/v1/cluster/formation", need: nodes, class: admission.Unqueued, run: h.members.formation},
+		{method: http.MethodGet, path: "/v1/snapshot", query: readQuery, need: admin, class: admission.Unqueued, run: h.backups.take},
+		{method: http.MethodPost, path: "/v1/snapshot/restore", query: " force above confirm_jump ", need: admin, class: admission.Unqueued, body: backupBody, streamed: true, run: h.backups.restore},
+		{method: http.MethodGet, path: "/v1/whoami", need: known, class: admission.Unqueued, run: whoami},
+		{method: http.MethodGet, path: "/livez", need: everybody, class: admission.Probe, run: h.health.live},
+		{method: http.MethodGet, path: "/readyz", need: everybody, class: admission.Probe, run: h.health.ready},
+		{method: http.MethodGet, path: "/metrics", need: known, class: admission.Heavy, run: h.health.scrape},
+		{method: http.MethodGet, path: "/", need: everybody, class: admission.Unqueued, run: h.pages.home},
+		{method: http.MethodGet, path: "/ui", need: everybody, class: admission.Unqueued, run: h.pages.home},
+		{method: http.MethodGet, path: "/ui/", need: everybody, class: admission.Unqueued, run: h.pages.index},
+		{method: http.MethodGet, path: "/ui/static/{file}", need: everybody, class: admission.Unqueued, run: h.pages.part},
+		{method: http.MethodGet, path: "/v1/openapi.json", need: everybody, class: admission.Unqueued, run: openAPI},
 	}
 }

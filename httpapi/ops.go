@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"fencepost/cluster"
+	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
 )
 
@@ -16,35 +17,38 @@ import (
 //go:embed openapi.json
 var openAPIDocument []byte
 
-func (x *exchange) openAPI() { x.answer(http.StatusOK, contentTypeJSON, openAPIDocument) }
+func openAPI(x *exchange) error { return x.send(http.StatusOK, contentTypeJSON, openAPIDocument) }
 
-// live says whether this process should be left running.
-func (x *exchange) live() {
-	if err := x.h.node.Live(); err != nil {
-		x.refuse(wire.CodeNotLive, err.Error())
-		return
-	}
-	x.answer(http.StatusOK, contentTypeText, []byte("ok\n"))
+// health has the handlers for probes and monitoring.
+type health struct {
+	node    Node
+	metrics http.Handler
 }
 
-// ready says whether requests may be sent here. A follower that forwards is
-// ready.
-func (x *exchange) ready() {
-	switch err := x.h.node.Ready(); {
-	case err == nil:
-		x.answer(http.StatusOK, contentTypeText, []byte("ok\n"))
-	case errors.Is(err, cluster.ErrShuttingDown):
-		x.refuse(wire.CodeShuttingDown, err.Error())
-	default:
-		x.refuse(wire.CodeNotReady, err.Error())
+// live says whether this process should be left running.
+func (h health) live(x *exchange) error {
+	if err := h.node.Live(); err != nil {
+		return problem.New(wire.CodeNotLive, err.Error())
 	}
+	return x.send(http.StatusOK, contentTypeText, []byte("ok\n"))
+}
+
+// ready says whether requests may be sent here. A follower that forwards is ready.
+func (h health) ready(x *exchange) error {
+	switch err := h.node.Ready(); {
+	case errors.Is(err, cluster.ErrShuttingDown):
+		return problem.New(wire.CodeShuttingDown, err.Error())
+	case err != nil:
+		return problem.New(wire.CodeNotReady, err.Error())
+	}
+	return x.send(http.StatusOK, contentTypeText, []byte("ok\n"))
 }
 
 // scrape answers with the metrics, once all are there.
-func (x *exchange) scrape() {
+func (h health) scrape(x *exchange) error {
 	page := &page{header: x.w.Header(), status: http.StatusOK}
-	x.h.scrape.ServeHTTP(page, x.r)
-	x.answer(page.status, page.header.Get("Content-Type"), page.Bytes())
+	h.metrics.ServeHTTP(page, x.r)
+	return x.send(page.status, page.header.Get("Content-Type"), page.Bytes())
 }
 
 // page is an answer in memory.

@@ -143,10 +143,9 @@ func TestTheDocumentIsServed(t *testing.T) {
 	if !json.Valid(got.raw) {
 		t.Error("it is not JSON")
 	}
-	for _, o := range operations() { // each is found where the document says that it is
+	for _, o := range descriptions() { // each is found where the document says that it is
 		path := strings.NewReplacer("{name}", "a/b", "{key}", "a/b").Replace(o.path)
-		x := &exchange{h: a.handler, w: recorder{ResponseWriter: httptest.NewRecorder()}, r: httptest.NewRequest(o.method, path, nil), path: path}
-		if !a.handler.find(x) || x.route.template != o.path {
+		if r, _, err := a.handler.router.find(httptest.NewRequest(o.method, path, nil), http.Header{}, &a.handler.limits); err != nil || r.path != o.path {
 			t.Errorf("%s %s is not found", o.method, path)
 		}
 	}

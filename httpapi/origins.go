@@ -7,43 +7,52 @@ import (
 	"strings"
 
 	"fencepost/fsm"
+	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
 )
 
-// fromOwnPage refuses what a web page of another site has a browser send. A page can also come
+// origins decides which web pages may ask.
+type origins struct {
+	node    Node
+	browser *http.CrossOriginProtection
+	guarded bool   // by permissions
+	address string // of this node
+}
+
+// check refuses what a web page of another site has a browser send. A page can also come
 // from a name that its owner has pointed at this node. That looks like any other client, so
 // where neither permissions nor TLS prevent it, requests must name this node's own address, an IP
 // address, or a name without a dot, which nobody else can own.
 //
 // Our own page reads at the other members, too, when its node fails. It can't change anything there.
-func (x *exchange) fromOwnPage() bool {
-	foreign := x.h.origins.Check(x.r) != nil || x.r.Header.Get("Sec-Fetch-Site") == "cross-site" && !x.followsLink()
-	if member := x.reads() && x.allowMember(); foreign && !member {
-		return x.refuse(wire.CodeForbidden, "a web page of another site can't do this")
+func (o *origins) check(x *exchange) error {
+	foreign := o.browser.Check(x.r) != nil || x.r.Header.Get("Sec-Fetch-Site") == "cross-site" && !followsLink(x)
+	if member := x.reads() && o.allowMember(x); foreign && !member {
+		return problem.New(wire.CodeForbidden, "a web page of another site can't do this")
 	}
-	if x.h.access != nil || x.r.TLS != nil || x.h.address == "" {
-		return true
+	if o.guarded || x.r.TLS != nil || o.address == "" {
+		return nil
 	}
 	host := x.r.Host
 	if h, _, err := net.SplitHostPort(host); err == nil {
 		host = h
 	}
-	own, _, _ := net.SplitHostPort(x.h.address)
+	own, _, _ := net.SplitHostPort(o.address)
 	if host == own || !strings.Contains(host, ".") || net.ParseIP(host) != nil {
-		return true
+		return nil
 	}
-	return x.refuse(wire.CodeForbidden, "use this node's address, and not "+host+", or set up permissions")
+	return problem.New(wire.CodeForbidden, "use this node's address, and not "+host+", or set up permissions")
 }
 
 // followsLink says that a person follows a link to the web page, which is the same for everybody.
-func (x *exchange) followsLink() bool {
-	return (x.route.template == "/" || strings.HasPrefix(x.route.template, "/ui")) && x.r.Header.Get("Sec-Fetch-Mode") == "navigate" && x.r.Header.Get("Sec-Fetch-Dest") == "document"
+func followsLink(x *exchange) bool {
+	return (x.route.path == "/" || strings.HasPrefix(x.route.path, "/ui")) && x.r.Header.Get("Sec-Fetch-Mode") == "navigate" && x.r.Header.Get("Sec-Fetch-Dest") == "document"
 }
 
 // allowMember has the browser give the answer to the web page that asks, if it is another member's.
-func (x *exchange) allowMember() bool {
+func (o *origins) allowMember(x *exchange) bool {
 	origin := x.r.Header.Get("Origin")
-	if origin == "" || !slices.Contains(x.memberOrigins(), strings.ToLower(origin)) {
+	if origin == "" || !slices.Contains(o.ofMembers(x.r), strings.ToLower(origin)) {
 		return false
 	}
 	h := x.w.Header()
@@ -54,8 +63,8 @@ func (x *exchange) allowMember() bool {
 }
 
 // preflight answers a browser that asks whether the web page of another member may send its token.
-func (x *exchange) preflight() bool {
-	if x.r.Method != http.MethodOptions || x.r.Header.Get("Access-Control-Request-Method") != http.MethodGet || !x.allowMember() {
+func (o *origins) preflight(x *exchange) bool {
+	if x.r.Method != http.MethodOptions || x.r.Header.Get("Access-Control-Request-Method") != http.MethodGet || !o.allowMember(x) {
 		return false
 	}
 	x.w.Header()["Access-Control-Allow-Headers"] = []string{"Authorization"}
@@ -63,13 +72,13 @@ func (x *exchange) preflight() bool {
 	return true
 }
 
-// memberOrigins are where the web pages of all members come from, as browsers write it.
-func (x *exchange) memberOrigins() (origins []string) {
+// ofMembers are where the web pages of all members come from, as browsers write it.
+func (o *origins) ofMembers(r *http.Request) (origins []string) {
 	scheme, port := "http://", ":80"
-	if x.r.TLS != nil { // then all nodes use it
+	if r.TLS != nil { // then all nodes use it
 		scheme, port = "https://", ":443"
 	}
-	_, _ = x.h.node.Read(x.r.Context(), true, func(s *fsm.State) { // fails if this node was removed: then nobody is a member
+	_, _ = o.node.Read(r.Context(), true, func(s *fsm.State) { // fails if this node was removed: then nobody is a member
 		origins = nil
 		for _, n := range s.Nodes() {
 			address := strings.ToLower(n.HttpAddr)

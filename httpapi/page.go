@@ -3,34 +3,36 @@ package httpapi
 import (
 	"net/http"
 
+	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/ui"
 	"fencepost/httpapi/wire"
 )
 
+// pages has the handlers of the web page.
+type pages struct{ origins *origins }
+
 // home sends people who type the node's address to the web page. All of the page's URLs are
 // relative, since a proxy may serve it under a sub-path.
-func (x *exchange) home() {
+func (pages) home(x *exchange) error {
 	x.w.Header()["Location"] = []string{"ui/"}
 	x.w.WriteHeader(http.StatusTemporaryRedirect)
+	return nil
 }
 
-// webPage answers GET /ui/.
-func (x *exchange) webPage() {
+func (p pages) index(x *exchange) error {
 	h := x.w.Header()
-	h["Content-Security-Policy"] = []string{ui.Policy(x.memberOrigins())}
+	h["Content-Security-Policy"] = []string{ui.Policy(p.origins.ofMembers(x.r))}
 	h["Referrer-Policy"] = []string{"no-referrer"}
 	h["Cross-Origin-Opener-Policy"] = []string{"same-origin"}
-	x.webFile(ui.Index)
+	return webFile(x, ui.Index)
 }
 
-// webPagePart answers GET /ui/static/{file}.
-func (x *exchange) webPagePart() { x.webFile("static/" + x.name) }
+func (pages) part(x *exchange) error { return webFile(x, "static/"+x.name) }
 
-func (x *exchange) webFile(name string) {
+func webFile(x *exchange, name string) error {
 	content, mediaType := ui.File(name)
 	if mediaType == "" {
-		x.refuse(wire.CodeNotFound, "the web page has no such file")
-		return
+		return problem.New(wire.CodeNotFound, "the web page has no such file")
 	}
-	x.answer(http.StatusOK, mediaType, content)
+	return x.send(http.StatusOK, mediaType, content)
 }

@@ -16,6 +16,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/access"
+	"fencepost/httpapi/internal/service"
 )
 
 // newGuardedAPI is an API with permissions. The token of each principal is its name, twice.
@@ -60,7 +61,7 @@ func newGuardedHandler(t testing.TB, log hclog.Logger) (*memory, *Handler) {
 
 // signed is the proof that a node sends this request in somebody's name.
 func (a *api) signed(method, target, body, principal string) string {
-	return "Fencepost-Node " + a.handler.access.Policy().Sign(access.Request{Method: method, Host: "example.com", Target: target, Principal: principal}, []byte(body))
+	return "Fencepost-Node " + a.handler.auth.access.Policy().Sign(access.Request{Method: method, Host: "example.com", Target: target, Principal: principal}, []byte(body))
 }
 
 func bearer(name string) string { return "Bearer " + name + name }
@@ -268,7 +269,7 @@ func TestAuditLog(t *testing.T) {
 // under a name that they have pointed at this node.
 func TestOtherSitesPagesAreRefused(t *testing.T) {
 	a := newAPI(t)
-	a.handler.address = "n1.internal:7001"
+	a.handler.auth.address, a.handler.origins.address = "n1.internal:7001", "n1.internal:7001"
 	for _, tt := range []struct {
 		method, target string
 		headers        []string
@@ -345,12 +346,12 @@ func TestPagesOfMembersMayRead(t *testing.T) {
 // What a node has signed for another one is of no use here.
 func TestProofsAreForOneNode(t *testing.T) {
 	a := newGuardedAPI(t, nil)
-	a.handler.address = "live:7001"
+	a.handler.auth.address, a.handler.origins.address = "live:7001", "live:7001"
 	for host, want := range map[string]int{"live:7001": 200, "dead:7001": 401} {
 		const target = "/v1/leases/jobs/a/acquire"
 		body := `{"holder":"x"}`
 		r := httptest.NewRequest("POST", "http://"+host+target, strings.NewReader(body))
-		r.Header.Set("Authorization", "Fencepost-Node "+a.handler.access.Policy().Sign(access.Request{Method: "POST", Host: host, Target: target, Principal: "worker"}, []byte(body)))
+		r.Header.Set("Authorization", "Fencepost-Node "+a.handler.auth.access.Policy().Sign(access.Request{Method: "POST", Host: host, Target: target, Principal: "worker"}, []byte(body)))
 		r.Header.Set("Fencepost-Principal", "worker")
 		w := httptest.NewRecorder()
 		if a.handler.ServeHTTP(w, r); w.Code != want {
@@ -362,11 +363,11 @@ func TestProofsAreForOneNode(t *testing.T) {
 // A watch ends when its token is replaced.
 func TestAWatchEndsWithItsToken(t *testing.T) {
 	a := newGuardedAPI(t, nil)
-	x := &exchange{h: a.handler, caller: "watcher", bearer: "watcherwatcher", query: query{prefix: "jobs/"}}
-	if !x.watches() {
+	c := &service.Caller{Guard: a.handler.guard, Principal: "watcher", Bearer: "watcherwatcher"}
+	if !c.StillWatches("jobs/") {
 		t.Error("a watch has ended")
 	}
-	if x.bearer = "replaced"; x.watches() {
+	if c.Bearer = "replaced"; c.StillWatches("jobs/") {
 		t.Error("a watch outlives its token")
 	}
 }

@@ -81,7 +81,8 @@ func TestNamesThatAreNotInNFCAreLogged(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
 	a := newAPI(t)
-	a.handler.log = hclog.New(&hclog.LoggerOptions{Output: &log})
+	a.handler = New(a.node, Options{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
+	defer a.handler.Close()
 	for _, c := range []struct {
 		name string
 		want int

@@ -6,6 +6,10 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"fencepost/httpapi/internal/document"
+	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/internal/service"
+	"fencepost/httpapi/internal/terraform"
 	"fencepost/httpapi/wire"
 )
 
@@ -28,12 +32,11 @@ type query struct {
 	back  int
 }
 
-// parseQuery takes the parameters that the route knows, each at most once.
-func (x *exchange) parseQuery() bool {
-	x.query.limit, x.query.ttlMS, x.query.watch.follow = x.h.limits.DefaultItems, milliseconds(lockTTL), true
-	raw := x.r.URL.RawQuery
+// parse takes the parameters that a route knows, each at most once.
+func (q *query) parse(raw, known string, l *Limits) error {
+	q.limit, q.ttlMS, q.watch.follow = l.DefaultItems, document.Milliseconds(terraform.LockTTL), true
 	if raw == "" {
-		return true
+		return nil
 	}
 	seen := make(map[string]bool, 4)
 	for part := range strings.SplitSeq(raw, "&") {
@@ -43,71 +46,82 @@ func (x *exchange) parseQuery() bool {
 		rawName, rawValue, _ := strings.Cut(part, "=")
 		name, err := url.QueryUnescape(rawName)
 		if err != nil || !utf8.ValidString(name) {
-			return x.invalid("query", "has a parameter whose name is not percent-encoded UTF-8")
+			return problem.Invalid("query", "has a parameter whose name is not percent-encoded UTF-8")
 		}
-		if !strings.Contains(x.route.query, " "+name+" ") || name == "" {
-			return x.invalid(name, "is not a parameter of this call")
+		if !strings.Contains(known, " "+name+" ") || name == "" {
+			return problem.Invalid(name, "is not a parameter of this call")
 		}
 		value, err := url.QueryUnescape(rawValue)
 		if err != nil || !utf8.ValidString(value) {
-			return x.invalid(name, "must be percent-encoded UTF-8")
+			return problem.Invalid(name, "must be percent-encoded UTF-8")
 		}
 		if seen[name] && name != "kind" {
-			return x.invalid(name, "must be given once")
+			return problem.Invalid(name, "must be given once")
 		}
 		seen[name] = true
-		if !x.setParameter(name, value) {
-			return false
+		if err := q.set(name, value, l); err != nil {
+			return err
 		}
 	}
-	return true
+	return nil
 }
 
-func (x *exchange) setFlag(name, value string, flag *bool) bool {
-	*flag = value == "true"
-	return *flag || value == "false" || x.invalid(name, `must be "true" or "false"`)
-}
-
-func (x *exchange) setParameter(name, value string) bool {
+func (q *query) set(name, value string, l *Limits) error {
+	const index = "must be a whole number from 0 to 2^53-1"
+	must := func(ok bool, detail string) error {
+		if ok {
+			return nil
+		}
+		return problem.Invalid(name, detail)
+	}
+	n, isNumber := document.WholeNumber(value)
 	switch name {
 	case "consistency":
-		if value != "stale" && value != "linearizable" {
-			return x.invalid(name, `must be "stale" or "linearizable"`)
-		}
-		x.query.stale = value == "stale"
-	case "prefix", "after":
-		if len(value) > x.h.limits.NameBytes {
-			return x.invalid(name, "must not be longer than a name")
-		}
-		if name == "prefix" {
-			x.query.prefix = value
-		} else {
-			x.query.after = value
-		}
+		q.stale = value == "stale"
+		return must(q.stale || value == "linearizable", `must be "stale" or "linearizable"`)
+	case "prefix":
+		q.prefix = value
+		return must(len(value) <= l.NameBytes, "must not be longer than a name")
+	case "after":
+		q.after = value
+		return must(len(value) <= l.NameBytes, "must not be longer than a name")
 	case "limit":
-		n, ok := wholeNumber(value)
-		if !ok || n < 1 || n > uint64(x.h.limits.PageItems) {
-			return x.invalid(name, "must be a whole number from 1 to "+strconv.Itoa(x.h.limits.PageItems))
-		}
-		x.query.limit = int(n)
-	case "force":
-		return x.setFlag(name, value, &x.query.force)
-	case "values":
-		return x.setFlag(name, value, &x.query.values)
-	case wire.FieldConfirmJump:
-		return x.setFlag(name, value, &x.query.confirmJump)
+		q.limit = int(n)
+		return must(isNumber && n >= 1 && n <= uint64(l.PageItems), "must be a whole number from 1 to "+strconv.Itoa(l.PageItems))
 	case "above":
-		n, ok := wholeNumber(value)
-		if !ok {
-			return x.invalid(name, "must be a whole number from 0 to 2^53-1")
-		}
-		x.query.above = n
-	case "ttl", "ID", "back":
-		return x.setTerraformParameter(name, value)
+		q.above = n
+		return must(isNumber, index)
+	case "from":
+		q.watch.from = max(n, 1) // there is no entry 0
+		return must(isNumber, index)
 	case "kind":
-		return x.setWatchParameter(name, strings.ReplaceAll(value, ", ", ","))
-	case "from", "renewals", "follow":
-		return x.setWatchParameter(name, value)
+		for part := range strings.SplitSeq(strings.ReplaceAll(value, ", ", ","), ",") {
+			kind, ok := eventKindsOf(part)
+			if q.watch.kinds |= kind; !ok {
+				return problem.Invalid(name, `must be "lease", "kv" or "refused"`)
+			}
+		}
+		return nil
+	case "ttl":
+		ttl, err := wire.ParseDuration(value)
+		q.ttlMS = document.Milliseconds(ttl)
+		return must(err == nil && q.ttlMS >= l.MinTTLMS && q.ttlMS <= l.MaxTTLMS, "must be a duration up to 24h, such as 90m")
+	case "ID":
+		q.lock = value
+		return nil
+	case "back":
+		q.back = int(n)
+		return must(isNumber && n < terraform.StateRuns, "must be a whole number from 0 to "+strconv.Itoa(terraform.StateRuns-1))
 	}
-	return true
+	flags := map[string]*bool{"force": &q.force, "values": &q.values, wire.FieldConfirmJump: &q.confirmJump, "renewals": &q.watch.renewals, "follow": &q.watch.follow}
+	if flag := flags[name]; flag != nil {
+		*flag = value == "true"
+		return must(*flag || value == "false", `must be "true" or "false"`)
+	}
+	return must(false, "is not a parameter of this call")
+}
+
+// list is what a list asks for.
+func (q *query) list(a service.Attempt) service.List {
+	return service.List{Attempt: a, Prefix: q.prefix, After: q.after, Limit: q.limit, Stale: q.stale}
 }

@@ -33,14 +33,14 @@ func TestReferenceOfTheAPI(t *testing.T) {
 	p.Text("The examples use `URL=http://127.0.0.1:7001`. Replace token 41 with the one that your acquire returned.")
 	p.errorCodes()
 	var tags []string
-	for _, o := range operations() {
+	for _, o := range descriptions() {
 		if !slices.Contains(tags, o.tag) {
 			tags = append(tags, o.tag)
 		}
 	}
 	for _, tag := range tags {
 		p.Text("## " + tag)
-		for _, o := range operations() {
+		for _, o := range descriptions() {
 			if o.tag == tag {
 				p.call(o)
 			}
@@ -61,14 +61,14 @@ func (p apiPage) index() {
 		p.t.Fatal(err)
 	}
 	needs := regexp.MustCompile(`need: (?:\w+\(access\.)?(\w+)`).FindAllStringSubmatch(string(source), -1)
-	if len(needs) != len(operations()) {
-		p.t.Fatalf("operations.go has %d permissions for %d calls", len(needs), len(operations()))
+	if len(needs) != len(descriptions()) {
+		p.t.Fatalf("operations.go has %d permissions for %d calls", len(needs), len(descriptions()))
 	}
 	words := strings.NewReplacer("everybody", "none", "known", "any principal", "each", "checked for each name", "releasing", "acquire, or admin", "nodes", "a node, or admin")
 	punctuation := regexp.MustCompile(`[^a-z0-9-]`)
 	seen := map[string]int{}
 	p.Table("call", "purpose", "[permission](../operations/security.md)")
-	for i, o := range operations() {
+	for i, o := range descriptions() {
 		anchor := punctuation.ReplaceAllString(strings.ToLower(o.method+"-"+o.path), "")
 		if seen[anchor]++; seen[anchor] > 1 {
 			anchor += "-" + strconv.Itoa(seen[anchor]-1)
@@ -109,7 +109,7 @@ func (p apiPage) constantTable(column, prefix string) {
 	}
 }
 
-func (p apiPage) call(o operation) {
+func (p apiPage) call(o described) {
 	p.Text("### `" + o.method + " " + o.path + "`")
 	p.Text(strings.TrimSpace(strings.Replace(o.summary+". ", "?.", "?", 1) + o.description))
 	p.Code("console", exampleOf(o).transcript())

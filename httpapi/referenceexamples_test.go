@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/wire"
 )
 
@@ -17,13 +18,13 @@ type callExample struct {
 }
 
 const (
-	exampleToken = 41 // as in the documents of operations()
+	exampleToken = 41 // as in the documents of descriptions()
 	exampleState = `{"version":4,"serial":1}`
 	exampleFile  = "@backup.fp"
 )
 
-// exampleOf completes the documents in operations() with a path and headers.
-func exampleOf(o operation) callExample {
+// exampleOf completes the documents in descriptions() with a path and headers.
+func exampleOf(o described) callExample {
 	name := map[string]string{"Leases": "jobs/nightly", "Terraform": "network", "Cluster": "n3"}[o.tag]
 	e := callExample{
 		method: o.method, body: exampleJSON(o.request), response: exampleJSON(o.answer),
@@ -54,16 +55,16 @@ func exampleOf(o operation) callExample {
 	return e
 }
 
-func operationByID(id string) operation {
-	all := operations()
-	return all[slices.IndexFunc(all, func(o operation) bool { return o.id == id })]
+func operationByID(id string) described {
+	all := descriptions()
+	return all[slices.IndexFunc(all, func(o described) bool { return o.id == id })]
 }
 
-func exampleJSON(document any) string {
-	if _, mediaType := document.(string); mediaType || document == nil {
+func exampleJSON(example any) string {
+	if _, mediaType := example.(string); mediaType || example == nil {
 		return ""
 	}
-	return strings.TrimSpace(string(new(encoder).document(nil, document)))
+	return strings.TrimSpace(string(new(document.Encoder).Append(nil, example)))
 }
 
 func (e callExample) transcript() string {
@@ -87,7 +88,7 @@ func (e callExample) transcript() string {
 func TestReferenceExamplesSucceed(t *testing.T) {
 	spec := loadSpec(t)
 	setup := []string{"acquire", "putKey", "lockState", "putState"}
-	for _, o := range operations() {
+	for _, o := range descriptions() {
 		t.Run(o.id, func(t *testing.T) {
 			a := newAPIOf(t, spec)
 			a.node.onRemove = func(string, bool) error { return nil }

@@ -11,6 +11,9 @@ import (
 
 	"fencepost/cluster"
 	"fencepost/fsm"
+	"fencepost/httpapi/internal/admission"
+	"fencepost/httpapi/internal/service"
+	"fencepost/httpapi/internal/terraform"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testdocs"
 )
@@ -46,13 +49,13 @@ func listRequestLimits(p *testdocs.Page, l Limits) {
 	p.Row("holder label", showBytes(l.HolderBytes), "")
 	p.Row("metadata of a holder", showBytes(l.MetadataBytes), "names and values together")
 	p.Row("value", showBytes(l.ValueBytes), "")
-	p.Row("stored Content-Type", showBytes(maxContentType), "")
+	p.Row("stored Content-Type", showBytes(service.MaxContentType), "")
 	p.Row("Idempotency-Key", showBytes(wire.MaxIdempotencyKey), "visible ASCII")
 	p.Row("JSON body", showBytes(l.DocumentBytes), showBytes(l.BatchBytes)+" for a transaction or a batch of renewals")
 	p.Row("operations in a transaction", showCount(l.TxnOps), "")
 	p.Row("renewals in a batch", showCount(l.BatchRenewals), "")
 	p.Row("items in a page", showCount(l.PageItems), "the default is "+showCount(l.DefaultItems)+"; a page ends early at "+showBytes(l.PageBytes)+" of values")
-	p.Row("Terraform state", showBytes(stateBytes), "the last "+showCount(stateRuns)+" can be read")
+	p.Row("Terraform state", showBytes(terraform.StateBytes), "the last "+showCount(terraform.StateRuns)+" can be read")
 	p.Row("token, version or index", showCount(uint64(wire.MaxNumber)), "exact in every JSON parser")
 }
 
@@ -64,7 +67,7 @@ func listQuotas(p *testdocs.Page, l Limits, c cluster.Config) {
 	p.Row("keys and values", showBytes(c.MaxDataBytes), "`--max-data-bytes`", "includes the records of deleted keys")
 	p.Row("memory", "from the cgroup", "`--memory-limit`", "see [sizing](../operations/performance.md#sizing)")
 	p.Row("remembered requests", showCount(c.MaxRequests), "`--max-requests`", "one principal gets half; "+showCount(c.ReservedRequests)+" more are reserved for requests that make room")
-	p.Row("waiters for one lease", showCount(c.MaxQueue), "`--max-queue`", "a read shows the first "+showCount(waitersShown))
+	p.Row("waiters for one lease", showCount(c.MaxQueue), "`--max-queue`", "a read shows the first "+showCount(service.WaitersShown))
 	p.Row("waiters in all", showCount(c.MaxWaiters), "`--max-waiters`", "")
 	p.Row("watches at a node", showCount(c.MaxWatchers), "`--max-watchers`", "")
 	p.Row("one client's watches and waits at a node", showCount(l.ClientOpen), "`--max-client-open`", "")
@@ -74,21 +77,21 @@ func listQuotas(p *testdocs.Page, l Limits, c cluster.Config) {
 	p.Table("what", "kept")
 	p.Row("an ended lease", showMS(fsm.KeepEndedMS))
 	p.Row("the outcome under your own Idempotency-Key", showMS(fsm.KeepRequestMS))
-	p.Row("the outcome under a key that a node made", "at least "+showTime(keyUsable)+" after the 504 that returns it")
+	p.Row("the outcome under a key that a node made", "at least "+showTime(service.KeyUsable)+" after the 504 that returns it")
 	p.Row("a disconnected waiter's place", showTime(c.WaiterGrace)+" (`--waiter-grace`)")
 	p.Row("events", "up to "+showCount(c.WatchHistory)+", and as many renewals (`--watch-history`)")
 }
 
 func listNodeLimits(p *testdocs.Page, c cluster.Config) {
 	p.Text("## Admission control\n\nA node works on this many requests at once, and on fewer with a single core. Others wait for " +
-		showTime(admissionBound) + " to " + showTime(2*admissionBound) + ", and then get `overloaded`. Waiting for a lease doesn't count.")
+		showTime(admission.WaitBound) + " to " + showTime(2*admission.WaitBound) + ", and then get `overloaded`. Waiting for a lease doesn't count.")
 	p.Table("requests", "at once")
-	p.Row("reads and writes of keys", showCount(keyPlaces))
-	p.Row("renewals", showCount(renewPlaces))
-	p.Row("releases and cancels", showCount(endPlaces))
-	p.Row("lists, metrics, bodies from "+showBytes(heavyBytes), showCount(heavyPlaces))
-	p.Row("large batches of renewals", showCount(batchPlaces))
-	p.Row("others", showCount(commonPlaces))
+	p.Row("reads and writes of keys", showCount(admission.KeyPlaces))
+	p.Row("renewals", showCount(admission.RenewPlaces))
+	p.Row("releases and cancels", showCount(admission.EndPlaces))
+	p.Row("lists, metrics, bodies from "+showBytes(admission.HeavyBytes), showCount(admission.HeavyPlaces))
+	p.Row("large batches of renewals", showCount(admission.BatchPlaces))
+	p.Row("others", showCount(admission.CommonPlaces))
 
 	p.Text("## Connections and buffers")
 	p.Table("what", "limit")
@@ -96,9 +99,9 @@ func listNodeLimits(p *testdocs.Page, c cluster.Config) {
 	p.Row("slowest request body", showBytes(leastBytesPerSecond)+" a second, with no pause of "+showTime(bodyPause))
 	p.Row("idle connection", showTime(idleBound))
 	p.Row("a watcher that reads nothing", showTime(watchWriteBound))
-	p.Row("in-flight bytes of large requests, and of large responses", showBytes(transferBytes)+" each")
+	p.Row("in-flight bytes of large requests, and of large responses", showBytes(admission.TransferBytes)+" each")
 	p.Row("in-flight bytes in Raft", showBytes(c.MaxInFlightBytes))
-	p.Row("concurrent uploads of backups", showCount(uploadsAtOnce))
+	p.Row("concurrent uploads of backups", showCount(admission.Uploads))
 }
 
 func showCount[T int | int64 | uint64](n T) string {

@@ -2,12 +2,31 @@ package httpapi
 
 import (
 	"net/http"
+	"net/url"
 	"strings"
+	"sync"
 
 	"github.com/gorilla/mux"
+	"github.com/prometheus/client_golang/prometheus"
 
+	"fencepost/httpapi/internal/forward"
+	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
 )
+
+// route is an operation, with its metrics.
+type route struct {
+	operation
+	seconds   *prometheus.HistogramVec
+	observers sync.Map // of prometheus.Observer, by method and status
+}
+
+// router finds the route of a request. It only calls Match of mux, whose ServeHTTP would clean paths
+// and redirect: names must stay as they came.
+type router struct {
+	mux      *mux.Router
+	unrouted *route
+}
 
 // place is a path, or all paths that begin with a prefix, with its calls.
 type place struct {
@@ -19,23 +38,25 @@ type place struct {
 // ServeHTTP makes a place something that the router can find; it is not called.
 func (p *place) ServeHTTP(http.ResponseWriter, *http.Request) {}
 
-// newRouter registers every path. Only call Match on the router: its ServeHTTP would clean paths
-// and redirect, and names must stay as they came.
-func newRouter(m *metrics) *mux.Router {
+// newRouter registers every path. It panics if an operation lacks a part, so that no node starts with it.
+func newRouter(m *metrics, all []operation) *router {
 	r, places := mux.NewRouter(), map[string]*place{}
-	for _, o := range operations() {
+	for _, o := range all {
+		if o.need == nil || o.class == 0 || o.run == nil || o.body == nil && o.method != http.MethodGet {
+			panic(o.method + " " + o.path + " needs a permission, an admission class, a handler and, unless it is a GET, a kind of body")
+		}
 		path, rest, named := strings.Cut(o.path, "{")
 		field, verb, _ := strings.Cut(rest, "}")
 		if places[path] == nil {
 			places[path] = &place{prefix: path, field: field, routes: map[string]*route{}}
 			r.MatcherFunc(func(r *http.Request, _ *mux.RouteMatch) bool { // Path and PathPrefix would run a regular expression
-				asked, _ := rawTarget(r)
+				asked, _ := forward.RawTarget(r)
 				return asked == path || named && strings.HasPrefix(asked, path)
 			}).Handler(places[path])
 		}
-		places[path].routes[o.method+verb] = m.route(o.path, o.query, o.need, o.run)
+		places[path].routes[o.method+verb] = &route{operation: o, seconds: m.seconds}
 	}
-	return r
+	return &router{r, &route{operation: operation{path: "none"}, seconds: m.seconds}}
 }
 
 // allowed is the Allow header of a place.
@@ -55,41 +76,43 @@ func (p *place) allowed() string {
 	return strings.Join(all, ", ")
 }
 
-// find sets the route and name of the request, or answers 404, 405 or 400.
-func (h *Handler) find(x *exchange) bool {
+// find returns the route of a request and the name in its path. With an error, the route may be unrouted.
+func (rt *router) find(r *http.Request, answer http.Header, l *Limits) (_ *route, name string, _ error) {
 	var match mux.RouteMatch
-	if !h.router.Match(x.r, &match) {
-		return x.refuse(wire.CodeNotFound, "no such path")
+	if !rt.mux.Match(r, &match) {
+		return rt.unrouted, "", problem.New(wire.CodeNotFound, "no such path")
 	}
 	p := match.Handler.(*place)
-	name := x.path[len(p.prefix):]
-	if p.prefix == terraformPath {
-		name = x.path[1:]
+	path, _ := forward.RawTarget(r)
+	if name = path[len(p.prefix):]; p.prefix == terraformPath {
+		name = path[1:]
 	}
-	call := x.r.Method
+	call := r.Method
 	switch {
 	case call == http.MethodHead:
 		call = http.MethodGet
 	case call == http.MethodPost && p.field != "" && p.routes[call] == nil:
-		var verb string
-		name, verb = splitVerb(name)
-		call += "/" + verb
+		// The last segment is the verb. So a lease may have any name, also that of a verb.
+		i := strings.LastIndexByte(name, '/')
+		name, call = name[:max(i, 0)], call+"/"+name[i+1:]
 	}
 	route, ok := p.routes[call]
 	switch {
-	case !ok && call != x.r.Method && x.r.Method == http.MethodPost:
-		return x.refuse(wire.CodeNotFound, "no such call: the last segment of a POST is the verb")
+	case !ok && call != r.Method && r.Method == http.MethodPost:
+		return rt.unrouted, "", problem.New(wire.CodeNotFound, "no such call: the last segment of a POST is the verb")
 	case !ok:
-		allow := p.allowed()
-		x.w.Header()["Allow"] = []string{allow}
-		return x.refuse(wire.CodeMethod, "allowed here: "+allow)
+		answer["Allow"] = []string{p.allowed()}
+		return rt.unrouted, "", problem.New(wire.CodeMethod, "allowed here: "+p.allowed())
+	case p.field == "":
+		return route, "", nil
 	}
-	x.route = route
-	if p.field != "" && !x.readName(p.field, name) {
-		return false
+	name, err := url.PathUnescape(name) // "/" and "%2F" mean the same; a plus sign is a plus sign
+	if err != nil {
+		return route, "", problem.Invalid(p.field, "must be percent-encoded UTF-8")
 	}
-	if p.prefix == terraformPath && len(x.name) > h.limits.NameBytes-len("/10.8") { // its keys are longer
-		return x.invalid(p.field, "is too long")
+	err = l.CheckName(p.field, name)
+	if err == nil && p.prefix == terraformPath && len(name) > l.NameBytes-len("/10.8") { // its keys are longer
+		err = problem.Invalid(p.field, "is too long")
 	}
-	return true
+	return route, name, err
 }

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"fencepost/httpapi/internal/admission"
+	"fencepost/httpapi/internal/connection"
 )
 
 const (
@@ -26,10 +29,10 @@ const (
 // the header, a body has to arrive at 1 KiB/s and without pauses of 15 s, and idle connections end
 // when there are too many. It serves paths as they come. The caller serves with it and shuts it down.
 func NewServer(h http.Handler) *http.Server {
-	all := newConnections(connectionLimit())
+	all := connection.NewPool(connection.SystemLimit())
 	s := &http.Server{
-		ConnState: all.changed, Handler: paced{h, all}, ReadHeaderTimeout: readHeaderBound, IdleTimeout: idleBound, MaxHeaderBytes: maxHeaderBytes,
-		ConnContext: withConnection,
+		ConnState: all.Changed, Handler: paced{h, all}, ReadHeaderTimeout: readHeaderBound, IdleTimeout: idleBound, MaxHeaderBytes: maxHeaderBytes,
+		ConnContext: connection.With,
 	}
 	if own, ok := h.(*Handler); ok {
 		s.ErrorLog = errorLog(own.log)
@@ -44,7 +47,7 @@ func errorLog(l hclog.Logger) *log.Logger {
 // paced gives each body a read deadline that moves with the bytes that came.
 type paced struct {
 	next http.Handler
-	all  *connections
+	all  *connection.Pool
 }
 
 func (p paced) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -55,8 +58,8 @@ func (p paced) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		own.Body = body
 		r = &own
 	}
-	if c, ok := r.Context().Value(connectionKey{}).(net.Conn); ok {
-		defer p.all.serving(c)()
+	if c := connection.Of(r.Context()); c != nil {
+		defer p.all.Serving(c)()
 	}
 	p.next.ServeHTTP(w, r)
 }
@@ -102,7 +105,7 @@ type yielding struct {
 }
 
 func (l *yielding) Accept() (net.Conn, error) {
-	if l.accepted++; l.accepted%stepItems == 0 {
+	if l.accepted++; l.accepted%admission.StepItems == 0 {
 		runtime.Gosched()
 	}
 	return l.Listener.Accept()

@@ -9,6 +9,7 @@ import (
 
 	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/internal/terraform"
 )
 
 // lock is the body of a LOCK or UNLOCK as Terraform 1.11 sends it.
@@ -81,7 +82,7 @@ func TestAnUploadRenewsTheLock(t *testing.T) {
 
 func TestEarlierStates(t *testing.T) {
 	a := newAPI(t)
-	for run := range stateRuns + 2 {
+	for run := range terraform.StateRuns + 2 {
 		id := fmt.Sprint("run", run)
 		a.do("LOCK", "/tf/net", lock(id, "alice@a")).is(200, "")
 		a.do("POST", "/tf/net?ID="+id, from(id+" at work")).is(200, "")
@@ -89,8 +90,8 @@ func TestEarlierStates(t *testing.T) {
 		a.do("POST", "/tf/net?ID="+id, from(id+" at work")).is(200, "") // the first upload once more, which comes late
 		a.do("UNLOCK", "/tf/net", lock(id, "alice@a")).is(200, "")
 	}
-	for back := range stateRuns {
-		want := fmt.Sprint("run", stateRuns+1-back)
+	for back := range terraform.StateRuns {
+		want := fmt.Sprint("run", terraform.StateRuns+1-back)
 		if got := a.state(fmt.Sprint("net?back=", back)); got != want {
 			t.Errorf("back=%d: got %s, want %s", back, got, want)
 		}
@@ -114,12 +115,12 @@ func TestAStateIsStoredWholeOrNotAtAll(t *testing.T) {
 		return a.do("POST", "/tf/net?ID="+text[:9], from(text))
 	}
 	state := func(run int) string {
-		return fmt.Sprintf("run%06d", run) + strings.Repeat("x", stateBytes-len(from("run000000")))
+		return fmt.Sprintf("run%06d", run) + strings.Repeat("x", terraform.StateBytes-len(from("run000000")))
 	}
-	for run := range stateRuns + 1 {
+	for run := range terraform.StateRuns + 1 {
 		save(state(run)).is(200, "")
 	}
-	before, writes := stateRuns, 0
+	before, writes := terraform.StateRuns, 0
 	for ; ; writes++ {
 		left := writes
 		a.node.onWrite = func(c *fsmpb.Write) (cluster.Reply[*fsmpb.Outcome], error) {
@@ -128,12 +129,12 @@ func TestAStateIsStoredWholeOrNotAtAll(t *testing.T) {
 			}
 			return a.node.Node.Write(t.Context(), time.Now(), c)
 		}
-		next := state(stateRuns + 1 + writes)
+		next := state(terraform.StateRuns + 1 + writes)
 		if save(next).status == 200 {
-			before = stateRuns + 1 + writes
+			before = terraform.StateRuns + 1 + writes
 			break
 		}
-		for _, back := range []int{0, stateRuns - 1} { // older ones have made room
+		for _, back := range []int{0, terraform.StateRuns - 1} { // older ones have made room
 			if got := a.state(fmt.Sprint("net?back=", back)); got != state(before-back) {
 				t.Fatalf("after %d writes, back=%d is %.9s", writes, back, got)
 			}
@@ -161,7 +162,7 @@ func TestAStateIsStoredWholeOrNotAtAll(t *testing.T) {
 func TestP16_KeysOfOthersAreNoState(t *testing.T) {
 	a := newAPI(t)
 	token := a.do("POST", "/v1/leases/other/acquire", `{"holder":"x"}`).is(200, "").number("token")
-	for i := range stateRuns - 1 {
+	for i := range terraform.StateRuns - 1 {
 		a.do("PUT", fmt.Sprint("/v1/kv/tf/net/", i), from("other"), "Fencing-Token", token10(token)).is(200, "")
 	}
 	a.do("DELETE", "/v1/kv/tf/net/0", "", "Fencing-Token", token10(token)).is(200, "")
@@ -187,7 +188,7 @@ func TestAStateWithoutRoomLeavesNothing(t *testing.T) {
 		}
 		return a.node.Node.Write(t.Context(), time.Now(), c)
 	}
-	a.do("POST", "/tf/net?ID=A", from(strings.Repeat("x", 4*partBytes))).is(429, "quota_reached")
+	a.do("POST", "/tf/net?ID=A", from(strings.Repeat("x", 4*terraform.PartBytes))).is(429, "quota_reached")
 	if left, _ := a.do("GET", "/v1/kv?prefix=tf/", "").is(200, "").body["keys"].([]any); len(left) != 0 || writes != 4 {
 		t.Errorf("%d keys are left after %d writes", len(left), writes)
 	}

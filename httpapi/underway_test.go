@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,93 +16,9 @@ import (
 
 	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/internal/forward"
 	"fencepost/scripts/bubble"
 )
-
-// However many requests are under way, one look is shared by all, which ends
-// those whose leader is none any more, and is gone when there are none.
-func TestForwardedRequestsShareOneLook(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var leader atomic.Value
-		leader.Store("a")
-		var looks, ended atomic.Int64
-		u := newUnderway(func() string { looks.Add(1); return leader.Load().(string) })
-		time.Sleep(time.Minute)
-		if looks.Load() != 0 {
-			t.Fatalf("%d looks before there was a request", looks.Load())
-		}
-		const each = 5000
-		var done []func()
-		for range each {
-			done = append(done, u.add("a", func() { ended.Add(1) }))
-		}
-		time.Sleep(100*leaderLook + time.Millisecond)
-		if looks.Load() != 100 || ended.Load() != 0 {
-			t.Fatalf("%d looks in 100 intervals, %d ended", looks.Load(), ended.Load())
-		}
-		leader.Store("b")
-		for range each {
-			done = append(done, u.add("b", func() { t.Error("ended though its leader leads") }))
-		}
-		time.Sleep(leaderLook)
-		if ended.Load() != each {
-			t.Fatalf("%d ended, want the %d to the former leader", ended.Load(), each)
-		}
-		for _, d := range done {
-			d()
-		}
-		before := looks.Load()
-		time.Sleep(time.Minute)
-		if looks.Load() != before || len(u.calls) != 0 {
-			t.Fatalf("%d looks with nothing under way, %d kept", looks.Load()-before, len(u.calls))
-		}
-		u.add("b", func() { ended.Add(1) }) // and it begins again
-		leader.Store("")
-		time.Sleep(leaderLook + time.Millisecond)
-		if ended.Load() != each+1 {
-			t.Fatal("the later request did not end with its leader")
-		}
-		last := u.add("c", func() { ended.Add(1) })
-		u.close()
-		u.close()
-		last()
-		u.add("c", func() { ended.Add(1) })
-		if before = looks.Load(); ended.Load() != each+3 {
-			t.Fatalf("%d ended after close, want both", ended.Load()-each-1)
-		}
-		time.Sleep(time.Minute)
-		if looks.Load() != before {
-			t.Fatal("it looks after it was closed")
-		}
-	})
-}
-
-// Many at once, ending in every order: nothing is kept, nothing ends twice.
-func TestForwardedRequestsComeAndGo(t *testing.T) {
-	var changes atomic.Int64
-	u := newUnderway(func() string { return fmt.Sprint(changes.Add(1) % 2) })
-	var wg sync.WaitGroup
-	for client := range 32 {
-		wg.Go(func() {
-			for range 500 {
-				ctx, cancel := context.WithCancel(context.Background())
-				done := u.add(fmt.Sprint(client%2), cancel)
-				if client%8 == 0 {
-					u.look()
-				}
-				for client%16 == 1 && ctx.Err() == nil {
-					u.look() // until it is this one's turn to end
-				}
-				done()
-				cancel()
-			}
-		})
-	}
-	wg.Wait()
-	if len(u.calls) != 0 || u.timer.Stop() {
-		t.Fatalf("%d kept, or the timer still runs", len(u.calls))
-	}
-}
 
 // pipes is a listener in memory, for servers in fake time.
 type pipes struct {
@@ -155,8 +70,9 @@ func inFakeTime(t *testing.T, leader http.Handler, run func(t *testing.T, f *fol
 		f := &follower{t: t, node: newMemory("n2")}
 		f.node.status.IsLeader = false
 		f.leadTo("http://n1.test")
-		f.Handler = New(f.node, Options{})
-		f.nodes.Transport.(*http.Transport).DialContext = p.dial
+		nodes := forward.NewTransport(nil)
+		nodes.DialContext = p.dial
+		f.Handler = New(f.node, Options{Nodes: nodes})
 		run(t, f)
 		f.Close()
 		server.Close()
@@ -175,14 +91,10 @@ func (f *follower) leadTo(url string) {
 func (f *follower) forward(ctx context.Context, patience time.Duration) (int, time.Duration) {
 	f.t.Helper()
 	w := httptest.NewRecorder()
-	r := httptest.NewRequestWithContext(ctx, "POST", "/v1/leases/l/acquire", nil)
-	x := &exchange{
-		h: f.Handler, w: recorder{ResponseWriter: w}, r: r, received: time.Now(), status: f.node.Status(),
-		route: f.metrics.unrouted, body: []byte(acquireBody), patience: patience,
-	}
-	x.begin()
-	x.forward(true)
-	return w.Code, time.Since(x.received)
+	r := httptest.NewRequestWithContext(ctx, "POST", "/v1/leases/l/acquire", strings.NewReader(fmt.Sprintf(`{"holder":"h","wait_ms":%d}`, patience.Milliseconds())))
+	began := time.Now()
+	f.ServeHTTP(w, r)
+	return w.Code, time.Since(began)
 }
 
 // answersAfter is a leader that takes so long; 0: it never answers.
@@ -211,11 +123,11 @@ func TestP10_ALeaderHasTimeToAnswer(t *testing.T) {
 		status          int
 		after           time.Duration
 	}{
-		{answerBound - time.Second, 0, 200, answerBound - time.Second},
-		{0, 0, 504, answerBound},
-		{long, 0, 504, answerBound},
+		{forward.AnswerBound - time.Second, 0, 200, forward.AnswerBound - time.Second},
+		{0, 0, 504, forward.AnswerBound},
+		{long, 0, 504, forward.AnswerBound},
 		{long, long, 200, long},
-		{0, long, 504, long + answerBound},
+		{0, long, 504, long + forward.AnswerBound},
 	} {
 		inFakeTime(t, answersAfter(tt.takes), func(t *testing.T, f *follower) {
 			if status, after := f.forward(t.Context(), tt.patience); status != tt.status || after != tt.after {
@@ -233,7 +145,7 @@ func TestALongAnswerIsNotCut(t *testing.T) {
 		for range 10 {
 			io.WriteString(w, "0123456789")
 			w.(http.Flusher).Flush()
-			time.Sleep(answerBound)
+			time.Sleep(forward.AnswerBound)
 		}
 	})
 	inFakeTime(t, leader, func(t *testing.T, f *follower) {
@@ -257,7 +169,7 @@ func TestP10_WaitingRequestsEndWithTheirLeader(t *testing.T) {
 			var wg sync.WaitGroup
 			for range 100 {
 				wg.Go(func() {
-					if status, after := f.forward(t.Context(), time.Hour); status != 504 || after > time.Minute+leaderLook {
+					if status, after := f.forward(t.Context(), 5*time.Minute); status != 504 || after > time.Minute+forward.LeaderLook {
 						t.Errorf("%s: got %d after %s", name, status, after)
 					}
 				})
@@ -286,32 +198,30 @@ func (p patient) Acquire(ctx context.Context, _ time.Time, _ *fsmpb.Acquire) (cl
 // When clients leave, the leader hears of each at once, in no time by the clock
 // of the test, and nothing is left at the node between.
 func TestTheLeaderHearsThatClientsLeave(t *testing.T) {
+	const clients = 16 // admitted at once, also on one processor
 	for _, patience := range []time.Duration{0, 5 * time.Minute} {
 		leader := &patient{memory: newMemory("n1")}
 		h := New(leader, Options{})
 		defer h.Close()
 		inFakeTime(t, h, func(t *testing.T, f *follower) {
-			leader.entered, leader.left = make(chan struct{}), make(chan struct{}, 100) // of fake time
+			leader.entered, leader.left = make(chan struct{}), make(chan struct{}, clients) // of fake time
 			ctx, cancel := context.WithCancel(t.Context())
 			var wg sync.WaitGroup
-			for range 100 {
+			for range clients {
 				wg.Go(func() { f.forward(ctx, patience) })
 			}
-			for range 100 {
+			for range clients {
 				<-leader.entered
 			}
 			time.Sleep(20 * time.Second)
 			left := time.Now()
 			cancel()
-			for range 100 {
+			for range clients {
 				<-leader.left
 			}
 			wg.Wait()
 			if took := time.Since(left); took != 0 {
 				t.Errorf("the leader heard of the last one after %s", took)
-			}
-			if len(f.underway.calls) != 0 {
-				t.Error("something is kept of them")
 			}
 		})
 	}

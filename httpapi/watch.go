@@ -3,15 +3,20 @@ package httpapi
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net"
+	"io"
 	"net/http"
 	"strings"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"fencepost/cluster"
 	"fencepost/cluster/feed"
 	"fencepost/fsm"
+	"fencepost/httpapi/internal/connection"
+	"fencepost/httpapi/internal/document"
+	"fencepost/httpapi/internal/forward"
+	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
 )
 
@@ -42,97 +47,69 @@ type watchQuery struct {
 	follow   bool // do not end with what there is now
 }
 
-// setWatchParameter takes one parameter that only watches have.
-func (x *exchange) setWatchParameter(name, value string) bool {
+// watches has the handler of /v1/watch.
+type watches struct {
+	node      Node
+	forwarder *forward.Forwarder
+	log       hclog.Logger
+}
+
+// watch answers by this node's own events wherever the leader is (P13). Only a node that gets no
+// events forwards it.
+func (ws watches) watch(x *exchange) error {
 	q := &x.query.watch
-	switch name {
-	case "kind":
-		for part := range strings.SplitSeq(value, ",") {
-			kind, ok := eventKindsOf(part)
-			if !ok {
-				return x.invalid(name, `must be "lease", "kv" or "refused"`)
-			}
-			q.kinds |= kind
+	if given := x.r.Header["Last-Event-Id"]; len(given) > 0 { // it goes first: a browser that resumes repeats the URL that it had
+		n, ok := document.WholeNumber(given[0])
+		if q.from = n + 1; !ok || len(given) > 1 || n == fsm.MaxToken {
+			return problem.Invalid(wire.HeaderLastEventID, "must be one index")
 		}
-	case "from":
-		n, ok := wholeNumber(value)
-		if !ok {
-			return x.invalid(name, "must be a whole number from 0 to 2^53-1")
+	}
+	if err := x.stay(); err != nil {
+		return err
+	}
+	elsewhere := x.forwarding()
+	elsewhere.Begin = func() io.Writer { beginWatch(x); return forwardedWatch{x} }
+	if done, err := ws.forwarder.IfCutOff(&x.w, elsewhere, !q.follow); done {
+		return err
+	}
+	if !q.follow {
+		if err := ws.forwarder.CatchUp(elsewhere); err != nil {
+			return err
 		}
-		q.from = max(n, 1) // there is no entry 0
-	case "renewals":
-		return x.setFlag(name, value, &q.renewals)
-	case "follow":
-		return x.setFlag(name, value, &q.follow)
+		x.status = elsewhere.Status
+		x.setIndex(x.status.Index)
 	}
-	return true
-}
-
-// readLastEventID lets Last-Event-ID go before "from": a browser that resumes
-// repeats the URL that it had at first.
-func (x *exchange) readLastEventID() bool {
-	given := x.r.Header["Last-Event-Id"]
-	if len(given) == 0 {
-		return true
-	}
-	n, ok := wholeNumber(given[0])
-	if !ok || len(given) > 1 || n == fsm.MaxToken {
-		return x.invalid(wire.HeaderLastEventID, "must be one index")
-	}
-	x.query.watch.from = n + 1
-	return true
-}
-
-func compactedDetail(oldest uint64) string {
-	return fmt.Sprintf("events before index %d are not kept any more: list again, and watch from that answer's Fencepost-Index + 1", oldest)
-}
-
-// watch answers GET /v1/watch, by this node's own events wherever the leader
-// is (P13). Only a node that gets no events forwards it.
-func (x *exchange) watch() {
-	if !x.readLastEventID() {
-		return
-	}
-	end, ok := x.stay()
-	if !ok {
-		return
-	}
-	defer end()
-	q := x.query.watch
-	if x.elsewhereIfCutOff(!q.follow) || !q.follow && !x.catchUp() {
-		return
-	}
-	w, err := x.h.node.Watch(q.from, q.renewals && (q.kinds == 0 || q.kinds&leaseEvents != 0))
+	w, err := ws.node.Watch(q.from, q.renewals && (q.kinds == 0 || q.kinds&leaseEvents != 0))
 	if err != nil {
-		x.failed(err, false)
-		return
+		return err
 	}
 	defer w.Close()
 	if q.from == 0 {
 		x.setIndex(w.Reached()) // what is read at this index misses nothing
 	}
-	if x.beginWatch(); x.r.Method == http.MethodHead {
-		return
+	if beginWatch(x); x.r.Method == http.MethodHead {
+		return nil
 	}
 	s := &stream{x: x, watcher: w, control: http.NewResponseController(&x.w)}
 	if err := s.run(x.r.Context()); err != nil {
-		x.h.log.Debug("a watch has ended", "request_id", x.id, "reached", w.Reached(), "error", err)
+		ws.log.Debug("a watch has ended", "request_id", x.id, "reached", w.Reached(), "error", err)
 		if _, told := errors.AsType[*feed.CompactedError](err); !q.follow && !told {
 			panic(http.ErrAbortHandler) // so that a part of the past does not look like all of it
 		}
 	}
+	return nil
 }
 
 // beginWatch writes the header of a stream of events.
-func (x *exchange) beginWatch() {
+func beginWatch(x *exchange) {
 	h := x.w.Header()
 	h["Content-Type"] = []string{wire.ContentTypeEvents}
 	h["X-Accel-Buffering"] = []string{"no"} // proxies that know it pass each event on at once
 	h["Connection"] = []string{"close"}     // its buffers are not those of an ordinary one
 	x.w.WriteHeader(http.StatusOK)
-	x.took = time.Since(x.received)
+	x.w.began = time.Now()
 	boundSendBuffer(x.r.Context())
-	x.leave()
+	x.ticket.Leave()
 	x.w.bound = watchWriteBound
 }
 
@@ -143,7 +120,7 @@ var errWatchRevoked = errors.New("the permission was taken away")
 type forwardedWatch struct{ x *exchange }
 
 func (f forwardedWatch) Write(b []byte) (int, error) {
-	if !f.x.watches() {
+	if !f.x.caller.StillWatches(f.x.query.prefix) {
 		return 0, errWatchRevoked
 	}
 	n, err := f.x.w.Write(b)
@@ -180,7 +157,7 @@ func (s *stream) run(ctx context.Context) error {
 		if err != nil {
 			return s.end(err)
 		}
-		if !s.x.watches() {
+		if !s.x.caller.StillWatches(s.x.query.prefix) {
 			return errWatchRevoked
 		}
 		for _, e := range entries {
@@ -261,26 +238,10 @@ func (s *stream) write() error {
 	return err
 }
 
-// connectionKey finds a request's connection in its context.
-type connectionKey struct{}
-
-func withConnection(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, connectionKey{}, c)
-}
-
-// connectionOf is a request's TCP connection, also under TLS; nil in tests that have none.
-func connectionOf(ctx context.Context) net.Conn {
-	c, _ := ctx.Value(connectionKey{}).(net.Conn)
-	if secure, ok := c.(interface{ NetConn() net.Conn }); ok {
-		return secure.NetConn()
-	}
-	return c
-}
-
 // boundSendBuffer keeps the kernel from buffering megabytes for a reader that
 // has stopped: it would be noticed late, and thousands would be costly.
 func boundSendBuffer(ctx context.Context) {
-	if c, ok := connectionOf(ctx).(interface{ SetWriteBuffer(bytes int) error }); ok {
+	if c, ok := connection.TCP(ctx).(interface{ SetWriteBuffer(bytes int) error }); ok {
 		_ = c.SetWriteBuffer(watchSendBuffer) // it works without
 	}
 }

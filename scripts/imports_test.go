@@ -27,16 +27,28 @@ var layers = map[string][]string{
 	"cluster/feed":      {"fsm"},
 	"cluster":           {"cluster", "fsm"},
 
-	"httpapi/wire": {},
-	"httpapi":      {"httpapi/wire", "cluster", "fsm"},
-	"client":       {"httpapi/wire"},
-	"guard":        {},
-	"cmd":          {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
-	"scripts":      {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
+	"httpapi/wire":                {},
+	"httpapi/access":              {"cluster/certs", "cluster/datadir", "fsm"},
+	"httpapi/internal/connection": {"cluster/certs", "cluster/datadir"},
+	"httpapi/internal/problem":    {"httpapi/wire", "cluster"},
+	"httpapi/internal/admission":  {"httpapi/internal/problem", "httpapi/wire", "cluster"},
+	"httpapi/internal/document":   {"httpapi/internal/admission", "httpapi/internal/problem", "httpapi/wire"},
+	"httpapi/internal/forward":    {"httpapi/internal/connection", "httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
+	"httpapi/internal/service":    {"httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
+	"httpapi/internal/terraform":  {"httpapi/internal/service", "httpapi/internal/document", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "fsm"},
+	"httpapi":                     {"httpapi", "cluster", "fsm"},
+
+	"client":  {"httpapi/wire"},
+	"guard":   {},
+	"cmd":     {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
+	"scripts": {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
 }
 
 // These run inside other people's programs, and bring no third party's code with them.
 var standardLibraryOnly = map[string]bool{"client": true, "guard": true}
+
+// These serve any way in.
+var withoutHTTP = map[string]bool{"httpapi/internal/service": true, "httpapi/internal/admission": true, "httpapi/internal/terraform": true}
 
 // Lower layers never import higher ones, and the product never imports the tools in scripts/.
 // Test files are free: they use the tools, and Go itself refuses a cycle.
@@ -88,6 +100,9 @@ func TestImportsPointOneWay(t *testing.T) {
 
 func mayImport(from, name, module string) bool {
 	ours, ok := strings.CutPrefix(name, module+"/")
+	if withoutHTTP[from] && strings.HasPrefix(name, "net/http") {
+		return false
+	}
 	if !ok {
 		first, _, _ := strings.Cut(name, "/")
 		return !standardLibraryOnly[from] || !strings.Contains(first, ".")

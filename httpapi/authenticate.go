@@ -1,0 +1,81 @@
+package httpapi
+
+import (
+	"cmp"
+	"io"
+	"net/http"
+	"strings"
+
+	"fencepost/httpapi/access"
+	"fencepost/httpapi/internal/forward"
+	"fencepost/httpapi/internal/service"
+	"fencepost/httpapi/wire"
+)
+
+// authenticator finds out who asks.
+type authenticator struct {
+	access  *access.Source // nil: nobody has to say
+	address string         // of this node
+}
+
+// identify fills in the caller. Headers that only nodes may set are ignored from everybody else.
+func (a authenticator) identify(r *http.Request, c *service.Caller) error {
+	if a.access == nil {
+		return nil
+	}
+	p := a.access.Policy()
+	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	switch {
+	case scheme == forward.SchemeOfNodes:
+		path, query := forward.RawTarget(r)
+		body, err := p.Verify(secret, access.Request{
+			Method: r.Method, Host: r.Host, Target: path + query, Principal: r.Header.Get(wire.HeaderPrincipal),
+		}, cmp.Or[io.ReadCloser](r.Body, http.NoBody))
+		if err != nil {
+			return c.Deny(err.Error())
+		}
+		if a.address != "" && r.Host != a.address && r.Header.Get(wire.HeaderPrincipal) != "" {
+			return c.Deny("the request was sent to another node")
+		}
+		if r.ContentLength != 0 {
+			r.Body = body
+		}
+		c.Node, c.Principal = true, r.Header.Get(wire.HeaderPrincipal)
+		return nil
+	case strings.EqualFold(scheme, "Bearer"), strings.EqualFold(scheme, "Basic"):
+		c.Bearer = strings.TrimSpace(secret)
+		if _, password, ok := r.BasicAuth(); ok { // all that some programs can send, such as Terraform
+			c.Bearer = password
+			if p.ByToken(password) == "" { // base64 carries a file's line end along
+				c.Bearer = strings.TrimSpace(password)
+			}
+		}
+		c.Principal = p.ByToken(c.Bearer)
+	case scheme == "" && r.TLS != nil && len(r.TLS.PeerCertificates) > 0:
+		c.Principal = p.ByCertificate(r.TLS.PeerCertificates[0].Subject.CommonName)
+	}
+	for _, name := range [...]string{wire.HeaderForwarded, wire.HeaderRelay, wire.HeaderClaim, wire.HeaderUnclaim, wire.HeaderPrincipal} {
+		delete(r.Header, name)
+	}
+	if scheme != "" && c.Principal == "" {
+		return c.Deny("the token in the Authorization header is not valid")
+	}
+	return nil
+}
+
+// A permission is what a route asks of its caller, for the name in the path or the prefix in the
+// query. It is checked before the body is received; package service checks again.
+type permission func(c *service.Caller, name string) error
+
+func everybody(*service.Caller, string) error        { return nil }
+func known(c *service.Caller, _ string) error        { return c.Known() }
+func admin(c *service.Caller, _ string) error        { return c.Admin() }
+func nodes(c *service.Caller, _ string) error        { return c.NodeOrAdmin() }
+func releasing(c *service.Caller, name string) error { return c.MayRelease(name) }
+
+// each is for calls with many names, which are in the body.
+func each(c *service.Caller, _ string) error { return c.Known() }
+
+func may(a access.Action) permission {
+	return func(c *service.Caller, name string) error { return c.May(a, name) }
+}

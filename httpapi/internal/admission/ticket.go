@@ -1,0 +1,96 @@
+package admission
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/wire"
+)
+
+// A Ticket has all that one request takes of a Control, until End. One goroutine may use it.
+type Ticket struct {
+	Control *Control
+	Client  string   // a principal or, where nobody has authenticated, an address
+	Conn    net.Conn // closed if a large transfer is cut off; nil in tests that have none
+
+	places  *places     // where it was admitted,
+	place   *time.Timer // and what ends that; nil: it has no place
+	large   *transfer   // of its body or answer; nil: none that is large
+	stays   bool
+	uploads bool
+}
+
+// Enter waits for a place. It is called when the whole body is here, so that slow senders take
+// no places. urgency is only called for a renewal that has to wait: the lowest goes first.
+// turnedAway is called before a refusal is delayed, so that the body can be dropped.
+func (t *Ticket) Enter(ctx context.Context, class Class, bytes int, urgency func() uint64, turnedAway func()) error {
+	p := t.Control.placesFor(class, bytes)
+	if p == nil {
+		return nil
+	}
+	if !p.tryEnter() {
+		rank := uint64(0)
+		if p == t.Control.places[Batch] || p == t.Control.places[Renewal] {
+			rank = urgency()
+		}
+		if a := p.apply(t.Client, rank, bytes+waitingCost); a != nil {
+			if err := p.await(ctx, a, turnedAway); err != nil {
+				return err
+			}
+		}
+	}
+	t.places, t.place = p, time.AfterFunc(placeBound, p.leave)
+	return nil
+}
+
+// Leave gives the place back, if the request still has one.
+func (t *Ticket) Leave() {
+	if t.place != nil && t.place.Stop() {
+		t.places.leave()
+	}
+	t.place = nil
+}
+
+// LeaveSoon is for a forwarded request that may come to wait for a lease.
+func (t *Ticket) LeaveSoon() {
+	if t.place != nil && t.place.Stop() {
+		t.place.Reset(forwardedWait)
+	}
+}
+
+// Pause holds up a refusal while others wait for a place. Thousands of clients that are refused
+// at once, because there is no leader, are back at once, and an election wants the processor.
+func (t *Ticket) Pause(ctx context.Context) {
+	if t.place == nil || !t.places.crowded() {
+		return
+	}
+	select {
+	case <-time.After(refusalPause):
+	case <-ctx.Done():
+	}
+}
+
+// Upload admits the upload of a backup.
+func (t *Ticket) Upload() error {
+	select {
+	case t.Control.uploads <- struct{}{}:
+		t.uploads = true
+		return nil
+	default:
+		return problem.New(wire.CodeTooManyRequests, "this node takes as many uploads as it may: wait until one of them has ended")
+	}
+}
+
+// End gives everything back.
+func (t *Ticket) End() {
+	t.Transferred()
+	t.Leave()
+	if t.stays {
+		t.Control.clients.remove(t.Client)
+	}
+	if t.uploads {
+		<-t.Control.uploads
+	}
+}

@@ -1,0 +1,162 @@
+// Package document reads the JSON documents of requests, strictly and with errors that name the
+// field, and writes those of answers.
+package document
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"reflect"
+	"strconv"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
+	"fencepost/httpapi/internal/admission"
+	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/wire"
+)
+
+// Decode reads the JSON document of a request into a struct of package wire. A field that the
+// document leaves out keeps the value that it has there, its default. The document must name
+// fields exactly, and each once; numbers must be whole, and only nullable fields may be null.
+func Decode(document []byte, into any, opts ...json.Options) error {
+	document = bytes.TrimPrefix(document, []byte(byteOrderMark))
+	opts = append(opts, json.RejectUnknownMembers(true))
+	if !hasNull(document) { // the library would replace the default by zero
+		err := json.Unmarshal(document, into, opts...)
+		if err == nil {
+			return nil
+		}
+		if value, ok := errors.AsType[*json.SemanticError](err); !ok || value.JSONKind != jsontext.KindNumber {
+			return notDecoded(document, err)
+		}
+	}
+	document, refused := normalize(document, nullable(into))
+	if err := json.Unmarshal(document, into, opts...); err != nil {
+		return notDecoded(document, err)
+	}
+	return refused
+}
+
+// DecodeOptional is Decode for a document that may be left out.
+func DecodeOptional(document []byte, into any) error {
+	if len(document) == 0 {
+		return nil
+	}
+	return Decode(document, into)
+}
+
+// DecodeTxn is Decode for a transaction, with its default, and with the options of BoundArrays.
+func DecodeTxn(document []byte, into *Txn, bounds json.Options) error {
+	if into.Guard = wire.GuardLatest; len(document) <= admission.SmallBytes { // it has no room for more operations than fit into memory
+		return Decode(document, into)
+	}
+	return Decode(document, into, bounds)
+}
+
+const byteOrderMark = "\ufeff"
+
+// BoundArrays limits the arrays of requests while they are decoded, so that a body that is not
+// too large does not take up many times its size.
+func BoundArrays(ops, renewals int, low admission.LowTurn) json.Options {
+	return json.WithUnmarshalers(json.JoinUnmarshalers(
+		atMost("ops", ops, func(int, *TxnOp) {}),
+		atMost("leases", renewals, func(i int, _ *renewal) { low.Item(i) }),
+	))
+}
+
+// atMost limits an array. Before an element is decoded, begin is called with it and its index.
+func atMost[T any](field string, limit int, begin func(i int, element *T)) *json.Unmarshalers {
+	return json.UnmarshalFromFunc(func(d *jsontext.Decoder, element *T) error {
+		_, i := d.StackIndex(d.StackDepth())
+		if i == int64(limit) {
+			return problem.Invalid(field, "must not have more than "+strconv.Itoa(limit)+" elements")
+		}
+		begin(int(i), element)
+		return errors.ErrUnsupported // the library goes on with the element
+	})
+}
+
+// notDecoded turns the library's error into one that names the field and says what it must be.
+func notDecoded(document []byte, err error) error {
+	var own *problem.Error
+	var syntax *jsontext.SyntacticError
+	var value *json.SemanticError
+	switch {
+	case errors.As(err, &own):
+		return own
+	case errors.As(err, &syntax):
+		field := fieldAt(syntax.JSONPointer)
+		if errors.Is(syntax.Err, jsontext.ErrDuplicateName) {
+			return problem.Invalid(field, "is given twice")
+		}
+		if bytes.IndexByte(document[:min(4, len(document))], 0) >= 0 {
+			return problem.Invalid("body", "must be UTF-8, but looks like UTF-16")
+		}
+		if !bytes.HasPrefix(bytes.TrimLeft(document, " \t\r\n"), []byte("{")) {
+			return problem.Invalid(field, "must be a JSON object")
+		}
+		return problem.Invalid(field, "is not JSON: "+syntax.Err.Error())
+	case !errors.As(err, &value):
+		return problem.Invalid("body", err.Error())
+	}
+	field := fieldAt(value.JSONPointer)
+	if errors.Is(value.Err, json.ErrUnknownName) {
+		return problem.Invalid(field, "is not a field of this request")
+	}
+	want := "a JSON object"
+	switch value.GoType.Kind() {
+	case reflect.Uint64, reflect.Uint32:
+		want = "a whole number"
+	case reflect.String:
+		want = "a string"
+	case reflect.Bool:
+		want = "true or false"
+	case reflect.Slice:
+		want = "an array"
+	}
+	is := value.JSONKind.String() // such as true
+	switch value.JSONKind {
+	case jsontext.KindNumber:
+		is = cmp.Or(string(value.JSONValue), "a number") // such as 0.5
+	case jsontext.KindString:
+		is = "a string"
+	case jsontext.KindBeginObject:
+		is = "an object"
+	case jsontext.KindBeginArray:
+		is = "an array"
+	}
+	return problem.Invalid(field, "must be "+want+", not "+is)
+}
+
+// fieldAt is a place in a document as people write it: leases[2].token.
+func fieldAt(p jsontext.Pointer) string {
+	field := ""
+	for part := range p.Tokens() {
+		if _, err := strconv.Atoi(part); err == nil {
+			field += "[" + part + "]"
+			continue
+		}
+		if field != "" {
+			field += "."
+		}
+		field += part
+	}
+	return cmp.Or(field, "body")
+}
+
+// WholeNumber reads digits without a sign or leading zeros, up to wire.MaxNumber.
+func WholeNumber(s string) (uint64, bool) {
+	if s == "" || len(s) > 16 || s[0] == '0' && len(s) > 1 {
+		return 0, false
+	}
+	var n uint64
+	for i := range len(s) {
+		if s[i] < '0' || s[i] > '9' {
+			return 0, false
+		}
+		n = n*10 + uint64(s[i]-'0')
+	}
+	return n, n <= wire.MaxNumber
+}

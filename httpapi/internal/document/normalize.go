@@ -1,0 +1,126 @@
+package document
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/wire"
+)
+
+// nullable lists the fields of a request in which null means "left out". * is any element or name.
+// A field that carries a condition or a guard is never listed: a variable that was not set must not
+// switch off a check. Those are guard, lease and if_version of a transaction, and cluster_id and
+// member of a join.
+func nullable(request any) []string {
+	switch request.(type) {
+	case *wire.AcquireRequest:
+		return []string{"ttl_ms", "wait_ms", "grace_ms", "slots", "take", "metadata", "metadata/*"}
+	case *Renew:
+		return []string{"ttl_ms"}
+	case *RenewMany:
+		return []string{"leases/*/ttl_ms"}
+	case *Cancel:
+		return []string{"ticket"}
+	case *Transfer:
+		return []string{"to"}
+	case *wire.JoinRequest:
+		return []string{"voter", "version", "understands"}
+	case *Txn: // where one of these is needed, leaving it out is refused
+		return []string{"token", "tokens", "ops/*/lease", "ops/*/value_base64", "ops/*/content_type", "ops/*/open", "ops/*/to", "ops/*/force"}
+	}
+	return nil
+}
+
+// hasNull says whether a document has a null, and not only that word in a string.
+func hasNull(document []byte) bool {
+	if !bytes.Contains(document, []byte("null")) {
+		return false
+	}
+	d := jsontext.NewDecoder(bytes.NewReader(document))
+	for {
+		if t, err := d.ReadToken(); err != nil || t.Kind() == jsontext.KindNull {
+			return err == nil
+		}
+	}
+}
+
+// normalize rewrites a document for strict decoding: it drops nullable fields that are null, and
+// writes whole numbers in plain digits. refused is about the first other null. A document that is
+// not JSON is returned as it is, for the decoder to say what is wrong.
+func normalize(document []byte, nullable []string) (normal []byte, refused error) {
+	var out bytes.Buffer
+	d, e := jsontext.NewDecoder(bytes.NewReader(document)), jsontext.NewEncoder(&out)
+	for {
+		t, err := d.ReadToken()
+		if err != nil {
+			return document, problem.Invalid("body", "is not JSON")
+		}
+		switch in, n := d.StackIndex(d.StackDepth()); {
+		case refused != nil && t.Kind() != jsontext.KindNumber: // only the first null is reported
+			err = e.WriteToken(t)
+		case t.Kind() == jsontext.KindString && in == jsontext.KindBeginObject && n%2 == 1: // a name
+			name := t.Clone()
+			if d.PeekKind() == jsontext.KindNull && isOneOf(d.StackPointer(), nullable) {
+				err = d.SkipValue()
+			} else {
+				err = e.WriteToken(name)
+			}
+		case t.Kind() == jsontext.KindNumber:
+			err = e.WriteValue(jsontext.Value(plainDigits(t.String())))
+		case t.Kind() == jsontext.KindNull:
+			refused = nullRefused(d.StackPointer())
+			fallthrough
+		default:
+			err = e.WriteToken(t)
+		}
+		if err != nil {
+			return document, problem.Invalid("body", "is not JSON")
+		}
+		if d.StackDepth() == 0 {
+			return append(out.Bytes(), document[d.InputOffset():]...), refused
+		}
+	}
+}
+
+func isOneOf(p jsontext.Pointer, patterns []string) bool {
+	parts := slices.Collect(p.Tokens())
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		return slices.EqualFunc(strings.Split(pattern, "/"), parts, func(want, got string) bool { return want == "*" || want == got })
+	})
+}
+
+func nullRefused(p jsontext.Pointer) error {
+	if isOneOf(p, []string{"guard", "lease", "ops/*/if_version", "cluster_id", "member"}) {
+		return problem.Invalid(fieldAt(p), "must not be null, which would switch off a check: give a value, or leave the field out")
+	}
+	return problem.Invalid(fieldAt(p), "must not be null")
+}
+
+// plainDigits turns the JSON numbers 10000.0 and 1e4 into 10000. It moves the decimal point in the
+// text, so nothing is rounded. A number that is negative, not whole or too large stays as it is.
+func plainDigits(number string) string {
+	const maxDigits = 20 // of a uint64
+	mantissa, exponent, scaled := strings.Cut(strings.ToLower(number), "e")
+	if !scaled {
+		exponent = "0"
+	}
+	shift, err := strconv.ParseInt(exponent, 10, 32)
+	if err != nil || number[0] == '-' {
+		return number
+	}
+	whole, fraction, _ := strings.Cut(mantissa, ".")
+	all := strings.TrimLeft(whole+fraction, "0")
+	digits := strings.TrimRight(all, "0")
+	switch zeros := shift + int64(len(all)-len(digits)-len(fraction)); {
+	case digits == "":
+		return "0"
+	case zeros >= 0 && int64(len(digits))+zeros <= maxDigits:
+		return digits + strings.Repeat("0", int(zeros))
+	}
+	return number
+}

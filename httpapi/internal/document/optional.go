@@ -1,0 +1,44 @@
+package document
+
+import "fencepost/httpapi/wire"
+
+// The types here decode requests in which a missing field differs from every value, zero included.
+// Each embeds its wire type and shadows those fields with pointers: nil is a missing field.
+
+type Renew struct {
+	wire.RenewRequest
+	TTLMS *uint64 `json:"ttl_ms"`
+}
+
+type RenewMany struct {
+	wire.RenewManyRequest
+	Leases []renewal `json:"leases"`
+}
+
+type renewal struct {
+	wire.Renewal
+	TTLMS *uint64 `json:"ttl_ms"`
+}
+
+type Cancel struct {
+	wire.CancelRequest
+	Ticket *uint64 `json:"ticket"`
+}
+
+type Transfer struct {
+	wire.TransferRequest
+	To *string `json:"to"`
+}
+
+type Txn struct {
+	wire.TxnRequest
+	Token *uint64 `json:"token"`
+	Lease *string `json:"lease"`
+	Ops   []TxnOp `json:"ops"`
+}
+
+type TxnOp struct {
+	wire.TxnOp
+	Lease *string `json:"lease"`
+	To    *string `json:"to"`
+}

@@ -1,0 +1,89 @@
+package forward
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"fencepost/cluster"
+	"fencepost/fsm"
+	"fencepost/httpapi/wire"
+)
+
+const (
+	// catchUpBound is how long a request waits for this node to catch up with the leader.
+	catchUpBound = 3 * time.Second
+	catchUpPoll  = 2 * time.Millisecond
+	// readIndexPath is a linearizable read that leaders of every version answer. Only its
+	// Fencepost-Index counts, so the lease need not exist.
+	readIndexPath = "/v1/leases/read-index"
+)
+
+// CatchUp waits until this node has applied everything that was acknowledged before the request
+// came in, and renews q.Status.
+func (f *Forwarder) CatchUp(q *Request) error {
+	ctx, cancel := context.WithTimeout(q.Context(), catchUpBound)
+	defer cancel()
+	index, err := f.readIndex(ctx, q)
+	poll := time.NewTicker(catchUpPoll)
+	defer poll.Stop()
+	for err == nil {
+		if q.Status = f.node.Status(); q.Status.Index >= index {
+			return nil
+		}
+		select {
+		case <-poll.C:
+		case <-ctx.Done():
+			err = cluster.ErrCatchingUp
+		}
+	}
+	return err
+}
+
+// readIndex returns the index of a linearizable read at the leader.
+func (f *Forwarder) readIndex(ctx context.Context, q *Request) (uint64, error) {
+	switch {
+	case q.Status.IsLeader:
+		info, err := f.node.Read(ctx, false, func(*fsm.State) {})
+		return info.Index, err
+	case q.Status.LeaderURL == "":
+		return 0, cluster.ErrNoLeader
+	}
+	next := f.detours.next(q.Status)
+	index, err := f.askIndex(ctx, q, next)
+	if err != nil && ctx.Err() == nil {
+		if other := f.otherHop(q, next); other.url != "" {
+			return f.askIndex(ctx, q, other)
+		}
+	}
+	return index, err
+}
+
+func (f *Forwarder) askIndex(ctx context.Context, q *Request, to hop) (uint64, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer f.underway.add(to.url, cancel)()
+	req, err := http.NewRequestWithContext(ctx, http.MethodHead, strings.TrimSuffix(to.url, "/")+readIndexPath, nil)
+	if err != nil {
+		return 0, err
+	}
+	to.mark(req.Header, q.Status.Name)
+	req.Header.Set(wire.HeaderRequestID, q.ID)
+	if f.access != nil {
+		SignNode(f.access, req) // as the node: the caller need not be allowed to read
+	}
+	resp, err := f.transport.RoundTrip(req)
+	if err != nil {
+		f.log.Debug("asking the leader for its index failed", "request_id", q.ID, "error", err)
+		return 0, cluster.ErrNoLeader
+	}
+	defer resp.Body.Close()
+	index, err := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
+	if err != nil || resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusNotFound {
+		f.log.Debug("asking the leader for its index failed", "request_id", q.ID, "status", resp.StatusCode)
+		return 0, cluster.ErrNoLeader
+	}
+	return index, nil
+}

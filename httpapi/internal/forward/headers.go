@@ -1,0 +1,128 @@
+package forward
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"maps"
+	"net/http"
+	"net/textproto"
+	"net/url"
+	"strings"
+
+	"fencepost/httpapi/access"
+	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/wire"
+)
+
+// SchemeOfNodes is how nodes authenticate with each other, in the Authorization header.
+const SchemeOfNodes = "Fencepost-Node"
+
+// SignNode proves to another node that one of its cluster sends this request, for itself.
+func SignNode(s *access.Source, r *http.Request) {
+	var body []byte
+	if r.GetBody != nil {
+		if b, err := r.GetBody(); err == nil {
+			body, _ = io.ReadAll(b) // of memory
+		}
+	}
+	r.Header.Set("Authorization", SchemeOfNodes+" "+s.Policy().Sign(access.Request{Method: r.Method, Host: r.URL.Host, Target: r.URL.RequestURI()}, body))
+}
+
+// RawTarget is the path and the query (with its question mark) of a request,
+// byte for byte as they came. What net/url makes of a path can differ from it
+// in bytes that need no escape, and a name must go out as it came in.
+func RawTarget(r *http.Request) (path, query string) {
+	target := r.RequestURI
+	if !strings.HasPrefix(target, "/") { // absolute form, as to a proxy
+		target = r.URL.EscapedPath()
+		if r.URL.RawQuery != "" || r.URL.ForceQuery {
+			target += "?" + r.URL.RawQuery
+		}
+	}
+	if i := strings.IndexByte(target, '?'); i >= 0 {
+		return target[:i], target[i:]
+	}
+	return target, ""
+}
+
+// outgoing is the request for the leader: the same bytes of path and query, the
+// same headers and body, and who forwards it.
+// upload is its body, if that is streamed.
+func (f *Forwarder) outgoing(ctx context.Context, q *Request, to hop, upload io.Reader) (*http.Request, error) {
+	leader, err := url.Parse(to.url)
+	if err != nil {
+		return nil, err
+	}
+	path, query := RawTarget(q.Request)
+	header := q.Header.Clone()
+	dropHopByHop(header)
+	header.Del("Expect") // the body is here
+	if !relays(q.Header) {
+		header.Del(wire.HeaderClaim)
+		header.Del(wire.HeaderUnclaim)
+	}
+	header.Del("Origin") // it was checked here, and would not fit there
+	header.Del("Sec-Fetch-Site")
+	to.mark(header, q.Status.Name)
+	header["X-Request-Id"] = []string{q.ID}
+	if q.Key != "" {
+		header[wire.HeaderIdempotencyKey] = []string{q.Key}
+	}
+	if _, ok := header["User-Agent"]; !ok {
+		header["User-Agent"] = nil // not Go's either
+	}
+	out := &http.Request{
+		Method: q.Method, Header: header, Host: leader.Host, Body: http.NoBody,
+		// An opaque URL is written as it is; any other would be escaped anew.
+		URL: &url.URL{Scheme: leader.Scheme, Host: leader.Host, Opaque: path + query},
+	}
+	if q.Streamed {
+		out.Body, out.ContentLength = io.NopCloser(upload), q.ContentLength
+	} else if len(q.Content) > 0 {
+		out.Body, out.ContentLength = io.NopCloser(bytes.NewReader(q.Content)), int64(len(q.Content))
+	}
+	if f.access != nil { // tell the other node who asks, and prove that a node says so
+		header[wire.HeaderPrincipal] = []string{q.Principal}
+		header["Authorization"] = []string{SchemeOfNodes + " " + f.access.Policy().Sign(access.Request{
+			Method: out.Method, Host: out.Host, Target: path + query, Principal: q.Principal,
+		}, q.Content)}
+	}
+	return out.WithContext(ctx), nil
+}
+
+// passHeader replaces the headers of this node's answer by those of the node that answered.
+func passHeader(own, answered http.Header) {
+	dropHopByHop(answered)
+	maps.DeleteFunc(own, func(name string, _ []string) bool { return !strings.HasPrefix(name, "Access-Control-") }) // of this node's client
+	maps.Copy(own, answered)
+}
+
+// ofConnection says whether a header speaks of one connection only, and is not passed on.
+func ofConnection(name string) bool {
+	switch name {
+	case "Connection", "Keep-Alive", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Connection", "Te", "Trailer",
+		"Transfer-Encoding", "Upgrade", "Http2-Settings", "Content-Length":
+		return true
+	}
+	return false
+}
+
+func dropHopByHop(h http.Header) {
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return ofConnection(name) })
+}
+
+// CheckConnection refuses a request whose Connection header names any other header. HTTP
+// has every node that forwards the request drop that one, and without its condition or
+// fence it would be another request.
+func CheckConnection(h http.Header) error {
+	for _, list := range h["Connection"] {
+		for name := range strings.SplitSeq(list, ",") {
+			name = textproto.CanonicalMIMEHeaderKey(strings.TrimSpace(name))
+			if len(h[name]) > 0 && !ofConnection(name) {
+				return problem.Invalid("Connection", "must not name "+name+": that header would be lost on the way to the leader")
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,30 @@
+package problem
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"fencepost/httpapi/wire"
+)
+
+func TestP10_OnlyAMutationIsUnknown(t *testing.T) {
+	err := fmt.Errorf("proposing: %w", context.DeadlineExceeded)
+	for mutation, want := range map[bool]wire.Code{true: wire.CodeOutcomeUnknown, false: wire.CodeOverloaded} {
+		p, ok := errors.AsType[*Error](Of(err, mutation))
+		if !ok || p.Code != want || Of(p, !mutation) != error(p) {
+			t.Errorf("mutation %v: got %v, want %s for good", mutation, p, want)
+		}
+	}
+	if other := errors.New("other"); Of(other, true) != other {
+		t.Error("an unforeseen error has got a code")
+	}
+}
+
+func TestInElement(t *testing.T) {
+	p, _ := errors.AsType[*Error](InElement("ops", 2, Invalid("key", "is required")))
+	if p.Field != "ops[2].key" || p.Detail != "ops[2].key is required" {
+		t.Errorf("got %+v", p)
+	}
+}

@@ -1,0 +1,214 @@
+package service
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"fencepost/cluster"
+	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/internal/document"
+	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/wire"
+)
+
+// nameOf is the API's name of a value of the log's enums: CODE_LEASE_HELD is "lease_held".
+func nameOf[E ~int32](names map[int32]string, value E, prefix string) string {
+	return strings.ToLower(strings.TrimPrefix(names[int32(value)], prefix))
+}
+
+// codeOf is the API's code for what an entry decided; "" for done.
+func codeOf(c fsmpb.Code) wire.Code {
+	if c == fsmpb.Code_CODE_OK {
+		return ""
+	}
+	code := wire.Code(nameOf(fsmpb.Code_name, c, "CODE_"))
+	if status, _ := code.HTTP(); status == 500 { // CODE_QUEUED is never answered
+		return wire.CodeInternal
+	}
+	return code
+}
+
+// ReasonOf is the API's name of a reason; "" for none.
+func ReasonOf(r fsmpb.Reason) string {
+	if r == fsmpb.Reason_REASON_NONE {
+		return ""
+	}
+	return nameOf(fsmpb.Reason_name, r, "REASON_")
+}
+
+// asked is what the wording of an outcome depends on.
+type asked struct {
+	caller *Caller
+	name   string // that the request is about; "": it is a transaction
+	key    Key
+}
+
+// verdict is nil if an entry did what was asked.
+func (a asked) verdict(reply cluster.Reply[*fsmpb.Outcome], err error) error {
+	if err != nil {
+		return err
+	}
+	if p := a.refusal(reply.Outcome, reply.Waited); p != nil {
+		return p
+	}
+	return nil
+}
+
+// Expired refuses a request whose key has expired.
+func (k Key) Expired() *problem.Error {
+	if k.made {
+		return problem.TooLateToAsk()
+	}
+	return &problem.Error{Code: wire.CodeKeyExpired, Detail: "this attempt changed nothing, and whether an earlier one did is not on record any more: look, and then ask with a new key"}
+}
+
+// refusal words an outcome; nil: it is a success.
+func (a asked) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {
+	code, ofTxn := codeOf(o.Code), a.name == ""
+	if code == "" {
+		return nil
+	}
+	if code == wire.CodeKeyExpired {
+		return a.key.Expired()
+	}
+	if o.Name != "" && !a.caller.knows(o.Name, a.name) {
+		o = discreet(o)
+	}
+	p := &problem.Error{Code: code, Reason: ReasonOf(o.Reason)}
+	switch code {
+	case wire.CodeForbidden:
+		p.Detail = "the token belongs to another principal"
+		a.caller.auditRefusal(p.Detail)
+	case wire.CodeInvalidRequest:
+		p.Field = o.Field
+		p.Detail = o.Field + " was refused by the state machine"
+		if o.Field == "guard" { // which depends on the lease, and so only the state knows
+			if !ofTxn {
+				p.Field = wire.HeaderFencingGuard
+			}
+			p.Detail = p.Field + " must be held, since the token's lease has more than one slot"
+		}
+	case wire.CodeLeaseHeld:
+		p.QueueLength, p.WaitedMS = new(o.QueueLength), new(document.Milliseconds(waited))
+		switch {
+		case o.GraceMs > 0:
+			p.GraceMS = new(o.GraceMs)
+			p.Detail = "nobody holds it, but its last holder may still be at work for " + readable(o.GraceMs)
+		case o.Token > 0:
+			p.Holder, p.Token, p.ExpiresInMS = new(o.Holder), o.Token, new(o.ExpiresInMs)
+			p.Detail = fmt.Sprintf("%s holds it with token %d for another %s, unless it renews", o.Holder, o.Token, readable(o.ExpiresInMs))
+		default:
+			p.Detail = "others wait for it and come first"
+		}
+		if o.Attempt > 1 {
+			p.Detail = "it was held when this request was decided; to try again, use a new Idempotency-Key"
+		}
+	case wire.CodeSlotsDiffer:
+		p.Slots = o.Slots
+		p.Detail = "its holders use slots=" + strconv.FormatUint(o.Slots, 10) + ": use the same number"
+	case wire.CodeCancelled:
+		p.Detail = "the request was cancelled, or its client was gone for too long while it waited"
+		if o.Reason == fsmpb.Reason_REASON_RESTORED {
+			p.Detail = "a backup was restored, or the cluster recovered: all waits from before are over; ask again, under a new key"
+		}
+	case wire.CodeLeaseLost:
+		p.Token, p.LastToken = o.Token, new(o.LastToken)
+		p.Detail = lostDetail(o, a.name)
+	case wire.CodeStaleToken:
+		p.Token, p.Watermark = o.Token, new(o.Watermark)
+		p.Detail = staleDetail(o)
+		if o.Ended == fsmpb.Reason_REASON_SUPERSEDED {
+			p.Lease, p.Holder, p.LastToken = o.Name, new(o.Holder), new(o.LastToken)
+		}
+	case wire.CodeTokenNotIssued:
+		p.Token, p.Watermark = o.Token, new(o.Watermark)
+		p.Detail = fmt.Sprintf("no lease was ever granted with token %d; nothing was changed", o.Token)
+	case wire.CodeWrongLease:
+		p.Reason, p.Token, p.Key, p.Lease = "", o.Token, o.Key, o.Name
+		p.Detail = "the key belongs to lease " + o.Name + ": only a token of that lease can change it"
+		if o.Name == "" {
+			p.Detail = "the key, or the token, belongs to another lease"
+		}
+	case wire.CodeNotFound:
+		p.Detail = "the key " + o.Key + " does not exist"
+	case wire.CodeVersionMismatch:
+		p.Version = new(o.Version)
+		p.Detail = "the key has version " + strconv.FormatUint(o.Version, 10)
+		if o.Version == 0 {
+			p.Detail = "the key does not exist"
+		}
+	}
+	if ofTxn && code.OfOperation() {
+		p.OpIndex = new(int(o.OpIndex))
+	}
+	return p
+}
+
+// discreet is a refusal without what it tells of a lease that the caller may not know of.
+func discreet(o *fsmpb.Outcome) *fsmpb.Outcome {
+	o = proto.CloneOf(o)
+	o.Name, o.Holder, o.Ended = "", "", fsmpb.Reason_REASON_NONE
+	if o.Reason == fsmpb.Reason_REASON_WRONG_LEASE && o.Code == fsmpb.Code_CODE_LEASE_LOST {
+		o.Reason = fsmpb.Reason_REASON_ENDED
+	}
+	return o
+}
+
+// belongsElsewhere is said of a token that is not of the lease that the request names.
+func belongsElsewhere(o *fsmpb.Outcome, named string) string {
+	return fmt.Sprintf("token %d belongs to lease %s, not to %s", o.Token, o.Name, named)
+}
+
+// readable is a duration for people: milliseconds count in the last seconds only.
+func readable(ms uint64) string {
+	d := time.Duration(ms) * time.Millisecond
+	if d > 10*time.Second {
+		d = d.Round(time.Second)
+	}
+	return d.String()
+}
+
+func lostDetail(o *fsmpb.Outcome, name string) string {
+	switch o.Reason {
+	case fsmpb.Reason_REASON_EXPIRED:
+		return "its time was up"
+	case fsmpb.Reason_REASON_RELEASED:
+		return "it was released"
+	case fsmpb.Reason_REASON_SUPERSEDED:
+		return fmt.Sprintf("the lease has a newer token, %d", o.LastToken)
+	case fsmpb.Reason_REASON_RESTORED:
+		return "a backup was restored since"
+	case fsmpb.Reason_REASON_WRONG_LEASE:
+		return belongsElsewhere(o, name)
+	}
+	return fmt.Sprintf("token %d is not on record: its lease ended too long ago, or it never was a token", o.Token)
+}
+
+// staleDetail says why a token can't write, as exactly as the state machine knows.
+func staleDetail(o *fsmpb.Outcome) string {
+	stale := fmt.Sprintf("token %d is stale: ", o.Token)
+	switch o.Reason {
+	case fsmpb.Reason_REASON_BELOW_WATERMARK:
+		if o.Watermark <= o.Token { // of a shared lease, the oldest holder's token counts
+			return fmt.Sprintf("%sits lease has an older holder, whose token is below the key's watermark, %d", stale, o.Watermark)
+		}
+		return fmt.Sprintf("%sa newer one has touched the key, whose watermark is %d", stale, o.Watermark)
+	case fsmpb.Reason_REASON_NOT_HELD:
+		return stale + "its time is up, and this write needs a lease that is still held"
+	}
+	switch o.Ended {
+	case fsmpb.Reason_REASON_SUPERSEDED:
+		return fmt.Sprintf("%slease %s was granted to %s with token %d", stale, o.Name, o.Holder, o.LastToken)
+	case fsmpb.Reason_REASON_RELEASED:
+		return stale + "it was released"
+	case fsmpb.Reason_REASON_EXPIRED:
+		return stale + "its time is up"
+	case fsmpb.Reason_REASON_RESTORED:
+		return stale + "a backup was restored since, or the cluster recovered"
+	}
+	return fmt.Sprintf("token %d is not on record: it was released, ended too long ago, or never was a token", o.Token)
+}

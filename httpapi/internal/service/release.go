@@ -1,0 +1,104 @@
+package service
+
+import (
+	"cmp"
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"fencepost/cluster"
+	"fencepost/fsm"
+	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/internal/document"
+	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/wire"
+)
+
+// A Release gives a lease back.
+type Release struct {
+	Attempt
+	Name string
+	wire.ReleaseRequest
+	Body []byte // the document as it came, for the digest
+}
+
+// Release ends the lease of a token. An admin can release somebody else's, in that one's name.
+func (s *Service) Release(ctx context.Context, c *Caller, q Release) (r Result[*wire.Released], err error) {
+	if err := cmp.Or(s.limits.CheckName("name", q.Name), c.MayRelease(q.Name), checkToken("token", q.Token)); err != nil {
+		return r, err
+	}
+	key, err := s.KeyAtLeader(q.Attempt, 0)
+	if err != nil {
+		return r, err
+	}
+	command := &fsmpb.Release{Name: q.Name, Principal: c.Principal, Token: q.Token, Request: NewDigest("POST /v1/leases/" + q.Name + "/release").Body(q.Body).Request(key)}
+	if c.isAdmin() {
+		s.takeOwner(ctx, command)
+	}
+	reply, err := s.node.Release(ctx, q.Received, command)
+	r.Meta, r.Value = Meta{Index: reply.Index, Key: key.text}, &wire.Released{Released: reply.Outcome.GetReleased()}
+	return r, asked{c, q.Name, key}.verdict(reply, err)
+}
+
+// takeOwner makes a release that of the token's principal.
+func (s *Service) takeOwner(ctx context.Context, c *fsmpb.Release) {
+	_, _ = s.node.Read(ctx, false, func(s *fsm.State) { // if it fails, so does the release
+		if h := s.LastHolder(c.Name); h != nil && h.Token == c.Token {
+			c.Principal = h.Principal // also if its time is over, since it can still write
+		}
+		if l, ok := s.Lease(c.Name); ok {
+			for _, h := range l.Holders {
+				if h.Token == c.Token {
+					c.Principal = h.Principal
+				}
+			}
+		}
+	})
+}
+
+// A Cancel names an acquire by its Idempotency-Key, or a waiter by its ticket. It needs no key of
+// its own, since twice comes to the same.
+type Cancel struct {
+	Attempt
+	Name string
+	document.Cancel
+}
+
+// Cancel ends a wait. By the key, it also releases what was granted.
+func (s *Service) Cancel(ctx context.Context, c *Caller, q Cancel) (r Result[*wire.Cancelled], err error) {
+	if err := cmp.Or(s.limits.CheckName("name", q.Name), c.MayRelease(q.Name)); err != nil {
+		return r, err
+	}
+	switch {
+	case q.Ticket != nil:
+		return s.cancelTicket(ctx, c, q)
+	case q.Key.text == "":
+		return r, problem.Invalid(wire.HeaderIdempotencyKey, "is required: that of the acquire to cancel; or give the ticket of a waiter")
+	case !q.AtLeader:
+		return r, &NotLeaderError{}
+	}
+	reply, err := s.node.Cancel(ctx, q.Received, &fsmpb.Cancel{Name: q.Name, Principal: c.Principal, Request: acquireDigest(q.Name).Request(q.Key)})
+	r.Index, r.Value = reply.Index, &wire.Cancelled{Cancelled: reply.Outcome.GetCancelled()}
+	return r, asked{c, q.Name, q.Key}.verdict(reply, err)
+}
+
+// cancelTicket takes somebody out of the queue by repeating the acquire without any time to wait.
+// So a lease that was granted in the meantime stays, which a Cancel would end.
+func (s *Service) cancelTicket(ctx context.Context, c *Caller, q Cancel) (r Result[*wire.Cancelled], err error) {
+	if err := within("ticket", *q.Ticket, 1, wire.MaxNumber); err != nil {
+		return r, err
+	}
+	var w *fsm.Waiter
+	r.Value = &wire.Cancelled{}
+	if _, err := s.Read(ctx, q.Attempt, false, func(s *fsm.State) { w, _ = s.Waiter(q.Name, *q.Ticket) }); err != nil || w == nil {
+		return r, err
+	}
+	if w.Acquire.Principal != c.Principal && !c.unrestricted() && !c.isAdmin() {
+		return r, c.Deny("the place in the queue belongs to another principal")
+	}
+	again := proto.CloneOf(w.Acquire)
+	again.WaitMs = 0
+	reply, err := s.node.Acquire(cluster.Forwarded(ctx), q.Received, again) // the lease isn't for us to take
+	r.Index, r.Value.Cancelled = reply.Index, reply.Outcome.GetCode() == fsmpb.Code_CODE_LEASE_HELD
+	return r, err
+}
