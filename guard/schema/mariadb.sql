@@ -43,9 +43,6 @@ BEGIN
     DELETE FROM fencepost_transaction_ids WHERE connection_id = this_row AND ended = 18446744073709551615;
   END IF;
   UPDATE fencepost_holders SET transaction_id = this_transaction WHERE resource = the_resource AND slot = the_slot;
-  IF the_slot = 0 THEN -- A probe can lock the gap before its row. This one keeps other resources out of that gap.
-    INSERT IGNORE INTO fencepost_holders VALUES (the_resource, -1, 0, 0, '', 0, 0);
-  END IF;
 END //
 
 CREATE OR REPLACE PROCEDURE fencepost_has_signed(the_resource text {exact}, OUT answer bool)
