@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Three or five nodes, a load, and faults of all kinds; every answer is checked. It ends
 # with a table of the outage that each fault caused, and the line "N passed, N failed".
-# Exit 1 if any failed, 2 if a run could not be carried through. What it does, and how
-# to add a fault: scripts/chaos/doc.go.
+# Exit 1 if any failed, 2 if a run could not be carried through. What it does:
+# scripts/chaos/doc.go. How to add a fault: scripts/chaos/faults/doc.go.
 #
 #   scripts/chaos.sh                                  every nemesis, about twenty minutes
 #   NODES=5 scripts/chaos.sh                          the same with five nodes; both may run at once

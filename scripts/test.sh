@@ -21,7 +21,7 @@ for package in $packages; do
   dir=.${package#"$module"}
   case $dir in
   ./fsm* | ./scripts/check* | ./docs | ./scripts | ./scripts/internal/longtests) sequential+=("$dir") ;;
-  ./cmd/fencepost | ./cluster | ./cluster/storage | ./scripts/sim | ./scripts/killleaders) costly+=("$dir") ;;
+  ./cmd/fencepost | ./cluster | ./cluster/storage | ./scripts/sim | ./scripts/killleaders | ./scripts/nodes) costly+=("$dir") ;;
   *) cheap+=("$dir") ;;
   esac
 done

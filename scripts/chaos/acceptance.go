@@ -10,21 +10,20 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"fencepost/client"
 	"fencepost/httpapi/access"
+	"fencepost/scripts/chaos/load"
+	"fencepost/scripts/chaos/testbed"
 )
 
 const (
 	acceptanceTTL = 5 * time.Second
 	perClient     = 10 // leases that one client renews
-	floodLease    = "flood"
 )
 
 // acceptance is `chaos overload`: the nodes share one processor, the floods have another, and
@@ -51,42 +50,42 @@ func acceptance(args []string) (code int, err error) {
 			fmt.Println("logs:", s.work)
 		}
 	}()
-	c, err := newCluster(s.bin, s.work, 3, false, nil)
+	c, err := testbed.NewCluster(s.bin, s.work, 3, false, nil)
 	if err != nil {
 		return 2, err
 	}
-	for _, n := range c.nodes {
-		n.args = n.args[:4] // their logs are compacted as usual
-		n.launch = func(n *node) *exec.Cmd {
-			return exec.Command("taskset", append([]string{"-c", "0", s.bin}, n.arguments()...)...)
+	for _, n := range c.Nodes {
+		n.Flags = n.Flags[:4] // their logs are compacted as usual
+		n.Wrap = func(cmd *exec.Cmd) *exec.Cmd {
+			return exec.Command("taskset", append([]string{"-c", "0"}, cmd.Args...)...)
 		}
 	}
 	var holder, flooder string // their bearer tokens
 	if *withAuth {
-		if holder, flooder, err = c.guard(); err != nil {
+		if holder, flooder, err = guard(c); err != nil {
 			return 2, err
 		}
 	}
 	ctx := context.Background()
-	if err := c.start(ctx); err != nil {
+	if err := c.Start(ctx); err != nil {
 		return 2, err
 	}
-	defer c.stop()
+	defer c.Close()
 	h, err := startRenewers(ctx, c, *holders, holder, flooder)
 	if err != nil {
 		return 2, err
 	}
 	defer h.close()
 	ok := true
-	for _, load := range []struct {
+	for _, f := range []struct {
 		kind        string
 		connections int
 		time        time.Duration
 	}{
-		{floodMix, 4000, *first}, {floodRenewals, 200, *each}, {floodRenewal, 4000, *each}, {floodValues, 500, *each}, {floodWatches, 9000, *each},
-		{floodIdle, 5000, *each}, {floodHeaders, 2000, *each}, {floodBodies, 1500, *each}, {floodEndless, 200, *each},
+		{load.FloodMix, 4000, *first}, {load.FloodRenewals, 200, *each}, {load.FloodRenewal, 4000, *each}, {load.FloodValues, 500, *each}, {load.FloodWatches, 9000, *each},
+		{load.FloodIdle, 5000, *each}, {load.FloodHeaders, 2000, *each}, {load.FloodBodies, 1500, *each}, {load.FloodEndless, 200, *each},
 	} {
-		landed, err := h.under(ctx, c, load.kind, load.connections, load.time)
+		landed, err := h.under(ctx, c, f.kind, f.connections, f.time)
 		if err != nil {
 			return 2, err
 		}
@@ -94,12 +93,10 @@ func acceptance(args []string) (code int, err error) {
 	}
 	lost := h.lostLeases()
 	fmt.Printf("%d of %d leases lost\n", lost, *holders)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, how := range c.ended {
+	for _, how := range c.Crashes() {
 		fmt.Println(how)
 	}
-	if lost > 0 || !ok || len(c.ended) > 0 {
+	if lost > 0 || !ok || len(c.Crashes()) > 0 {
 		return 1, nil
 	}
 	return 0, nil
@@ -120,19 +117,19 @@ type renewers struct {
 
 // guard gives the cluster permissions, and makes this process and the holders one principal, and
 // the floods another.
-func (c *cluster) guard() (holder, flooder string, err error) {
-	p, file := access.New(), filepath.Join(c.dir, "auth.yaml")
+func guard(c *testbed.Cluster) (holder, flooder string, err error) {
+	p, file := access.New(), filepath.Join(c.Dir, "auth.yaml")
 	holder, flooder = rand.Text(), rand.Text()
 	all, some := []string{""}, []string{"flood"}
 	p.Principals["holder"] = &access.Principal{TokenHash: access.Hash(holder), Acquire: all, Write: all, Read: all}
 	p.Principals["flooder"] = &access.Principal{TokenHash: access.Hash(flooder), Acquire: some, Write: some, Read: all, Watch: all}
-	for _, n := range c.nodes {
-		n.args = append(n.args, "--auth-file", file)
+	for _, n := range c.Nodes {
+		n.Flags = append(n.Flags, "--auth-file", file)
 	}
-	return holder, flooder, errors.Join(access.Save(file, p), os.Setenv(bearerVariable, holder))
+	return holder, flooder, errors.Join(access.Save(file, p), c.UseToken(holder))
 }
 
-func startRenewers(ctx context.Context, c *cluster, leases int, holder, flooder string) (*renewers, error) {
+func startRenewers(ctx context.Context, c *testbed.Cluster, leases int, holder, flooder string) (*renewers, error) {
 	h := &renewers{flooder: flooder}
 	hooks := client.Hooks{Lost: func(*client.Lease, error) {
 		h.mu.Lock()
@@ -140,7 +137,7 @@ func startRenewers(ctx context.Context, c *cluster, leases int, holder, flooder 
 		h.lost++
 	}}
 	for i := 0; i < leases; i += perClient {
-		cl, err := client.New(c.endpoints(i/perClient), client.WithTransport(timed{h, &http.Transport{}}), client.WithHooks(hooks), client.WithBearerToken(holder))
+		cl, err := client.New(c.Endpoints(i/perClient), client.WithTransport(timed{h, &http.Transport{}}), client.WithHooks(hooks), client.WithBearerToken(holder))
 		if err != nil {
 			return nil, err
 		}
@@ -155,12 +152,12 @@ func startRenewers(ctx context.Context, c *cluster, leases int, holder, flooder 
 	if h.guard, err = h.clients[0].Acquire(ctx, "guard", client.TTL(time.Hour)); err != nil {
 		return nil, err
 	}
-	forFlood, err := client.New(c.endpoints(0), client.WithBearerToken(flooder))
+	forFlood, err := client.New(c.Endpoints(0), client.WithBearerToken(flooder))
 	if err != nil {
 		return nil, err
 	}
 	defer forFlood.Close()
-	l, err := forFlood.Grant(ctx, floodLease, client.Holder("flood"), client.TTL(time.Hour))
+	l, err := forFlood.Grant(ctx, load.FloodLease, client.Holder("flood"), client.TTL(time.Hour))
 	if err != nil {
 		return nil, err
 	}
@@ -207,21 +204,21 @@ func (t timed) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // under lets a flood come and go, and prints how the holders and the nodes got through it.
-func (h *renewers) under(ctx context.Context, c *cluster, kind string, connections int, hold time.Duration) (landed bool, err error) {
+func (h *renewers) under(ctx context.Context, c *testbed.Cluster, kind string, connections int, hold time.Duration) (landed bool, err error) {
 	h.mu.Lock()
 	h.renewals, h.failed = nil, 0
 	lost := h.lost
 	h.mu.Unlock()
-	before, err := c.leader(ctx, 0)
+	before, err := c.Leader(ctx, 0)
 	if err != nil {
 		return false, err
 	}
-	urls := c.endpoints(0)
-	if kind == floodValues || kind == floodWatches {
-		urls = []string{before.node.url()}
+	urls := c.Endpoints(0)
+	if kind == load.FloodValues || kind == load.FloodWatches {
+		urls = []string{before.Node.URL()}
 	}
 	args := []string{"-kind", kind, "-connections", fmt.Sprint(connections), "-time", hold.String(), "-token", fmt.Sprint(h.token)}
-	wait, err := startFlood(ctx, []string{"taskset", "-c", "1"}, h.flooder, append(args, urls...))
+	wait, err := load.StartFlood(ctx, []string{"taskset", "-c", "1"}, h.flooder, append(args, urls...))
 	if err != nil {
 		return false, err
 	}
@@ -233,13 +230,13 @@ func (h *renewers) under(ctx context.Context, c *cluster, kind string, connectio
 	if err != nil {
 		return false, err
 	}
-	after, err := c.leader(ctx, 0)
+	after, err := c.Leader(ctx, 0)
 	if err != nil {
 		return false, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	landed = r.landed() >= connections
+	landed = r.Landed() >= connections
 	fmt.Printf("%s, %d connections, %s: %d answered, %d refused, %d unknown, %d held, %d broken\n", kind, connections, hold, r.Answered, r.Refused, r.Unknown, r.Held, r.Broken)
 	if !landed {
 		fmt.Println("  THE LOAD DID NOT LAND")
@@ -249,9 +246,9 @@ func (h *renewers) under(ctx context.Context, c *cluster, kind string, connectio
 	for _, ms := range r.RefusedMS {
 		refused = append(refused, time.Duration(ms)*time.Millisecond)
 	}
-	fmt.Printf("  refusals %s; %d leaders came and went; a write was quick again after %s\n", quantiles(refused), after.term-before.term, recovery.Round(time.Millisecond))
-	for _, n := range c.nodes {
-		fmt.Printf("  %s had %d MiB at most\n", n.name, peakMemory(n)>>10)
+	fmt.Printf("  refusals %s; %d leaders came and went; a write was quick again after %s\n", quantiles(refused), after.Term-before.Term, recovery.Round(time.Millisecond))
+	for _, n := range c.Nodes {
+		fmt.Printf("  %s had %d MiB at most\n", n.Name, testbed.PeakMemory(n)>>10)
 	}
 	return landed, nil
 }
@@ -278,20 +275,4 @@ func quantiles(all []time.Duration) string {
 	slices.Sort(all)
 	at := func(percent int) time.Duration { return all[(len(all)-1)*percent/100].Round(time.Millisecond) }
 	return fmt.Sprintf("%d: p50 %s, p99 %s, at most %s", len(all), at(50), at(99), at(100))
-}
-
-var highWater = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
-
-// peakMemory is in KiB; 0: not known.
-func peakMemory(n *node) int {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.pid()))
-	if err != nil {
-		return 0
-	}
-	found := highWater.FindSubmatch(status)
-	if found == nil {
-		return 0
-	}
-	kib, _ := strconv.Atoi(string(found[1]))
-	return kib
 }

@@ -34,14 +34,14 @@
 //
 // # Disks
 //
-// A power cut (disk.go) is the shutdown of an ext4 that the node has to itself, without
+// A power cut (testbed/disk.go) is the shutdown of an ext4 that the node has to itself, without
 // flushing its log, and kill -9. What was not synced is lost: a file that was synced,
 // and then overwritten and not synced, has to have its old content again, or the run
 // fails. What the disk's own cache would lose, if it was not told to flush, is not: the
 // device is a file. A hung disk is a frozen file system; failing and slow ones are
 // made by strace.
 //
-// Where snapshots are needed (archive.go), the first node keeps its whole log, for the
+// Where snapshots are needed (testbed/archive.go), the first node keeps its whole log, for the
 // judges, and the others compact theirs.
 //
 // # A run
@@ -51,7 +51,7 @@
 // are not compacted, so that they have every entry from the first. More hits than a
 // nemesis's batch are several runs.
 //
-// The load (load.go, worker.go, watcher.go) is eight workers through the client
+// The load is eight workers through the client
 // package, on twenty names, with TTLs of one to three seconds, now and then under two
 // leases at once (package scopeload); two that write all
 // the time with little patience, to measure outages, and one with much; one that goes on writing with
@@ -60,57 +60,19 @@
 // # A healthy majority commits
 //
 // Under every nemesis, a majority of healthy nodes that all reach each other must commit
-// within -max-stall, even while the fault lasts (liveness.go). The timeline (timeline.go) knows
+// within -max-stall, even while the fault lasts (judge.Liveness). The testbed.Timeline knows
 // when there is one: a claimed node is not healthy, and a cut, lossy or slow link does not
 // connect. The time counts anew when another fault begins. Before a fault is healed, it is held
 // until a new write commits or the bound has passed. So a greater bound does not blind the
 // check, and does not make a passing run longer.
 //
-// # A new nemesis
+// # Packages
 //
-// A type in a file of its own with the method of attack, and a row in table.go:
+// Each imports only those below it.
 //
-//	type myFault struct{ r *rand.Rand }
-//
-//	func (a *myFault) land(ctx context.Context, c *cluster) (*landing, error) {
-//		l, err := c.claimLeader(ctx)   // nobody else attacks this node meanwhile
-//		if err != nil {
-//			return nil, err
-//		}
-//		at := c.recorder.Now()
-//		…                              // the fault; on an error undo it, and l.node.release()
-//		return &landing{at: at, what: "…", hold: between(a.r, time.Second, 5*time.Second), heal: func(ctx context.Context) (string, error) {
-//			defer l.node.release()
-//			…                          // undo it; l.node.restart(ctx) starts the node if it is down, and waits until it is ready
-//			return "what shows that it was there", nil // or an error that is errMissed
-//		}}, nil
-//	}
-//
-// What may be replaced of a node, by the method prepare before it is started, or
-// while it is down by whoever has claimed it: node.dir (its data, made if it is not
-// there and given to node.uid: a file system mounted there beforehand has to belong
-// to that user), node.args (appended to the arguments), and node.launch, which makes
-// the command: wrap what it returned before, as blockedlog.go does, for another
-// stderr, or for a tracer that execs the node. A process that ends by itself fails
-// the run; an attack that means it to says so by node.mayEnd before. Checks of its
-// own are the method verdicts; clients of its own are ended by finish (pauseholder.go).
-//
-// # Files
-//
-//	main.go       the plan, and its outcome; table.go: all nemeses
-//	nemesis.go    what a nemesis is; run.go: one cluster under one of them
-//	cluster.go    the cluster; node.go: a process; namespace.go, firewall.go: the network
-//	kill.go       N1, N2; pause.go: N3, N4; pauseholder.go, holder.go: N5
-//	partition.go  N6, N7, N8; slowlinks.go: N8S; replyproxy.go: N9; rolling.go: N17
-//	transferstorm.go N18; membership.go N19
-//	slowdisk.go   N11; hungdisk.go, keepers.go: N12; faildisk.go: N13; fulldisk.go: N14
-//	powercut.go   N15; damage.go, harms.go: N16; halfsnapshot.go: N21
-//	disk.go       a file system for each node; tracer.go: strace; archive.go: who compacts
-//	flood.go      N26; acceptance.go: the same floods for longer
-//	starve.go     N22; blockedlog.go: N23; everything.go: N25
-//	twodown.go    N27; splits.go: N28, N29; operators.go, commands.go: N30
-//	liveness.go   a healthy majority commits; timeline.go: when there is one
-//	load.go       who loads; worker.go: with what; watcher.go: who watches
-//	judge.go      asks the judges of scripts/check; outages.go: times without service
-//	report.go     what is printed and kept
+//	chaos    the plan (main.go), one cluster under one nemesis (run.go), the report, and chaos overload (acceptance.go)
+//	faults   the nemeses, and how to add one
+//	judge    verdicts on a run, outages, and the check that a healthy majority commits
+//	load     the clients: workers, watchers, holders and floods
+//	testbed  the cluster, and the means to break its network and disks
 package main

@@ -13,6 +13,10 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"fencepost/scripts/chaos/faults"
+	"fencepost/scripts/chaos/load"
+	"fencepost/scripts/chaos/testbed"
 )
 
 // settings are what a run is asked for, and where it is.
@@ -24,8 +28,8 @@ type settings struct {
 	maxStall  time.Duration
 	nodes     int
 	keep      bool
-	inside    bool      // in a namespace of our own
-	wall      *firewall // nil outside one
+	inside    bool              // in a namespace of our own
+	wall      *testbed.Firewall // nil outside one
 }
 
 // longestMaxStall limits how long a fault is held for a stalled cluster.
@@ -34,16 +38,16 @@ const longestMaxStall = time.Minute
 func main() {
 	var code int
 	var err error
-	outside := os.Getenv(insideVariable)
+	outside := os.Getenv(testbed.InsideVariable)
 	switch {
 	case len(os.Args) > 1 && os.Args[1] == "holder":
-		err = holder(os.Args[2:])
+		err = load.Holder(os.Args[2:])
 	case len(os.Args) > 1 && os.Args[1] == "flood":
-		err = floodMain(os.Args[2:])
+		err = load.FloodMain(os.Args[2:])
 	case len(os.Args) > 1 && os.Args[1] == "overload":
 		code, err = acceptance(os.Args[2:])
 	case outside == "" && os.Getuid() == 0:
-		code, err = reexec()
+		code, err = testbed.Reexec()
 	default:
 		code, err = chaos(os.Args[1:], outside)
 	}
@@ -74,13 +78,13 @@ func chaos(args []string, outside string) (code int, err error) {
 	if s.maxStall <= 0 || s.maxStall > longestMaxStall {
 		return 2, fmt.Errorf("MAX_STALL (-max-stall) must be above 0 and at most %s, not %s", longestMaxStall, s.maxStall)
 	}
-	plan, err := chosen(table(), *ids, s.nodes)
+	plan, err := faults.Chosen(faults.Table(), *ids, s.nodes)
 	if err != nil {
 		return 2, err
 	}
 	if *list {
 		for _, n := range plan {
-			fmt.Printf("%-4s %4d, release %4d: %s (a hit is one %s)\n", n.id, n.ci, n.release, n.what, n.unit)
+			fmt.Printf("%-4s %4d, release %4d: %s (a hit is one %s)\n", n.ID, n.CI, n.Release, n.What, n.Unit)
 		}
 		return 0, nil
 	}
@@ -99,20 +103,20 @@ func chaos(args []string, outside string) (code int, err error) {
 
 // inNamespace prepares our own network.
 func (s *settings) inNamespace(ctx context.Context, outside string) error {
-	os.Unsetenv(insideVariable)
-	if err := enter(ctx, outside, s.nodes); err != nil {
+	os.Unsetenv(testbed.InsideVariable)
+	if err := testbed.Enter(ctx, outside, s.nodes); err != nil {
 		return err
 	}
 	s.inside = true
 	if _, err := exec.LookPath("nft"); err != nil {
 		return fmt.Errorf("%w: install nftables", err)
 	}
-	s.wall = new(firewall)
+	s.wall = new(testbed.Firewall)
 	return nil
 }
 
 // carryOut runs the plan, each nemesis on as many clusters as its batches take.
-func (s *settings) carryOut(ctx context.Context, plan []*nemesis, hits int, release bool) (code int, err error) {
+func (s *settings) carryOut(ctx context.Context, plan []*faults.Nemesis, hits int, release bool) (code int, err error) {
 	if err := s.workDir(); err != nil {
 		return 2, err
 	}
@@ -121,22 +125,22 @@ func (s *settings) carryOut(ctx context.Context, plan []*nemesis, hits int, rele
 	var broken []error // of runs that could not be carried through
 	passed, failed := 0, 0
 	for _, n := range plan {
-		if n.namespace && s.wall == nil {
-			s.say("%s needs root: left out", n.id)
+		if n.Namespace && s.wall == nil {
+			s.say("%s needs root: left out", n.ID)
 			continue
 		}
-		left := n.ci
+		left := n.CI
 		if release {
-			left = n.release
+			left = n.Release
 		}
 		if hits > 0 {
 			left = hits
 		}
 		for number := 1; left > 0 && ctx.Err() == nil; number++ {
-			now := min(left, n.batch)
+			now := min(left, n.Batch)
 			left -= now
-			name := fmt.Sprintf("%s-%d", n.id, number)
-			s.say("%s: %s", n.id, n.what)
+			name := fmt.Sprintf("%s-%d", n.ID, number)
+			s.say("%s: %s", n.ID, n.What)
 			r, err := s.run(ctx, n, number, now)
 			if err != nil {
 				fmt.Printf("FAIL %s could not be carried through: %v\n", name, err)

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"fencepost/scripts/chaos/faults"
+	"fencepost/scripts/chaos/judge"
 	"fencepost/scripts/check"
 )
 
@@ -42,7 +44,7 @@ func (r *result) print(name string) (passed, failed int) {
 		}
 		fmt.Printf("%s %s %s: %s\n", word, name, v.Name, text(v))
 	}
-	fmt.Printf("     %s %d hits, %d operations, %d changes acknowledged; outage: %s\n", name, len(r.hits), r.operations, r.acked, spreadOf(r.gaps))
+	fmt.Printf("     %s %d hits, %d operations, %d changes acknowledged; outage: %s\n", name, len(r.hits), r.operations, r.acked, judge.SpreadOf(r.gaps))
 	return passed, failed
 }
 
@@ -57,7 +59,7 @@ func (r *run) write() error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.e.history.Write(f), f.Close()); err != nil {
+	if err := errors.Join(r.e.History.Write(f), f.Close()); err != nil {
 		return err
 	}
 	f, err = os.Create(filepath.Join(r.dir, "hits"))
@@ -66,14 +68,14 @@ func (r *run) write() error {
 	}
 	w := bufio.NewWriter(f)
 	e := json.NewEncoder(w)
-	for _, h := range r.e.hits {
+	for _, h := range r.e.Hits {
 		err = errors.Join(err, e.Encode(h))
 	}
 	return errors.Join(err, w.Flush(), f.Close())
 }
 
 // printOutages writes a Markdown table with a row for each nemesis that has results.
-func printOutages(w io.Writer, nodes int, plan []*nemesis, results []*result) {
+func printOutages(w io.Writer, nodes int, plan []*faults.Nemesis, results []*result) {
 	fmt.Fprintf(w, "\nOutages with %d nodes. The outage of a hit is its longest time without an acknowledged write.\n\n", nodes)
 	fmt.Fprintln(w, "| id | fault | hits | median | longest | longest with a healthy majority |")
 	fmt.Fprintln(w, "| --- | --- | ---: | ---: | ---: | ---: |")
@@ -89,8 +91,8 @@ func printOutages(w io.Writer, nodes int, plan []*nemesis, results []*result) {
 			continue
 		}
 		slices.Sort(all)
-		s := spreadOf(all)
-		fmt.Fprintf(w, "| %s | %s | %d | %.2f s | %.2f s | %.2f s |\n", n.id, n.what, len(all), s.median.Seconds(), s.max.Seconds(), stall.Seconds())
+		s := judge.SpreadOf(all)
+		fmt.Fprintf(w, "| %s | %s | %d | %.2f s | %.2f s | %.2f s |\n", n.ID, n.What, len(all), s.Median.Seconds(), s.Max.Seconds(), stall.Seconds())
 	}
 	fmt.Fprintln(w)
 }

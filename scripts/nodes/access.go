@@ -14,7 +14,7 @@ import (
 )
 
 // Access is what a client needs besides the URLs. New fills it in as the Config asks.
-// A caller that secures the nodes with flags of its own sets TLS and Token itself.
+// A caller that gives the nodes a permissions file of its own sets Token itself.
 type Access struct {
 	TLS      *tls.Config // nil: plain HTTP
 	CAFile   string      // the certificate of the CA that signed the API's certificates

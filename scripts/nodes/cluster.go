@@ -3,6 +3,7 @@ package nodes
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -25,6 +26,7 @@ type Config struct {
 	TLS         bool     // for the API and Raft; clients need no certificate
 	Permissions bool     // see Access.Token and Cluster.AddPrincipal
 
+	ClientTLS          *tls.Config        // for an API that the caller secures with flags of its own
 	Host               func(i int) string // the loopback address of the node with this index; nil: 127.0.0.1
 	HTTPPort, RaftPort int                // the same for all nodes, in a network namespace; 0: reserved ports
 }
@@ -52,7 +54,7 @@ func New(config Config) (*Cluster, error) {
 		return nil, errors.New("a cluster needs Config.Program, and a Count that is not negative")
 	}
 	config.Count = cmp.Or(config.Count, 3)
-	c := &Cluster{config: config, Dir: config.Dir}
+	c := &Cluster{config: config, Dir: config.Dir, Access: Access{TLS: config.ClientTLS}}
 	if err := c.prepare(); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}

@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -32,12 +33,12 @@ type Node struct {
 	// Wrap, if set, changes or replaces the command before each start.
 	Wrap func(*exec.Cmd) *exec.Cmd
 
-	access *Access
+	access *Access // nil: plain HTTP, without a token
 }
 
 // URL is the address of the node's API.
 func (n *Node) URL() string {
-	if n.access.TLS != nil {
+	if n.access != nil && n.access.TLS != nil {
 		return "https://" + n.HTTP
 	}
 	return "http://" + n.HTTP
@@ -117,10 +118,11 @@ func (n *Node) Get(ctx context.Context, path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.access.Token != "" {
-		req.Header.Set("Authorization", "Bearer "+n.access.Token)
+	access := cmp.Or(n.access, new(Access))
+	if access.Token != "" {
+		req.Header.Set("Authorization", "Bearer "+access.Token)
 	}
-	resp, err := (&http.Transport{DisableKeepAlives: true, TLSClientConfig: n.access.TLS}).RoundTrip(req)
+	resp, err := (&http.Transport{DisableKeepAlives: true, TLSClientConfig: access.TLS}).RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}

@@ -24,15 +24,25 @@ func Prepare(t testing.TB, config Config) *TestCluster {
 	}
 	t.Cleanup(func() {
 		for _, n := range c.Nodes {
-			if t.Failed() && n.Logs() != "" {
-				t.Logf("the log of %s ends with:\n%s", n.Name, n.LogTail())
-			}
+			n.end(t)
 		}
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
 	})
 	return &TestCluster{c, t}
+}
+
+// EndWith kills the process when the test ends, and prints its log if the test has failed.
+func (p *Process) EndWith(t testing.TB) { t.Cleanup(func() { p.end(t) }) }
+
+func (p *Process) end(t testing.TB) {
+	if err := p.Kill(); err != nil {
+		t.Error(err)
+	}
+	if t.Failed() && p.Logs() != "" {
+		t.Logf("the log of %s ends with:\n%s", p.Name, p.LogTail())
+	}
 }
 
 // Start starts a cluster, and waits until all nodes are healthy voters.
