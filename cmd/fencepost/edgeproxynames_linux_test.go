@@ -48,8 +48,8 @@ func TestEdgeProxyANodeWaitsForItsNames(t *testing.T) {
 	terminate := func() {
 		t.Helper()
 		c.signal(n, syscall.SIGTERM)
-		if n.waitGone(t); !n.life.Load().cmd.ProcessState.Success() {
-			t.Errorf("after TERM: %s", n.life.Load().cmd.ProcessState)
+		if n.waitGone(t); !n.ExitState().Success() {
+			t.Errorf("after TERM: %s", n.ExitState())
 		}
 		c.start(n)
 	}

@@ -8,16 +8,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"fencepost/cmd/fencepost/internal/lock"
+	"fencepost/scripts/nodes"
 	"fencepost/scripts/testtools"
 )
 
@@ -36,16 +33,11 @@ type processes struct {
 	tls   *tls.Config // nil: the API is plain HTTP
 }
 
+// A process is a node whose arguments a test may rewrite.
 type process struct {
+	nodes.Process
 	name, dir, http, raft, url string
 	args                       []string
-	life                       atomic.Pointer[life] // the newest; nil: never started
-}
-
-// life is a process from its start to its end.
-type life struct {
-	cmd    *exec.Cmd
-	exited chan struct{}
 }
 
 func startProcesses(t *testing.T, count int, flags ...string) *processes {
@@ -71,44 +63,17 @@ func stableFlags() []string {
 func startProcessesOn(t *testing.T, count int, conf *tls.Config, flags func(*process) []string) *processes {
 	t.Helper()
 	c := &processes{t: t, bin: build(t), tls: conf}
-	scheme := "http://"
-	if conf != nil {
-		scheme = "https://"
+	layout, err := nodes.New(nodes.Config{Program: c.bin, Count: count, Dir: t.TempDir(), ClientTLS: conf})
+	if err != nil {
+		t.Fatal(err)
 	}
-	ports := freePorts(t, 2*count)
-	var peers []string
-	for i := range count {
-		n := &process{
-			name: fmt.Sprintf("n%d", i+1),
-			dir:  filepath.Join(t.TempDir(), "data"),
-			http: fmt.Sprintf("127.0.0.1:%d", ports[2*i]),
-			raft: fmt.Sprintf("127.0.0.1:%d", ports[2*i+1]),
-		}
-		n.url = scheme + n.http
-		peers = append(peers, n.url)
+	t.Cleanup(func() { layout.Close() })
+	for _, l := range layout.Nodes {
+		n := &process{name: l.Name, dir: l.Dir, http: l.HTTP, raft: l.Raft, url: l.URL(), args: l.Args()}
+		own := flags(n) // it may change n.args
+		n.args = append(n.args, own...)
 		c.nodes = append(c.nodes, n)
 	}
-	for _, n := range c.nodes {
-		n.args = []string{
-			"server", "--name", n.name, "--data-dir", n.dir, "--http-addr", n.http, "--raft-addr", n.raft,
-			"--peers", strings.Join(peers, ","), "--expect", fmt.Sprint(count),
-		}
-		n.args = append(n.args, flags(n)...)
-	}
-	t.Cleanup(func() {
-		for _, n := range c.nodes {
-			if n.running() {
-				c.kill(n)
-			}
-		}
-		if t.Failed() {
-			for _, n := range c.nodes {
-				if b, err := os.ReadFile(n.dir + ".log"); err == nil {
-					t.Logf("%s:\n%s", n.name, b[max(0, len(b)-4000):])
-				}
-			}
-		}
-	})
 	for _, n := range c.nodes {
 		c.start(n)
 	}
@@ -123,43 +88,22 @@ func freePorts(t *testing.T, count int) []int {
 
 func (c *processes) start(n *process) {
 	c.t.Helper()
-	log, err := os.OpenFile(n.dir+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
+	if n.Log == "" {
+		n.Name, n.Log = n.name, n.dir+".log"
+		n.EndWith(c.t)
+	}
+	if err := n.Launch(exec.Command(c.bin, n.args...), false); err != nil {
 		c.t.Fatal(err)
 	}
-	defer log.Close()
-	r := &life{cmd: exec.Command(c.bin, n.args...), exited: make(chan struct{})}
-	r.cmd.Stdout, r.cmd.Stderr = log, log
-	r.cmd.SysProcAttr = new(syscall.SysProcAttr)
-	lock.DieWithParent(r.cmd.SysProcAttr)
-	if err := r.cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	n.life.Store(r)
-	go func() {
-		r.cmd.Wait()
-		close(r.exited)
-	}()
 }
 
-func (n *process) running() bool {
-	r := n.life.Load()
-	if r == nil {
-		return false
-	}
-	select {
-	case <-r.exited:
-		return false
-	default:
-		return true
-	}
-}
+func (n *process) running() bool { return n.Running() }
 
 // kill ends processes with signal 9, and sees them gone.
 func (c *processes) kill(nodes ...*process) {
 	c.t.Helper()
 	for _, n := range nodes {
-		if err := n.life.Load().cmd.Process.Signal(syscall.SIGKILL); err != nil {
+		if err := n.Signal(syscall.SIGKILL); err != nil {
 			c.t.Errorf("kill %s: %v", n.name, err)
 		}
 	}
@@ -170,16 +114,14 @@ func (c *processes) kill(nodes ...*process) {
 
 func (n *process) waitGone(t *testing.T) {
 	t.Helper()
-	select {
-	case <-n.life.Load().exited:
-	case <-time.After(20 * time.Second):
-		t.Fatalf("%s is still running", n.name)
+	if err := n.WaitExit(20 * time.Second); err != nil {
+		t.Fatal(err)
 	}
 }
 
 func (c *processes) signal(n *process, s syscall.Signal) {
 	c.t.Helper()
-	if err := n.life.Load().cmd.Process.Signal(s); err != nil {
+	if err := n.Signal(s); err != nil {
 		c.t.Fatal(err)
 	}
 }

@@ -3,59 +3,47 @@
 package trial
 
 import (
+	"cmp"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/nodes"
 )
-
-// script runs the nodes. Tests run in the directory of their package.
-const script = "../../scripts/cluster.sh"
 
 // A Cluster is three nodes of a test.
 type Cluster struct {
 	t      testing.TB
+	nodes  *nodes.TestCluster
 	env    []string
 	Client *client.Client
 }
 
-// Start starts the nodes of bin/fencepost on free ports.
+// Start starts the nodes of FENCEPOST_BIN, or else of bin/fencepost.
 func Start(t testing.TB) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t, env: append(os.Environ(), "BASE_HTTP=auto", "READY_SECONDS=120", "FENCEPOST_DIR="+filepath.Join(t.TempDir(), "cluster"))}
-	t.Cleanup(func() { c.run("stop") })
-	endpoints := c.run("start", "3")
-	c.env = append(c.env, endpointsVariable+"="+endpoints)
+	program := cmp.Or(os.Getenv("FENCEPOST_BIN"), "../../bin/fencepost") // tests run in the directory of their package
+	if _, err := os.Stat(program); err != nil {
+		t.Fatalf("%v: run 'make build' first", err)
+	}
+	c := &Cluster{t: t, nodes: nodes.Start(t, nodes.Config{Program: program})}
+	c.env = c.nodes.ClientEnv()
 	var err error
-	if c.Client, err = client.New(strings.Split(endpoints, ",")); err != nil {
+	if c.Client, err = client.New(c.nodes.URLs()); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Client.Close() })
 	return c
 }
 
-func (c *Cluster) run(args ...string) string {
-	c.t.Helper()
-	cmd := exec.Command(script, args...)
-	cmd.Env, cmd.Stderr = c.env, os.Stderr
-	out, err := cmd.Output()
-	if err != nil {
-		c.t.Fatalf("cluster.sh %s: %v", strings.Join(args, " "), err)
-	}
-	return strings.TrimSpace(string(out))
-}
-
 // KillLeader kills the leader with signal 9. The node starts again when meanwhile has returned.
 func (c *Cluster) KillLeader(meanwhile func()) {
 	c.t.Helper()
-	leader := c.run("leader")
-	c.run("kill", leader)
+	leader := c.nodes.Leader()
+	c.nodes.Kill(leader)
 	meanwhile()
-	c.run("restart", leader)
+	c.nodes.Restart(leader)
 }
 
 // Eventually polls until done, within a bound that only a fault exceeds.

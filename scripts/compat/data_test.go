@@ -13,17 +13,17 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/nodes"
 	"fencepost/scripts/testdir"
 )
 
 // fill writes keys of every kind, some into a snapshot and some after it. It returns their token.
 func (c *cluster) fill(v *version) (token string) {
 	token = c.acquire(v, "writer")
-	must(c.t, os.WriteFile(filepath.Join(c.dir, "value"), bytes.Repeat([]byte{0, 0xff}, 256<<10), 0o600))
+	must(c.t, os.WriteFile(filepath.Join(c.Dir, "value"), bytes.Repeat([]byte{0, 0xff}, 256<<10), 0o600))
 	kv := func(args ...string) { c.cli(v, append([]string{"kv", "--token=" + token}, args...)...) }
 	kv("put", "largest", "--file=value")
 	kv("put", "größe/50% ?#", "{}", "--content-type=application/json")
@@ -38,7 +38,7 @@ func (c *cluster) fill(v *version) (token string) {
 	return token
 }
 
-func (c *cluster) list(n *node, consistency string) (map[string]wire.Key, error) {
+func (c *cluster) list(n *nodes.Node, consistency string) (map[string]wire.Key, error) {
 	body, err := c.get(n, "/v1/kv?values=true&limit=1000&consistency="+consistency)
 	if err != nil {
 		return nil, err
@@ -56,12 +56,12 @@ func (c *cluster) list(n *node, consistency string) (map[string]wire.Key, error)
 func (c *cluster) keys() (keys map[string]wire.Key) {
 	c.t.Helper()
 	c.eventually(func() (err error) {
-		if keys, err = c.list(c.nodes[0], "linearizable"); err != nil {
+		if keys, err = c.list(c.Nodes[0], "linearizable"); err != nil {
 			return err
 		}
-		for _, n := range c.nodes {
+		for _, n := range c.Nodes {
 			if own, err := c.list(n, "stale"); err != nil || !reflect.DeepEqual(own, keys) {
-				return fmt.Errorf("%s has other keys than the leader (error: %v)", n.name, err)
+				return fmt.Errorf("%s has other keys than the leader (error: %v)", n.Name, err)
 			}
 		}
 		return nil
@@ -91,15 +91,15 @@ func TestFormat1MigratesAsItsErrorSays(t *testing.T) {
 	token := old.fill(format1)
 	old.cli(format1, "kv", "put", " spaces ", "kept", "--token", token)
 	want := old.keys()
-	old.stop(syscall.SIGTERM, old.nodes...)
+	old.Terminate(old.Nodes...)
 
-	before := testdir.Contents(t, filepath.Join(old.dir, "n1"))
+	before := testdir.Contents(t, filepath.Join(old.Dir, "n1"))
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	advice := mustFail(t, old.server(ctx, current, old.nodes[0]), 1, "format 1")
+	advice := mustFail(t, command(ctx, old.Dir, current.program, old.Nodes[0].Args()...), 1, "format 1")
 	mustFail(t, old.client(current.program, "recover", "--data-dir=n1", "--yes"), 1, "snapshot save")
 	mustFail(t, old.client(current.program, "debug", "log", "--data-dir=n1"), 1, "snapshot save")
-	if after := testdir.Contents(t, filepath.Join(old.dir, "n1")); after != before {
+	if after := testdir.Contents(t, filepath.Join(old.Dir, "n1")); after != before {
 		t.Fatalf("the refused directory has changed from\n%s\nto\n%s", before, after)
 	}
 	steps := regexp.MustCompile(`(?m)^ +fencepost (.*)$`).FindAllStringSubmatch(advice, -1)
@@ -107,13 +107,13 @@ func TestFormat1MigratesAsItsErrorSays(t *testing.T) {
 		t.Fatalf("want two commands in: %s", advice)
 	}
 
-	old.start(format1, old.nodes...)
+	old.start(format1, old.Nodes...)
 	old.wantKeys(want)
 	old.cli(format1, strings.Fields(steps[0][1])...)
-	old.stop(syscall.SIGTERM, old.nodes...)
+	old.Terminate(old.Nodes...)
 	c := startCluster(t, current)
 	restore := c.client(current.program, strings.Fields(steps[1][1])...)
-	restore.Dir = old.dir
+	restore.Dir = old.Dir
 	if out, err := restore.CombinedOutput(); err != nil || !bytes.Contains(out, []byte(`"_spaces_"`)) {
 		t.Fatalf("want a restore that names the renamed key, got %v: %s", err, out)
 	}
@@ -144,10 +144,10 @@ func TestDataDirectoryAndPermissionsOpenWhole(t *testing.T) {
 		once := []string{"kv", "put", "once", "x", "--token", token, "--idempotency-key=before-the-upgrade"}
 		c.cli(v, once...)
 		want := c.keys()
-		c.stop(syscall.SIGTERM, c.nodes[0])
-		c.stop(syscall.SIGKILL, c.nodes...)
+		c.Terminate(c.Nodes[0])
+		c.Kill(c.Nodes[1:]...)
 
-		c.start(current, c.nodes...)
+		c.start(current, c.Nodes...)
 		c.cli(current, once...) // remembered, so the key keeps its version
 		c.wantKeys(want)
 		c.cli(current, "kv", "put", "plain", "still held", "--token", token, "--guard=held")

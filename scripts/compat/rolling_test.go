@@ -10,11 +10,11 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/nodes"
 )
 
 // Under load, each version leads the other, and one node goes back to the release. No request
@@ -26,21 +26,21 @@ func TestRollingUpgrade(t *testing.T) {
 		grants := c.queue("writer", v, current, v)
 		tickets := c.tickets("writer")
 		load := c.startLoad()
-		n1, n2, n3 := c.nodes[0], c.nodes[1], c.nodes[2]
+		n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 		for _, step := range []struct {
-			node, leader *node
+			node, leader *nodes.Node
 			to           *version
 		}{{n1, n3, current}, {n1, n1, v}, {n1, n1, current}, {n2, n1, current}, {n3, n3, current}} {
 			c.transfer(step.leader)
 			load.awaitProgress()
-			c.stop(syscall.SIGTERM, step.node)
+			c.Terminate(step.node)
 			load.awaitProgress()
 			c.start(step.to, step.node)
 			load.awaitProgress()
 			c.cli(v, "renew", "writer", "--token", token)
 			c.cli(v, "kv", "put", "plain", "still held", "--token", token, "--guard=held")
 			if got := c.tickets("writer"); !slices.Equal(got, tickets) {
-				t.Fatalf("with %s at %s, the queue is %v, want %v", step.node.name, step.to.name, got, tickets)
+				t.Fatalf("with %s at %s, the queue is %v, want %v", step.node.Name, step.to.name, got, tickets)
 			}
 		}
 		for i, granted := range grants {

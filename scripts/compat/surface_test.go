@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 )
 
@@ -92,7 +91,7 @@ func TestNoMetricOrOutputFieldIsGone(t *testing.T) {
 		old.awaitSnapshots()
 		c.awaitSnapshots()
 		want, answers := old.metrics(), old.answers()
-		old.stop(syscall.SIGKILL, old.nodes...)
+		old.Kill(old.Nodes...)
 		c.eventually(func() error { return lost(t, v, want, c.metrics(), "metric fencepost_raft_apply counter") })
 		c.eventually(func() error { return lost(t, v, answers, c.answers(), "GET /v1/kv/cli/key: Etag") })
 		t.Logf("compared %d metrics and labels", len(want))
@@ -104,7 +103,7 @@ func (c *cluster) answers() surface {
 	s := surface{}
 	for path, status := range map[string]int{"/v1/kv/cli/key": 200, "/v1/kv/cli/deleted": 404, "/v1/snapshot": 200, "/v1/cluster/formation": 200} {
 		c.eventually(func() error {
-			header, body, err := c.answer(c.nodes[0], path, status)
+			header, body, err := c.answer(c.Nodes[0], path, status)
 			if err != nil {
 				return err
 			}
@@ -150,7 +149,7 @@ var (
 // metrics are the names, types and labels of all nodes' metrics.
 func (c *cluster) metrics() surface {
 	s := surface{}
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		var text string
 		c.eventually(func() (err error) { text, err = c.get(n, "/metrics"); return err })
 		text = nodeID.ReplaceAllString(metricByChance.ReplaceAllString(text, ""), "_NODE")

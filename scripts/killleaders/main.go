@@ -6,57 +6,49 @@
 package main
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"os/signal"
-	"path/filepath"
-	"strconv"
-	"strings"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/nodes"
 )
 
 const leases = 20
 
 func main() {
 	duration := flag.Duration("for", time.Minute, "how long to go on killing")
-	script := flag.String("cluster", "scripts/cluster.sh", "the script that runs the cluster")
+	program := flag.String("bin", cmp.Or(os.Getenv("FENCEPOST_BIN"), "bin/fencepost"), "program under test")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, os.Stdout, *script, *duration); err != nil {
+	if err := run(ctx, os.Stdout, *program, *duration); err != nil {
 		fmt.Fprintln(os.Stderr, "kill-leaders:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, out io.Writer, script string, duration time.Duration) (err error) {
+func run(ctx context.Context, out io.Writer, program string, duration time.Duration) (err error) {
 	end := time.Now().Add(duration)
-	dir, err := os.MkdirTemp("", "kill-leaders-")
+	cluster, err := nodes.New(nodes.Config{Program: program})
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	nodes := processes{script: script, dir: filepath.Join(dir, "cluster")}
-	defer func() { // also after a Ctrl-C
-		_, stopped := nodes.do(context.WithoutCancel(ctx), "stop")
-		err = errors.Join(err, stopped)
-	}()
+	defer func() { err = errors.Join(err, cluster.Close()) }()
 	fmt.Fprintf(out, "Starting three nodes. B takes %d leases over from A, who does not notice.\n", leases)
-	endpoints, err := nodes.do(ctx, "start", "3")
-	if err != nil {
+	if err := startAll(ctx, cluster); err != nil {
 		return err
 	}
-	c, err := client.New(strings.Split(endpoints, ","))
+	c, err := client.New(cluster.URLs())
 	if err != nil {
 		return err
 	}
@@ -65,10 +57,20 @@ func run(ctx context.Context, out io.Writer, script string, duration time.Durati
 	if err != nil {
 		return err
 	}
-	return killAll(ctx, out, c, nodes, jobs, end)
+	return killAll(ctx, out, c, cluster, jobs, end)
 }
 
-func killAll(ctx context.Context, out io.Writer, c *client.Client, nodes processes, jobs []job, end time.Time) error {
+// startAll starts the nodes that are down, and waits until the cluster can lose one.
+func startAll(ctx context.Context, cluster *nodes.Cluster) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	if err := cluster.Start(ctx); err != nil {
+		return err
+	}
+	return cluster.WaitHealthy(ctx)
+}
+
+func killAll(ctx context.Context, out io.Writer, c *client.Client, cluster *nodes.Cluster, jobs []job, end time.Time) error {
 	fmt.Fprintf(out, "\n%-5s %-11s %-11s %-9s %-14s %s\n", "KILL", "OLD LEADER", "NEW LEADER", "OUTAGE", "LEASES KEPT", "STALE WRITES REFUSED")
 	var kills, broken int
 	for kills == 0 || time.Now().Before(end) {
@@ -77,8 +79,9 @@ func killAll(ctx context.Context, out io.Writer, c *client.Client, nodes process
 		if err != nil {
 			return err
 		}
-		killed, err := nodes.kill(ctx, old)
-		if err != nil {
+		victim := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(n *nodes.Node) bool { return n.Name == old })]
+		killed := time.Now()
+		if err := victim.Kill(); err != nil {
 			return err
 		}
 		r := writeAgain(ctx, c, jobs)
@@ -94,7 +97,7 @@ func killAll(ctx context.Context, out io.Writer, c *client.Client, nodes process
 		if r.broken {
 			broken++
 		}
-		if _, err := nodes.do(ctx, "restart", old); err != nil {
+		if err := startAll(ctx, cluster); err != nil {
 			return err
 		}
 	}
@@ -192,42 +195,4 @@ func leader(ctx context.Context, c *client.Client, not string) (string, error) {
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
-}
-
-// processes are the nodes, which scripts/cluster.sh runs.
-type processes struct{ script, dir string }
-
-func (p processes) command(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, p.script, args...)
-	cmd.Env = append(os.Environ(), "FENCEPOST_DIR="+p.dir, "BASE_HTTP=auto")
-	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a Ctrl-C is for us: we stop the nodes
-	return cmd
-}
-
-func (p processes) do(ctx context.Context, args ...string) (string, error) {
-	out, err := p.command(ctx, args...).Output()
-	if err != nil {
-		return "", fmt.Errorf("%s %s: %w", p.script, strings.Join(args, " "), err)
-	}
-	return strings.TrimSpace(string(out)), nil
-}
-
-// kill returns as soon as the node is killed, with the time of it.
-func (p processes) kill(ctx context.Context, node string) (time.Time, error) {
-	cmd := p.command(ctx, "kill", node)
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return time.Time{}, err
-	}
-	if err := cmd.Start(); err != nil {
-		return time.Time{}, err
-	}
-	line, _ := bufio.NewReader(out).ReadString('\n')
-	at, err := strconv.ParseInt(strings.TrimSpace(line), 10, 64)
-	if err != nil {
-		return time.Time{}, errors.Join(fmt.Errorf("kill %s: no time in %q", node, line), cmd.Wait())
-	}
-	go cmd.Wait() // it only looks whether the process is gone
-	return time.Unix(0, at), nil
 }
