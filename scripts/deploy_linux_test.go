@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -32,6 +33,10 @@ systemd-sysusers --dry-run "$PWD/deploy/sysusers.conf"; grep Overall security
 // runs with its user and configuration. 'remove' keeps what belongs to the node, 'purge' nothing.
 func TestDebianPackage(t *testing.T) {
 	testtools.Need(t, "dpkg-deb", "systemd-sysusers")
+	// The namespace has no network.
+	if out, err := exec.Command("go", "tool", "-C", "nfpm", "-n", "nfpm").CombinedOutput(); err != nil {
+		t.Fatalf("building nfpm: %v\n%s", err, out)
+	}
 	out := inNamespace(t, copySources(t), `make -s deb
 mount -t tmpfs none /mnt; mkdir /mnt/changes /mnt/work /mnt/root
 mount -t overlay -o lowerdir=/,upperdir=/mnt/changes,workdir=/mnt/work overlay /mnt/root || { echo @no overlay; exit; }
