@@ -3,8 +3,8 @@ GO ?= go
 BIN := bin/fencepost
 NODES ?= 3
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-# Tests that drive a browser, Terraform or Debian's tools: `make integrations` runs them.
-TOOL_TESTS := ^Test(Terraform|P4_TerraformWhileLeadersAreKilled|WebPage.*|DebianPackage|ReleaseIsReproducible)$$
+# Tests that drive Terraform or Debian's tools: `make integrations` runs them.
+TOOL_TESTS := ^Test(Terraform|P4_TerraformWhileLeadersAreKilled|DebianPackage|ReleaseIsReproducible)$$
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 
 .PHONY: help build run cluster kill-leaders test test-long race lint lint-all fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations edges compat
@@ -38,6 +38,7 @@ integrations: build ## the Python client, Kubernetes controllers, gocron, goose,
 	cd client/python && FENCEPOST_TEST_TOOLS=all python3 -m unittest
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
 	FENCEPOST_TEST_TOOLS=all $(GO) test -count 1 -timeout 20m -run '$(TOOL_TESTS)' ./cmd/fencepost ./scripts
+	cd scripts/browser && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 -timeout 20m
 
 # These tests mostly wait for timeouts of other programs, so many run at once.
 edges: ## clients and recipes with nginx, DNS and a packet filter, in network namespaces (needs root)

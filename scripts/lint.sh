@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The linters beyond 'make lint': shellcheck, ruff, mypy, eslint, and vet and staticcheck in the
-# other Go modules. They look at the files that release 0.1.0 did not have. .ci/run installs them.
+# The linters beyond 'make lint': vet and staticcheck in the other Go modules; and shellcheck, ruff,
+# mypy and eslint, which .ci/run installs, on the files that release 0.1.0 did not have.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 staticcheck=${STATICCHECK:?run this with make lint-all}
@@ -15,7 +15,7 @@ on '^(?!.*/(test_|testdata/)).*\.py$' mypy --strict --cache-dir /dev/null
 on '\.[cm]?js$' eslint --config scripts/eslint.config.cjs
 for module in $(git ls-files '*/go.mod'); do
   dir=${module%/go.mod}
-  if grep -q "^$dir/.*\.go$" <<<"$added"; then
-    (cd "$dir" && go vet ./... && go run "$staticcheck" ./...)
+  if [[ -n $(git ls-files "$dir/*.go") ]]; then # a module may only pin a tool
+    (cd "$dir" && go vet -tags compat,edges ./... && go run "$staticcheck" -tags compat,edges ./...)
   fi
 done

@@ -33,7 +33,7 @@ func TestModuleIsRenamedEverywhere(t *testing.T) {
 		}
 	}
 	// These need modules that may not be there. Their own names and ours have changed.
-	for _, file := range []string{"guard/databases/go.mod", "integrations/go.mod"} {
+	for _, file := range []string{"guard/databases/go.mod", "integrations/go.mod", "scripts/browser/go.mod"} {
 		if text, err := os.ReadFile(filepath.Join(dir, file)); err != nil || strings.Count(string(text), name) != 3 {
 			t.Errorf("%s: %v\n%s", file, err, text)
 		}

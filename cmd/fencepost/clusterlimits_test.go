@@ -8,9 +8,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"fencepost/scripts/browser"
-	"fencepost/scripts/testca"
 )
 
 // awaitStatus waits until 'cluster status' exits with 0 and prints all of want.
@@ -114,25 +111,4 @@ func TestRejectedPermissionsShowInStatusAndMetrics(t *testing.T) {
 	}
 	c.awaitStatus(ops, "OK: 3 of 3")
 	wantMetric("0")
-}
-
-func TestWebPageWarnsOfLimitsAndRejectedFiles(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts a browser")
-	}
-	b := browser.Start(t)
-	ca, dir := testca.New(t), t.TempDir()
-	cert, key := ca.Issue(dir, "<b>n1", time.Now().Add(-time.Hour), time.Now().Add(time.Hour), "127.0.0.1")
-	c := startProcesses(t, 1, "--max-leases", "1", "--raft-tls-cert", cert, "--raft-tls-key", key, "--raft-tls-ca", ca.Write(dir))
-	p := openPage(b, c.nodes[0], "#/nodes/n1")
-	c.mustAcquire("db", time.Hour)
-	p.Await("the limit shows", `['--max-leases is reached', '1 of 1 leases'].every(t => document.body.innerText.includes(t))`)
-	if err := os.Rename(key, key+".good"); err != nil {
-		t.Fatal(err)
-	}
-	p.Await("the file shows, as text", `/Rejected file. n1 .*Raft.*<b>n1.key/.test(document.body.innerText)`)
-	if err := os.Rename(key+".good", key); err != nil {
-		t.Fatal(err)
-	}
-	p.Await("the warning clears", `!document.body.innerText.includes('Rejected file')`)
 }

@@ -14,67 +14,22 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
-	"fencepost/scripts/browser"
 	"fencepost/scripts/testtools"
 )
 
-// edgeproxyNginx runs nginx with Debian's main configuration and one site, on port 80. It returns
-// a function that reads one of its logs.
+// edgeproxyNginx runs nginx with one site on port 80. It returns a function that reads one of its logs.
 func edgeproxyNginx(t *testing.T, site string) (log func(name string) string) {
 	t.Helper()
-	dir := t.TempDir()
-	main, err := os.ReadFile("/etc/nginx/nginx.conf")
-	if err != nil {
-		testtools.Missing(t, "needs Debian's nginx: "+err.Error())
-	}
-	moved := strings.NewReplacer("/run/", dir+"/", "/var/log/nginx/", dir+"/", "/etc/nginx/conf.d/", dir+"/site.", "/etc/nginx/sites-enabled/", dir+"/none")
-	for name, text := range map[string]string{"main": moved.Replace(string(main)), "site.fencepost.conf": site} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	log = func(name string) string {
-		text, _ := os.ReadFile(filepath.Join(dir, name+".log"))
-		return string(text)
-	}
-	if out, err := exec.Command("nginx", "-t", "-c", dir+"/main").CombinedOutput(); err != nil || strings.Contains(string(out), "[warn]") {
-		t.Fatalf("nginx -t: %v: %s", err, out)
-	}
-	cmd := exec.Command("nginx", "-c", dir+"/main", "-g", "daemon off;")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM} // KILL would leave its workers
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		cmd.Process.Signal(syscall.SIGTERM)
-		cmd.Wait()
-		if errors := log("error"); t.Failed() {
-			t.Logf("nginx:\n%s", errors[max(0, len(errors)-4000):])
-		}
-	})
-	eventually(t, "nginx answers", func() bool {
-		resp, err := http.Get("http://127.0.0.1/fencepost/livez")
-		return err == nil && resp.Body.Close() == nil
-	})
-	return log
+	return testtools.Nginx(t, site, "http://127.0.0.1/fencepost/livez")
 }
 
 // edgeproxyShipped is deploy/nginx.conf with these nodes.
 func edgeproxyShipped(t *testing.T, addresses ...string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../deploy/nginx.conf")
-	if err != nil {
-		t.Fatal(err)
-	}
-	site := string(text)
-	for i, address := range addresses {
-		site = strings.Replace(site, fmt.Sprintf("10.0.0.%d:7001", i+1), address, 1)
-	}
-	return site
+	return testtools.ShippedNginxSite(t, addresses...)
 }
 
 // edgeproxyEnter is edgenetEnter for a parallel test that needs nginx and these programs.
@@ -99,18 +54,16 @@ func edgeproxyCLI(k edgeproxyCaller, args ...string) string {
 
 func TestEdgeProxyTheShippedNginxServesEverything(t *testing.T) {
 	testtools.Terraform(t)
-	net := edgeproxyEnter(t, "chromium")
+	net := edgeproxyEnter(t)
 	if net == nil {
 		return
 	}
 	c, workerToken, opsToken := edgeproxyGuarded(net)
 	net.name("locks.example.com", "127.0.0.1")
 	shipped := edgeproxyShipped(t, c.nodes[0].http, c.nodes[1].http, c.nodes[2].http)
-	// Nothing but the sub-path leads to the nodes there, so an absolute URL in the page fails.
+	// Nothing but the sub-path leads to the nodes there.
 	shared := strings.NewReplacer("listen 80;", "listen 81;", "location / {", "location / { return 404; }\n location /fencepost/ {")
 	log := edgeproxyNginx(t, shipped+shared.Replace(shipped[strings.Index(shipped, "\nserver {"):]))
-	b := browser.Start(t)
-	var page *browser.Page
 	for i, base := range []string{"http://locks.example.com", "http://locks.example.com:81/fencepost"} {
 		t.Log(base)
 		name, at := fmt.Sprint("round", i), &process{url: base}
@@ -118,7 +71,6 @@ func TestEdgeProxyTheShippedNginxServesEverything(t *testing.T) {
 		edgeproxyEveryCall(worker, ops, name)
 		edgeproxyOddNames(worker, "jobs/"+name)
 		edgeproxyLargeState(worker)
-		page = edgeproxyRelease(b, ops, "jobs/"+name)
 
 		backup := filepath.Join(t.TempDir(), "backup.fp")
 		edgeproxyCLI(ops, "snapshot", "save", backup)
@@ -130,16 +82,6 @@ func TestEdgeProxyTheShippedNginxServesEverything(t *testing.T) {
 	if errors := log("error"); strings.Contains(errors, "timed out") || strings.Contains(errors, "temporary file") {
 		t.Errorf("nginx has logged:\n%s", errors)
 	}
-
-	t.Log("the page goes on through the proxy when its node fails")
-	ops := edgeproxyCaller{c, &process{url: "http://locks.example.com"}, opsToken}
-	page.Must(`location.hash = '#/leases'`, nil)
-	for _, n := range c.nodes {
-		c.kill(n)
-		c.start(n)
-	}
-	ops.want(200, "POST", "/v1/leases/after-the-restarts/acquire", `{"holder":"h","ttl_ms":600000}`)
-	page.Await("news arrives", row+`('after-the-restarts')`)
 }
 
 // edgeproxyOddNames checks that names reach the nodes as they were sent.
@@ -180,25 +122,6 @@ func edgeproxyLargeState(k edgeproxyCaller) {
 	if got := k.want(200, "GET", "/v1/leases/tf/net", ""); got.body["held"] != false {
 		t.Errorf("the lock stays: %s", got)
 	}
-}
-
-// edgeproxyRelease opens the page at the endpoint's root, signs in, and releases a lease.
-func edgeproxyRelease(b *browser.Browser, k edgeproxyCaller, lease string) *browser.Page {
-	k.c.t.Helper()
-	p := b.Open(k.at.url+"#/leases/"+url.PathEscape(lease), 1280, 860)
-	p.Await("it asks for a token", `document.querySelector('.signin input')`)
-	p.Must(fmt.Sprintf(`sessionStorage.setItem('fencepost-token', %q); setTimeout(() => location.reload())`, k.token), nil)
-	p.Await("the page is live, with its icon and style", isLive+` && document.querySelector('.brand img').naturalWidth > 0 && document.styleSheets[0].cssRules.length > 0`)
-	for _, where := range []string{".detail button:enabled", "dialog[open] button"} {
-		button := fmt.Sprintf(`[...document.querySelectorAll(%q)].findLast(b => b.innerText === 'Release')`, where)
-		p.Await("there is a Release button in "+where, button)
-		p.Must(button+`.click()`, nil)
-	}
-	p.Await("the lease is free", fmt.Sprintf(row+`(%q)?.includes('free')`, lease))
-	if got := k.want(200, "GET", "/v1/leases/"+lease, ""); got.body["held"] != false {
-		k.c.t.Errorf("after the release: %s", got)
-	}
-	return p
 }
 
 // A node's 503 means "not applied". It must not be the answer to a request that another node got first.

@@ -1,4 +1,4 @@
-package main
+package browser_test
 
 import (
 	"flag"
@@ -11,20 +11,22 @@ import (
 	"time"
 
 	"fencepost/scripts/browser"
+	"fencepost/scripts/nodes"
+	"fencepost/scripts/testca"
 )
 
 var pictures = flag.String("pictures", "", "write the documentation's pictures of the web page into this directory")
 
 // work makes a cluster look as if people used it: jobs that run, one that was too late, and a queue.
 // What happens to that one is apart by this much, which is easier to see in a picture.
-func (c *processes) work(apart time.Duration) {
+func (c *cluster) work(apart time.Duration) {
 	c.t.Helper()
 	acquire := func(name, holder string, ttl time.Duration, more string) uint64 {
 		a := c.mustDo("POST", "/v1/leases/"+name+"/acquire", fmt.Sprintf(`{"holder":%q,"ttl_ms":%d%s}`, holder, ttl.Milliseconds(), more))
 		if a.status != 200 {
 			c.t.Fatalf("acquire %s: %s", name, a)
 		}
-		return a.number("token")
+		return a.Token
 	}
 	hold := func(name, holder string, ttl time.Duration, keys ...string) {
 		token := acquire(name, holder, ttl, `,"metadata":{"host":"`+holder+`.eu-west"}`)
@@ -54,14 +56,14 @@ func (c *processes) work(apart time.Duration) {
 	time.Sleep(2 * apart)
 	c.put("reports/today", second, "too late, by batch-2")
 	for i, waiter := range []string{"batch-1", "batch-2", "ops-1"} {
-		go http.Post(c.nodes[0].url+"/v1/leases/"+report+"/acquire", "application/json", strings.NewReader(fmt.Sprintf(`{"holder":%q,"wait_ms":300000}`, waiter)))
-		eventually(c.t, waiter+" waits", func() bool { return c.get(c.nodes[0], "/v1/leases/"+report).number("queue_length") > uint64(i) })
+		go http.Post(c.Nodes[0].URL()+"/v1/leases/"+report+"/acquire", "application/json", strings.NewReader(fmt.Sprintf(`{"holder":%q,"wait_ms":300000}`, waiter)))
+		eventually(c.t, waiter+" waits", func() bool { return c.mustDo("GET", "/v1/leases/"+report, "").QueueLength > i })
 	}
 }
 
 // openPage opens the web page of a node at a place, and waits until it shows what happens.
-func openPage(b *browser.Browser, n *process, place string) *browser.Page {
-	p := b.Open(n.url+"/ui/"+place, 1280, 860)
+func openPage(b *browser.Browser, n *nodes.Node, place string) *browser.Page {
+	p := b.Open(n.URL()+"/ui/"+place, 1280, 860)
 	p.Await("the page is live", isLive)
 	return p
 }
@@ -75,8 +77,8 @@ const (
 // The page shows what happens as it happens, also when the leader is killed that it came from.
 func TestWebPageFollowsTheCluster(t *testing.T) {
 	b := browser.Start(t)
-	c := startProcesses(t, 3)
-	leader := c.leader()
+	c := start(t, nodes.Config{})
+	leader := c.Leader()
 	p := openPage(b, leader, "")
 	p.Must(`window.sameFromStartToEnd = true`, nil)
 
@@ -101,7 +103,8 @@ func TestWebPageFollowsTheCluster(t *testing.T) {
 	}
 	watchers := func(n string) func() bool {
 		return func() bool {
-			return strings.Contains(string(c.get(leader, "/metrics").raw), "\nfencepost_watchers "+n+"\n")
+			metrics, _ := leader.Get(t.Context(), "/metrics") // tried again on an error
+			return strings.Contains(string(metrics), "\nfencepost_watchers "+n+"\n")
 		}
 	}
 	eventually(t, "there is one stream", watchers("1"))
@@ -111,14 +114,14 @@ func TestWebPageFollowsTheCluster(t *testing.T) {
 	hide(false)
 	p.Await("it catches up", row+`('while-hidden')`)
 
-	c.kill(leader)
+	c.Kill(leader)
 	p.Await("the page goes on with another node", isLive+` && document.body.innerText.includes('does not answer')`)
 	third := c.mustAcquire("after-the-leader", 10*time.Minute)
 	p.Must(`location.hash = '#/leases'`, nil)
 	p.Await("news still arrives", fmt.Sprintf(row+`('after-the-leader')?.includes(%d)`, third))
 	p.Await("the dead node is seen", `document.querySelector('nav a[href="#/nodes"]').innerText.includes('2 of 3')`)
 
-	c.start(leader)
+	c.Restart(leader)
 	p.Await("it returns to its own node", isLive+` && !document.body.innerText.includes('does not answer')`)
 	p.Await("it has never been reloaded", `window.sameFromStartToEnd`)
 }
@@ -126,13 +129,13 @@ func TestWebPageFollowsTheCluster(t *testing.T) {
 // Operators release, cancel and transfer, each after a confirmation.
 func TestWebPageChangesThings(t *testing.T) {
 	b := browser.Start(t)
-	c := startProcesses(t, 3)
+	c := start(t, nodes.Config{})
 	c.mustAcquire("payroll", 10*time.Minute)
 	waits := make(chan answer, 1)
 	go func() {
 		waits <- c.mustDo("POST", "/v1/leases/payroll/acquire", `{"holder":"impatient","wait_ms":300000}`)
 	}()
-	p := openPage(b, c.nodes[0], "#/leases/payroll")
+	p := openPage(b, c.Nodes[0], "#/leases/payroll")
 	press := func(label string) {
 		t.Helper()
 		button := fmt.Sprintf(`[...document.querySelectorAll('dialog[open] button, .detail button:enabled')].findLast(b => b.innerText === %q)`, label)
@@ -147,36 +150,36 @@ func TestWebPageChangesThings(t *testing.T) {
 		p.Await("it is done", `!document.querySelector('dialog')`)
 	}
 	confirm("Cancel")
-	if a := <-waits; a.text("code") != "lease_held" {
+	if a := <-waits; a.Code != "lease_held" {
 		t.Errorf("the waiter was told %s", a)
 	}
 	press("Release")
 	press("Keep it")
 	p.Await("it asks no longer", `!document.querySelector('dialog')`)
-	if a := c.get(c.nodes[0], "/v1/leases/payroll"); a.body["held"] != true {
+	if a := c.mustDo("GET", "/v1/leases/payroll", ""); !a.Held {
 		t.Errorf("released without a confirmation: %s", a)
 	}
 	confirm("Release")
 	p.Await("the lease is free", row+`('payroll')?.includes('free')`)
 
-	next := c.follower()
-	p.Must(fmt.Sprintf(`location.hash = '#/nodes/%s'`, next.name), nil)
+	next := c.Followers()[0]
+	p.Must(fmt.Sprintf(`location.hash = '#/nodes/%s'`, next.Name), nil)
 	confirm("Make it the leader")
-	p.Await("it leads", fmt.Sprintf(row+`(%q)?.includes('leads')`, next.name))
+	p.Await("it leads", fmt.Sprintf(row+`(%q)?.includes('leads')`, next.Name))
 }
 
 // With permissions, the page asks for a token, shows what that may see, and offers nothing else.
 func TestWebPageKnowsPermissions(t *testing.T) {
 	b := browser.Start(t)
-	file := filepath.Join(t.TempDir(), "auth.yaml")
-	payroll := addPrincipal(t, file, "payroll", "--acquire", "payroll", "--read", "payroll", "--watch", "payroll")
-	all := addPrincipal(t, file, "all", "--acquire", "", "--read", "", "--watch", "")
-	reader := addPrincipal(t, file, "reader", "--read", "secret")
-	c := startProcesses(t, 3, "--auth-file", file)
+	c := prepare(t, nodes.Config{Permissions: true})
+	payroll := c.addPrincipal("payroll", "--acquire", "payroll", "--read", "payroll", "--watch", "payroll")
+	all := c.addPrincipal("all", "--acquire", "", "--read", "", "--watch", "")
+	reader := c.addPrincipal("reader", "--read", "secret")
+	c.StartAll()
 	for _, l := range []struct{ name, token string }{{"payroll", payroll}, {"payroll-of-others", all}, {"secret", all}} {
 		c.mustDo("POST", "/v1/leases/"+l.name+"/acquire", `{"holder":"test","ttl_ms":600000}`, "Authorization", "Bearer "+l.token)
 	}
-	p := b.Open(c.nodes[0].url, 1280, 800)
+	p := b.Open(c.Nodes[0].URL(), 1280, 800)
 	enter := func(token string) {
 		p.Await("it asks who is there", `document.querySelector('input[type=password]')`)
 		p.Must(fmt.Sprintf(`{ const i = document.querySelector('input[type=password]'); i.value = %q; i.dispatchEvent(new Event('input', {bubbles: true})) }`, token), nil)
@@ -207,7 +210,7 @@ func TestWebPageKnowsPermissions(t *testing.T) {
 	enter(payroll)
 	p.Await("payroll is back", isLive)
 
-	c.kill(c.nodes[0])
+	c.Kill(c.Nodes[0])
 	p.Await("the token is good for the other nodes", isLive+` && document.body.innerText.includes('does not answer')`)
 	p.Must(`location.hash = '#/leases/payroll'`, nil)
 	p.Await("nothing is changed from there", `document.querySelector('.detail button')?.disabled`)
@@ -216,9 +219,9 @@ func TestWebPageKnowsPermissions(t *testing.T) {
 // Nothing on the page keeps people out who don't see it, or use no mouse.
 func TestWebPageIsAccessible(t *testing.T) {
 	b := browser.Start(t)
-	c := startProcesses(t, 3)
+	c := start(t, nodes.Config{})
 	c.work(0)
-	p := openPage(b, c.nodes[0], "")
+	p := openPage(b, c.Nodes[0], "")
 	for _, scheme := range []string{"light", "dark"} {
 		p.Prefer("prefers-color-scheme", scheme)
 		for _, width := range []int{1280, 320} {
@@ -261,7 +264,7 @@ func TestWebPagePictures(t *testing.T) {
 		t.Skip("makes the documentation's pictures: give a directory with -pictures")
 	}
 	b := browser.Start(t)
-	c := startProcesses(t, 3)
+	c := start(t, nodes.Config{})
 	c.work(time.Second)
 	for _, shot := range []struct {
 		name, place   string
@@ -272,7 +275,7 @@ func TestWebPagePictures(t *testing.T) {
 		{"lease-dark", "#/leases/nightly-report", 1280, 840, "dark"},
 		{"narrow", "#/leases", 360, 720, "light"},
 	} {
-		p := b.Open(c.nodes[0].url+"/ui/"+shot.place, shot.width, shot.height)
+		p := b.Open(c.Nodes[0].URL()+"/ui/"+shot.place, shot.width, shot.height)
 		p.Prefer("prefers-color-scheme", shot.scheme)
 		p.Await("the page is live", `document.querySelector('[role=status]')?.innerText.startsWith('Live')`)
 		p.Must(`new Promise(drawn => setTimeout(drawn, 1000))`, nil)
@@ -284,4 +287,22 @@ func TestWebPagePictures(t *testing.T) {
 	for _, l := range b.Logs() {
 		t.Error(l)
 	}
+}
+
+func TestWebPageWarnsOfLimitsAndRejectedFiles(t *testing.T) {
+	b := browser.Start(t)
+	ca, dir := testca.New(t), t.TempDir()
+	cert, key := ca.Issue(dir, "<b>n1", time.Now().Add(-time.Hour), time.Now().Add(time.Hour), "127.0.0.1")
+	c := start(t, nodes.Config{Count: 1, Flags: []string{"--max-leases", "1", "--raft-tls-cert", cert, "--raft-tls-key", key, "--raft-tls-ca", ca.Write(dir)}})
+	p := openPage(b, c.Nodes[0], "#/nodes/n1")
+	c.mustAcquire("db", time.Hour)
+	p.Await("the limit shows", `['--max-leases is reached', '1 of 1 leases'].every(t => document.body.innerText.includes(t))`)
+	if err := os.Rename(key, key+".good"); err != nil {
+		t.Fatal(err)
+	}
+	p.Await("the file shows, as text", `/Rejected file. n1 .*Raft.*<b>n1.key/.test(document.body.innerText)`)
+	if err := os.Rename(key+".good", key); err != nil {
+		t.Fatal(err)
+	}
+	p.Await("the warning clears", `!document.body.innerText.includes('Rejected file')`)
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -61,10 +62,24 @@ func Race() bool {
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
+// sourceRoot is the directory of the product's module, also for a test in another module.
+func sourceRoot() (string, error) {
+	out, err := exec.Command("go", "list", "-find", "-f", "{{.Module.Dir}}", "fencepost/scripts/testtools").Output()
+	if err != nil {
+		return "", fmt.Errorf("finding the sources with go list: %w", err)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
 func build(dir string) (string, error) {
+	root, err := sourceRoot()
+	if err != nil {
+		return "", err
+	}
 	path := filepath.Join(dir, "fencepost")
 	// Leaving out DWARF halves the time to link. Stack traces don't need it.
 	cmd := exec.Command("go", "build", fmt.Sprint("-race=", Race()), "-ldflags=-w", "-o", path, "fencepost/cmd/fencepost")
+	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building fencepost: %w\n%s", err, out)
 	}
