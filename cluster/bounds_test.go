@@ -69,7 +69,7 @@ func alone(t *testing.T, run func(t *testing.T, n *simNode)) {
 			n.stop()
 			time.Sleep(time.Minute)
 		}()
-		for n.ready.term() == 0 {
+		for n.lead.ready.term() == 0 {
 			time.Sleep(time.Second)
 		}
 		run(t, n)
@@ -387,7 +387,7 @@ func TestADivergentTailGivesWay(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		old := s.leader()
 		for _, n := range s.nodes {
-			n.cfg.SnapshotEntries, n.cfg.TrailingEntries, n.cfg.TrailingBytes = 500, minTrailing, 1
+			n.cfg.SnapshotEntries, n.cfg.TrailingEntries, n.cfg.TrailingBytes = 500, MinTrailingEntries, 1
 		}
 		old.mustAcquire("guard", time.Hour)
 		s.cut(old)
@@ -434,12 +434,12 @@ func TestP9_NoSecondCluster(t *testing.T) {
 		cfg.Name, cfg.RaftAddr, cfg.HTTPAddr, cfg.Expect = self.Name, self.Name+":1", self.Name+":2", 1
 		n := newNode(cfg)
 		defer n.close()
-		n.id = self
+		n.identity.id = self
 		var joined []string
 		for _, f := range append(peers, n.PeerStatus()) {
 			n.cfg.Peers = append(n.cfg.Peers, peer(t, f, &joined))
 		}
-		return n.formOnce(t.Context())
+		return n.registrar.formOnce(t.Context())
 	}
 	n1 := PeerStatus{Name: "n1", ID: "n1-id", ClusterID: "X", Members: []string{"n1-id", "n2-old"}}
 	id, _ := form(datadir.Identity{Name: "a", ID: "a-id"}, n1)

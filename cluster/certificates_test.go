@@ -194,7 +194,7 @@ func (s *sim) keep(name string, token uint64) (stop func() (renewed int)) {
 			case <-time.After(time.Second):
 			}
 			for _, n := range s.nodes {
-				if n.now.Load().reading.Load() == nil {
+				if n.now.Load().lead.reading.Load() == nil {
 					continue
 				}
 				if o, err := n.renew(name, token); err == nil && o.Code != fsmpb.Code_CODE_OK {
@@ -281,7 +281,7 @@ func TestP8_ALeaderWhoseCertificateRunsOutGivesWay(t *testing.T) {
 		}
 		for range 120 {
 			time.Sleep(time.Second)
-			if old.ready.term() != 0 {
+			if old.lead.ready.term() != 0 {
 				t.Fatal("a node whose certificate has run out leads")
 			}
 		}
@@ -324,7 +324,7 @@ func TestALeaderWhoseAPICertificateRunsOutGivesWay(t *testing.T) {
 		}
 		// The others are cut off, and it could lead only alone: it does not come back.
 		time.Sleep(10 * time.Minute)
-		if old.ready.term() != 0 {
+		if old.lead.ready.term() != 0 {
 			t.Error("it leads again, without a certificate")
 		}
 		if l, _, err := s.leader(old).lease("held"); err != nil || !l.Live() || l.LastToken != held.Token {
@@ -349,7 +349,7 @@ func TestNobodysCertificateIsValid(t *testing.T) {
 		held := s.leader().mustAcquire("held", time.Hour)
 		time.Sleep(4 * time.Minute)
 		for _, n := range s.nodes {
-			if n.ready.term() != 0 {
+			if n.lead.ready.term() != 0 {
 				t.Errorf("%s leads", n.cfg.Name)
 			}
 			if told := c.told(n.cfg.Name); !strings.Contains(told, "the certificate has run out") || !strings.Contains(told, "check=expired") {

@@ -328,7 +328,7 @@ func TestCompactionAndCatchUp(t *testing.T) {
 		l := s.leader()
 		var behind *simNode
 		for _, n := range s.nodes {
-			n.cfg.SnapshotEntries, n.cfg.TrailingEntries, n.cfg.TrailingBytes = 300, minTrailing, 1
+			n.cfg.SnapshotEntries, n.cfg.TrailingEntries, n.cfg.TrailingBytes = 300, MinTrailingEntries, 1
 			if n != l {
 				behind = n
 			}

@@ -9,17 +9,23 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"fencepost/cluster/internal/machine"
 )
 
 // compactLook is how often the node looks whether to compact.
 const compactLook = 5 * time.Second
 
-// minTrailing are the entries kept behind a snapshot however large they are, so
-// that a follower a moment behind does not need the snapshot.
-const minTrailing = 256
+// MinTrailingEntries are the entries kept behind a snapshot however large they are, so
+// that a follower a moment behind does not need the snapshot. It replaces a smaller Config.TrailingEntries.
+const MinTrailingEntries = 256
 
-// MinTrailingEntries is used in place of a smaller Config.TrailingEntries.
-const MinTrailingEntries = minTrailing
+// compactor keeps the log short.
+type compactor struct {
+	cfg     *Config
+	machine *machine.Machine
+	metrics *metrics
+}
 
 // compact takes a snapshot, after which Raft cuts the log. It does so after a number of entries, an
 // amount of log, or a time. Each snapshot writes the whole state, so the amount is at least three times
@@ -27,7 +33,7 @@ const MinTrailingEntries = minTrailing
 //
 // Each snapshot comes at random after half to all of that. The nodes apply the same entries at the
 // same time, and would otherwise all be busy with a snapshot in the same second.
-func (n *Node) compact(ctx context.Context, mb *member) {
+func (c *compactor) compact(ctx context.Context, mb *member) {
 	t := time.NewTicker(compactLook)
 	defer t.Stop()
 	last := time.Now()
@@ -41,12 +47,12 @@ func (n *Node) compact(ctx context.Context, mb *member) {
 			return
 		case <-t.C:
 		}
-		kept := n.noteLog(mb)
-		nowEntries, nowBytes := n.machine.Entries.Load(), mb.store.Written()
+		kept := c.noteLog(mb)
+		nowEntries, nowBytes := c.machine.Entries.Load(), mb.store.Written()
 		entries, bytes := nowEntries-lastEntries, nowBytes-lastBytes
-		state := n.machine.LastSnapshot.Load()
-		old := time.Since(last) >= n.cfg.SnapshotEvery
-		due := float64(entries)*early >= float64(n.cfg.SnapshotEntries) || float64(bytes)*early >= float64(max(n.cfg.SnapshotBytes, 3*state))
+		state := c.machine.LastSnapshot.Load()
+		old := time.Since(last) >= c.cfg.SnapshotEvery
+		due := float64(entries)*early >= float64(c.cfg.SnapshotEntries) || float64(bytes)*early >= float64(max(c.cfg.SnapshotBytes, 3*state))
 		full := mb.store.Full() != nil
 		if !full && missed.count == 0 {
 			missed.next = time.Time{} // the pause after a snapshot on a full disk
@@ -62,37 +68,37 @@ func (n *Node) compact(ctx context.Context, mb *member) {
 			mean = bytes / max(entries, kept)
 		}
 		reloadable := mb.raft.ReloadableConfig()
-		reloadable.TrailingLogs = trailing(n.cfg.TrailingEntries, max(n.cfg.TrailingBytes, state), mean)
+		reloadable.TrailingLogs = trailing(c.cfg.TrailingEntries, max(c.cfg.TrailingBytes, state), mean)
 		if full {
-			reloadable.TrailingLogs = minTrailing
+			reloadable.TrailingLogs = MinTrailingEntries
 		}
-		if !warned && n.cfg.TrailingEntries != DefaultConfig().TrailingEntries && reloadable.TrailingLogs < min(kept, n.cfg.TrailingEntries) {
+		if !warned && c.cfg.TrailingEntries != DefaultConfig().TrailingEntries && reloadable.TrailingLogs < min(kept, c.cfg.TrailingEntries) {
 			warned = true
-			n.log.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", n.cfg.TrailingEntries, "using", reloadable.TrailingLogs)
+			c.cfg.Logger.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", c.cfg.TrailingEntries, "using", reloadable.TrailingLogs)
 		}
 		if err := mb.raft.ReloadConfig(reloadable); err != nil {
-			n.log.Error("setting how much log is kept failed", "error", err)
+			c.cfg.Logger.Error("setting how much log is kept failed", "error", err)
 		}
 		began := time.Now()
 		if err := mb.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			if ctx.Err() == nil && !errors.Is(err, raft.ErrRaftShutdown) { // it was removed
-				n.metrics.snapshotsMissed.Inc()
-				missed.note(time.Now(), n.log, err, entries)
+				c.metrics.snapshotsMissed.Inc()
+				missed.note(time.Now(), c.cfg.Logger, err, entries)
 			}
 			continue // and try again
 		}
-		missed = missed.over(n.log)
+		missed = missed.over(c.cfg.Logger)
 		if full { // if that made no room, the next one will not soon, either
 			missed.next = began.Add(snapshotRetryMax)
 		}
 		last, lastEntries, lastBytes, early = began, nowEntries, nowBytes, 1+rand.Float64()
-		n.log.Debug("took a snapshot", "entries", entries, "bytes", bytes, "took", time.Since(began))
+		c.cfg.Logger.Debug("took a snapshot", "entries", entries, "bytes", bytes, "took", time.Since(began))
 	}
 }
 
 // trailing is how many entries stay behind a snapshot, given their mean size.
 func trailing(entries, bytes, mean uint64) uint64 {
-	return max(minTrailing, min(entries, bytes/max(mean, 1)))
+	return max(MinTrailingEntries, min(entries, bytes/max(mean, 1)))
 }
 
 // stoppableSnapshots is Raft's store of snapshots for a node that may be stopped: one
@@ -165,12 +171,12 @@ func (m *missedSnapshots) over(log hclog.Logger) missedSnapshots {
 }
 
 // noteLog measures the log, and returns how many entries it has.
-func (n *Node) noteLog(mb *member) (entries uint64) {
+func (c *compactor) noteLog(mb *member) (entries uint64) {
 	first, err := mb.store.FirstIndex()
 	last, err2 := mb.store.LastIndex()
 	if err != nil || err2 != nil || first == 0 {
 		return 0
 	}
-	n.metrics.logEntries.Set(float64(last - first + 1))
+	c.metrics.logEntries.Set(float64(last - first + 1))
 	return last - first + 1
 }

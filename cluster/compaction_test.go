@@ -56,7 +56,7 @@ func TestP9_AStopCancelsTheRunningSnapshot(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for n.ready.term() == 0 {
+		for n.lead.ready.term() == 0 {
 			time.Sleep(time.Second)
 		}
 		r, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "a", Holder: "h", TtlMs: 10_000})
@@ -105,7 +105,7 @@ func renewing(t *testing.T, store *simStore, snaps raft.SnapshotStore) (n *Node,
 	_, trans := raft.NewInmemTransport("n1")
 	cfg := DefaultConfig()
 	cfg.Name, cfg.HTTPAddr, cfg.RaftAddr = "n1", "n1:80", "n1"
-	cfg.SnapshotEntries, cfg.TrailingEntries, cfg.TrailingBytes = 500, minTrailing, 1
+	cfg.SnapshotEntries, cfg.TrailingEntries, cfg.TrailingBytes = 500, MinTrailingEntries, 1
 	cfg.Exit = func(why string) { t.Error(why) }
 	n, err := OpenOn(cfg, StandIns{
 		ID: "id1", ClusterID: "c1", Voters: map[string]string{"id1": "n1"}, Logs: store, Stable: store, HasRoom: store.hasRoom, Snapshots: snaps, Transport: trans,
@@ -117,7 +117,7 @@ func renewing(t *testing.T, store *simStore, snaps raft.SnapshotStore) (n *Node,
 		n.Close()
 		time.Sleep(time.Minute)
 	})
-	for n.ready.term() == 0 {
+	for n.lead.ready.term() == 0 {
 		time.Sleep(time.Second)
 	}
 	r, err := n.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: "a", Holder: "h", TtlMs: 10_000})
@@ -171,7 +171,7 @@ func TestAFullDiskMakesTheLogShort(t *testing.T) {
 		full := pathError("write", syscall.ENOSPC)
 		store.failing.Store(&full)
 		time.Sleep(time.Minute)
-		if log := gauge(t, n, "fencepost_log_entries"); log > minTrailing+10 {
+		if log := gauge(t, n, "fencepost_log_entries"); log > MinTrailingEntries+10 {
 			t.Errorf("the log still has %v entries", log)
 		}
 	})

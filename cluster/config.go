@@ -11,7 +11,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"fencepost/cluster/certs"
+	"fencepost/cluster/datadir"
 	"fencepost/fsm"
+	"fencepost/fsm/fsmpb"
 )
 
 // Config says how a node runs. DefaultConfig has every field but the first
@@ -174,4 +176,38 @@ func (c *Config) url(address string) string {
 		return "https://" + address
 	}
 	return "http://" + address
+}
+
+// ownRecord is this node as it wants to be recorded.
+func (c *Config) ownRecord(id datadir.Identity) *fsmpb.Node {
+	return &fsmpb.Node{
+		Name: id.Name, Id: id.ID, RaftAddr: c.advertiseRaft(), HttpAddr: c.HTTPAddr,
+		Voter: true, Version: c.Version, Understands: fsm.Understands,
+	}
+}
+
+// certificates are those that this node has.
+func (c *Config) certificates() (list []*certs.Source) {
+	for _, cert := range []*certs.Source{c.RaftTLS, c.HTTPTLS} {
+		if cert != nil {
+			list = append(list, cert)
+		}
+	}
+	return list
+}
+
+// certificateError says that one of the node's certificates has expired, or is about to.
+func (c *Config) certificateError() error {
+	for _, cert := range c.certificates() {
+		if err := cert.Over(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// broken ends the process, since this replica must not go on.
+func (c *Config) broken(err error) {
+	c.Logger.Error("this replica cannot continue", "error", err)
+	c.Exit(err.Error())
 }

@@ -71,7 +71,7 @@ var ErrRemovedNode = recovery.ErrRemoved
 var ErrTooManyWatchers = feed.ErrTooManyWatchers
 
 // Deprecated: Use [Node.PeerStatus].
-func (n *Node) Formation() PeerStatus { return n.PeerStatus() }
+func (n *Node) Formation() PeerStatus { return n.report.PeerStatus() }
 
 // Deprecated: Use [backup.New].
 func NewBackup(s *fsm.Snapshot, clusterID string, taken time.Time, release func()) *backup.Backup {

@@ -35,7 +35,7 @@ func (s *sim) asked(name string, except ...*simNode) (token uint64, took time.Du
 	s.t.Helper()
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) {
 		for _, n := range s.nodes {
-			if n.reading.Load() == nil {
+			if n.lead.reading.Load() == nil {
 				continue
 			}
 			ctx, cancel := context.WithTimeout(s.t.Context(), time.Second)
@@ -68,7 +68,7 @@ func TestP9_TheLeadersDiskIsFull(t *testing.T) {
 			if o, err := next.acquire(fmt.Sprint("a", i), time.Hour, ""); err != nil || o.Code != fsmpb.Code_CODE_OK {
 				t.Fatalf("acquire %d: %v %v", i, o, err)
 			}
-			if full.member.Load().raft.State() == raft.Leader {
+			if full.life.member.Load().raft.State() == raft.Leader {
 				t.Fatal("the full node leads again")
 			}
 			time.Sleep(time.Second)
@@ -160,7 +160,7 @@ func TestP9_ADiskThatFailsEndsTheNode(t *testing.T) {
 					t.Errorf("ended with %q", why)
 				}
 				l.store.fails(nil) // a second flush would say that all is well
-				if err := l.member.Load().store.LogStore.StoreLog(&raft.Log{Index: 1 << 40}); err == nil {
+				if err := l.life.member.Load().store.LogStore.StoreLog(&raft.Log{Index: 1 << 40}); err == nil {
 					t.Error("the disk is used again")
 				}
 				s.leader(l)
@@ -197,7 +197,7 @@ func TestAFullNodeLetsOthersStandFirst(t *testing.T) {
 			full.acquire(fmt.Sprint("lost", round), time.Hour, "")
 			left := false
 			for end := time.Now().Add(3 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
-				leads := full.member.Load().raft.State() == raft.Leader
+				leads := full.life.member.Load().raft.State() == raft.Leader
 				if left && leads {
 					t.Fatalf("round %d: the full node was elected", round)
 				}
@@ -255,7 +255,7 @@ func TestP3_AChangeOfMembersThatCannotBeWrittenEndsTheNode(t *testing.T) {
 			other = s.nodes[1]
 		}
 		l.store.full.Store(true)
-		err := l.member.Load().raft.RemoveServer(raft.ServerID(other.id), 0, time.Second).Error() // as Remove asks for it
+		err := l.life.member.Load().raft.RemoveServer(raft.ServerID(other.id), 0, time.Second).Error() // as Remove asks for it
 		l.store.full.Store(false)
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -13,24 +13,20 @@
 // # Time
 //
 // The leader's clock is what it was at the last commit, plus the time since, but
-// two seconds at the most (clock.go). So the
+// two seconds at the most (internal/clock). So the
 // clock stands still while nothing can commit, and between leaders: a holder
 // whose renewals could not get through loses nothing by it (P7, P8).
 //
 // # Files
 //
-// A Node embeds its parts, whose methods are its own: self (status.go), leadership,
-// requests (propose.go), membership (members.go) and restores.
-//
 // A node's life:
 //
-//	config.go      settings, their defaults and what they must satisfy
-//	node.go        open, serve, hand over, close
+//	config.go      settings, their defaults and what they must satisfy; names.go waits for its addresses to resolve
+//	node.go        wire the parts, open, serve, close; lifecycle.go who the node is, and how far it has come
 //	parts.go       what Raft stands on: disk and network, or what a simulation has instead
-//	machine.go     the state machine under Raft
 //	compaction.go  snapshots, and how much of the log stays behind them
 //	fitness.go     when a node should not lead (its disk is full, a certificate expires), and gives way
-//	status.go      what a node knows of itself and of the others; metrics.go and gauges.go what it tells Prometheus
+//	status.go      what a node knows of itself and of the others; metrics.go what it tells Prometheus
 //
 // Members:
 //
@@ -43,13 +39,12 @@
 //
 // Requests:
 //
-//	propose.go     a command on its way through the log; gate.go which of them go first
-//	quota.go       what the leader refuses because the cluster is full; memory.go how it counts memory
-//	limits.go      each limit, its use and its way out; condition.go what a node reports of limits and files
-//	shared.go      many requests in one entry: renewals.go, writes.go
-//	acquire.go     an acquisition; waits.go those that wait, and clients that have gone
+//	requests.go    acquire, renew, release, cancel and write
+//	propose.go     a command on its way through the log
+//	quota.go       what the leader refuses because the cluster is full, and how it counts memory
+//	limits.go      each limit, its use and its way out; what a node reports of limits and files
 //	reads.go       linearizable and stale reads
-//	leadership.go  whether this node leads; leader.go what it does then; clock.go the cluster clock
+//	leadership.go  whether this node leads; leader.go what it does then
 //	watch.go       watchers of events (package feed)
 //	restore.go     taking a backup, and putting one in the place of what is served; restoreroom.go whether it fits
 package cluster

@@ -162,14 +162,14 @@ func TestALeaderThatCannotTakeOfficeIsNoLeader(t *testing.T) {
 		var won *simNode
 		for won == nil {
 			for _, n := range s.nodes {
-				if n != first && n.member.Load().raft.State() == raft.Leader {
+				if n != first && n.life.member.Load().raft.State() == raft.Leader {
 					won = n
 				}
 			}
 			time.Sleep(time.Millisecond)
 		}
 		s.cut(won)
-		if won.ready.term() != 0 {
+		if won.lead.ready.term() != 0 {
 			t.Fatal("the fault did not land: it had taken office")
 		}
 		for _, n := range s.nodes {
@@ -182,14 +182,14 @@ func TestALeaderThatCannotTakeOfficeIsNoLeader(t *testing.T) {
 		first.restart()
 		s.connectAll()
 		l := s.ready(longestElection + 5*time.Second)
-		began := l.member.Load().raft.CurrentTerm()
+		began := l.life.member.Load().raft.CurrentTerm()
 		for range 50 {
-			if err := l.member.Load().raft.LeadershipTransfer().Error(); err != nil {
+			if err := l.life.member.Load().raft.LeadershipTransfer().Error(); err != nil {
 				t.Fatal(err)
 			}
 			l = s.leader(l)
 		}
-		if terms := l.member.Load().raft.CurrentTerm() - began; terms < 50 {
+		if terms := l.life.member.Load().raft.CurrentTerm() - began; terms < 50 {
 			t.Fatalf("leadership moved %d times, want 50", terms)
 		}
 		l = s.ready(longestElection + 5*time.Second)

@@ -22,32 +22,39 @@ const (
 	yieldRetry, yieldRetryMax = time.Second, time.Minute
 )
 
+// fitness makes a node give way when it should not lead.
+type fitness struct {
+	cfg       *Config
+	transfers *transfers
+	unfit     chan struct{} // buffer of one: a certificate expires
+}
+
 // tendFitness gives leadership away while the disk is full, or a certificate has expired. Both
 // share one goroutine, so that there is one attempt at a time.
 //
 // When a write to the log fails, Raft gives up leadership by itself. But the journal can take
 // writes for a while after the disk has become full, so the node does not wait for that. It goes on
 // leading if nobody else can.
-func (n *Node) tendFitness(ctx context.Context, mb *member) {
+func (f *fitness) tendFitness(ctx context.Context, mb *member) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-mb.store.Filled():
-		case <-n.unfit:
+		case <-f.unfit:
 		}
-		n.waitForFitness(ctx, mb)
+		f.waitForFitness(ctx, mb)
 	}
 }
 
-func (n *Node) waitForFitness(ctx context.Context, mb *member) {
+func (f *fitness) waitForFitness(ctx context.Context, mb *member) {
 	var retried, yielded time.Time
 	var yieldWait time.Duration
 	tried := map[string]int{}
-	for why := n.unfitness(); why != ""; why = n.unfitness() {
+	for why := unfitness(f.cfg, mb); why != ""; why = unfitness(f.cfg, mb) {
 		now := time.Now()
 		if mb.raft.State() == raft.Leader && now.Sub(yielded) >= yieldWait {
-			if n.yield(ctx, mb, why, tried) {
+			if f.yield(ctx, mb, why, tried) {
 				// Also if it led in between: nodes that know nothing of each other must not
 				// pass it round all the time.
 				yieldWait = min(2*yieldWait, yieldRetryMax)
@@ -66,17 +73,17 @@ func (n *Node) waitForFitness(ctx context.Context, mb *member) {
 
 // yield gives leadership to another node if there is one that may take it; if not, this
 // one leads on as well as it can. tried counts what each was asked.
-func (n *Node) yield(ctx context.Context, mb *member, why string, tried map[string]int) (asked bool) {
-	ctx, cancel := context.WithTimeout(ctx, 4*n.cfg.Election)
+func (f *fitness) yield(ctx context.Context, mb *member, why string, tried map[string]int) (asked bool) {
+	ctx, cancel := context.WithTimeout(ctx, 4*f.cfg.Election)
 	defer cancel()
-	to, ok := n.successor(ctx, mb, tried)
+	to, ok := f.transfers.successor(ctx, mb, tried)
 	if !ok {
 		return false
 	}
 	tried[to.ID]++
-	n.log.Warn("this node gives leadership away", "why", why)
-	if err := n.handOverTo(ctx, mb, to); err != nil {
-		n.log.Warn("the other node has not taken over", "name", to.Name, "error", err)
+	f.cfg.Logger.Warn("this node gives leadership away", "why", why)
+	if err := f.transfers.handOverTo(ctx, mb, to); err != nil {
+		f.cfg.Logger.Warn("the other node has not taken over", "name", to.Name, "error", err)
 	}
 	return true
 }
@@ -87,43 +94,43 @@ const certificateLook = time.Second
 // tendCertificates has the files looked at also while nobody connects, and a leader
 // know when it has to give way. That is before its Raft connections end, so that it
 // costs no election.
-func (n *Node) tendCertificates(ctx context.Context) {
+func (f *fitness) tendCertificates(ctx context.Context) {
 	for await.Sleep(ctx, certificateLook) {
-		for _, c := range n.certificates() {
+		for _, c := range f.cfg.certificates() {
 			c.Look()
 		}
-		if n.certificateError() != nil {
-			await.Signal(n.unfit)
+		if f.cfg.certificateError() != nil {
+			await.Signal(f.unfit)
 		}
 	}
 }
 
 // warnOfOpenPort says once what anybody can do who reaches a Raft port without TLS.
-func (n *Node) warnOfOpenPort() {
-	host, _, err := net.SplitHostPort(n.cfg.RaftAddr)
-	if ip := net.ParseIP(host); err != nil || n.cfg.RaftTLS != nil || host == "localhost" || ip != nil && ip.IsLoopback() {
+func (c *Config) warnOfOpenPort() {
+	host, _, err := net.SplitHostPort(c.RaftAddr)
+	if ip := net.ParseIP(host); err != nil || c.RaftTLS != nil || host == "localhost" || ip != nil && ip.IsLoopback() {
 		return
 	}
-	n.log.Warn("Raft listens without TLS: whoever reaches this port can change everything; keep it in a network that you trust, or see --raft-tls-cert", "raft", n.cfg.RaftAddr)
+	c.Logger.Warn("Raft listens without TLS: whoever reaches this port can change everything; keep it in a network that you trust, or see --raft-tls-cert", "raft", c.RaftAddr)
 }
 
 // expiry is until when the certificates are valid, for the metrics.
-func (n *self) expiry() (list []prometheus.Collector) {
-	for _, c := range n.certificates() {
+func (c *Config) expiry() (list []prometheus.Collector) {
+	for _, cert := range c.certificates() {
 		list = append(list, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "fencepost_certificate_expires_seconds", Help: "Seconds until this node's certificate expires; negative once it has.",
-			ConstLabels: prometheus.Labels{"use": c.Use},
-		}, func() float64 { return c.Left().Seconds() }))
+			ConstLabels: prometheus.Labels{"use": cert.Use},
+		}, func() float64 { return cert.Left().Seconds() }))
 	}
 	return list
 }
 
 // unfitness is why this node should not lead; "": it can.
-func (n *self) unfitness() string {
-	if mb := n.member.Load(); mb != nil && mb.store.Full() != nil {
+func unfitness(cfg *Config, mb *member) string {
+	if mb != nil && mb.store.Full() != nil {
 		return "its disk is full"
 	}
-	if err := n.certificateError(); err != nil {
+	if err := cfg.certificateError(); err != nil {
 		return err.Error()
 	}
 	return ""

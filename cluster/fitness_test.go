@@ -38,7 +38,7 @@ func (s *sim) led(during time.Duration) map[string]int {
 	led := map[string]int{}
 	for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(250 * time.Millisecond) {
 		for _, n := range s.nodes {
-			if n.ready.term() != 0 {
+			if n.lead.ready.term() != 0 {
 				led[n.cfg.Name]++
 			}
 		}
@@ -134,7 +134,7 @@ func TestAFullNodeIsGivenNoLeadership(t *testing.T) {
 				t.Errorf("leadership was handed to a node with a full disk")
 			}
 			for range 10 {
-				if to, ok := l.successor(t.Context(), l.member.Load(), map[string]int{s.nodes[fit].id: 5}); !ok || to.ID != s.nodes[fit].id {
+				if to, ok := l.transfers.successor(t.Context(), l.life.member.Load(), map[string]int{s.nodes[fit].id: 5}); !ok || to.ID != s.nodes[fit].id {
 					t.Errorf("the successor is %+v, want %s", to, s.nodes[fit].id)
 				}
 			}

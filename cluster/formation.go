@@ -16,6 +16,8 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/machine"
+	"fencepost/fsm/fsmpb"
 )
 
 // formEvery is how often a node without a cluster asks its peers.
@@ -55,12 +57,14 @@ const (
 )
 
 // PeerStatus is what this node tells the others.
-func (ms *membership) PeerStatus() PeerStatus {
-	id, s := ms.identity(), ms.Status()
+func (n *Node) PeerStatus() PeerStatus { return n.report.PeerStatus() }
+
+func (rp *reporter) PeerStatus() PeerStatus {
+	id, s := rp.identity.get(), rp.Status()
 	f := PeerStatus{
-		Name: id.Name, ID: id.ID, RaftAddr: ms.cfg.advertiseRaft(), HTTPAddr: ms.cfg.HTTPAddr,
+		Name: id.Name, ID: id.ID, RaftAddr: rp.cfg.advertiseRaft(), HTTPAddr: rp.cfg.HTTPAddr,
 		ClusterID: id.ClusterID, Index: s.Index, LastContactMS: s.LastContact.Milliseconds(),
-		Unfit: ms.unfitness() != "", Removed: s.Removed, Permissions: ms.cfg.Permissions(), Condition: ms.condition(),
+		Unfit: unfitness(rp.cfg, rp.life.member.Load()) != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.condition(),
 	}
 	if s.Removed {
 		return f
@@ -68,13 +72,25 @@ func (ms *membership) PeerStatus() PeerStatus {
 	for _, m := range id.Bootstrap {
 		f.Members = append(f.Members, m.ID)
 	}
-	if mb := ms.member.Load(); mb != nil {
+	if mb := rp.life.member.Load(); mb != nil {
 		f.Members = nil
 		for _, s := range mb.configuration().Servers {
 			f.Members = append(f.Members, string(s.ID))
 		}
 	}
 	return f
+}
+
+// registrar finds a node its cluster, and keeps its record there up to date.
+type registrar struct {
+	cfg      *Config
+	identity *identity
+	life     *lifecycle
+	machine  *machine.Machine
+	peers    *peers
+	report   statusSource
+	ready    *readiness
+	join     func(context.Context, *fsmpb.Node) error // if this node leads
 }
 
 // findCluster asks the peers until this node is of a cluster: one that exists
@@ -88,16 +104,16 @@ func (n *Node) findCluster(ctx context.Context) {
 	}
 	waiting := ""
 	for {
-		id, why := n.formOnce(ctx)
+		id, why := n.registrar.formOnce(ctx)
 		if id.ClusterID != "" {
 			if err := n.enter(id); err != nil {
-				n.log.Error("entering the cluster failed", "error", err)
+				n.cfg.Logger.Error("entering the cluster failed", "error", err)
 				n.cfg.Exit(err.Error())
 			}
 			return
 		}
 		if why != waiting {
-			n.log.Info("waiting for a cluster", "why", why)
+			n.cfg.Logger.Info("waiting for a cluster", "why", why)
 			waiting = why
 		}
 		if !await.Sleep(ctx, formEvery) {
@@ -108,18 +124,18 @@ func (n *Node) findCluster(ctx context.Context) {
 
 // enter makes the node a member of the cluster of this identity, first on disk.
 func (n *Node) enter(id datadir.Identity) error {
-	if err := n.become(id); err != nil {
+	if err := n.identity.become(id); err != nil {
 		return err
 	}
-	n.log.Info("entered a cluster", "cluster", id.ClusterID, "id", id.ID, "formed_it", len(id.Bootstrap) > 0)
+	n.cfg.Logger.Info("entered a cluster", "cluster", id.ClusterID, "id", id.ID, "formed_it", len(id.Bootstrap) > 0)
 	return n.joinOnceResolved()
 }
 
 // formOnce asks all peers once. The identity it returns has a cluster id if the
 // node is to enter a cluster; otherwise why says what it waits for.
-func (n *Node) formOnce(ctx context.Context) (id datadir.Identity, why string) {
-	id = n.identity()
-	answers, missing := n.peers.askAll(ctx, n.cfg.Peers)
+func (rg *registrar) formOnce(ctx context.Context) (id datadir.Identity, why string) {
+	id = rg.identity.get()
+	answers, missing := rg.peers.askAll(ctx, rg.cfg.Peers)
 	formed := false // a peer has a cluster
 	others := map[string]PeerStatus{}
 	for _, f := range answers {
@@ -136,7 +152,7 @@ func (n *Node) formOnce(ctx context.Context) (id datadir.Identity, why string) {
 			id.ClusterID = f.ClusterID
 			return id, ""
 		}
-		if err := n.askOneToJoin(ctx, n.cfg.url(f.HTTPAddr)); err != nil {
+		if err := rg.askOneToJoin(ctx, rg.cfg.url(f.HTTPAddr)); err != nil {
 			why = fmt.Sprintf("asked node %s to join cluster %s: %v", f.Name, f.ClusterID, err)
 			continue
 		}
@@ -149,9 +165,9 @@ func (n *Node) formOnce(ctx context.Context) (id datadir.Identity, why string) {
 	if len(missing) > 0 {
 		return id, "no answer from " + strings.Join(missing, ", ")
 	}
-	all := append([]PeerStatus{n.PeerStatus()}, slices.Collect(maps.Values(others))...)
-	if len(all) < n.cfg.Expect {
-		return id, fmt.Sprintf("%d of %d expected nodes are here", len(all), n.cfg.Expect)
+	all := append([]PeerStatus{rg.report.PeerStatus()}, slices.Collect(maps.Values(others))...)
+	if len(all) < rg.cfg.Expect {
+		return id, fmt.Sprintf("%d of %d expected nodes are here", len(all), rg.cfg.Expect)
 	}
 	slices.SortFunc(all, func(a, b PeerStatus) int { return strings.Compare(a.Name, b.Name) })
 	for i, f := range all {
@@ -175,7 +191,14 @@ type peers struct {
 	sign   func(*http.Request) // proves that a node asks; nil: nobody wants to know
 }
 
-func (p peers) send(req *http.Request) (*http.Response, error) {
+func (p *peers) send(ctx context.Context, method, url, path string, body io.Reader) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(url, "/")+path, body)
+	if err != nil {
+		return nil, err
+	}
+	if body != nil {
+		req.Header.Set("Content-Type", "application/json")
+	}
 	if p.sign != nil {
 		p.sign(req)
 	}
@@ -183,7 +206,7 @@ func (p peers) send(req *http.Request) (*http.Response, error) {
 }
 
 // askAll asks all of them at once; missing are those without an answer.
-func (p peers) askAll(ctx context.Context, urls []string) (answers []PeerStatus, missing []string) {
+func (p *peers) askAll(ctx context.Context, urls []string) (answers []PeerStatus, missing []string) {
 	got, errs := make([]PeerStatus, len(urls)), make([]error, len(urls))
 	var wg sync.WaitGroup
 	for i, url := range urls {
@@ -203,15 +226,11 @@ func (p peers) askAll(ctx context.Context, urls []string) (answers []PeerStatus,
 	return answers, missing
 }
 
-func (p peers) ask(ctx context.Context, url string) (PeerStatus, error) {
+func (p *peers) ask(ctx context.Context, url string) (PeerStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, askBound)
 	defer cancel()
 	var f PeerStatus
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+PeerStatusPath, nil)
-	if err != nil {
-		return f, err
-	}
-	resp, err := p.send(req)
+	resp, err := p.send(ctx, http.MethodGet, url, PeerStatusPath, nil)
 	if err != nil {
 		return f, err
 	}
@@ -224,27 +243,29 @@ func (p peers) ask(ctx context.Context, url string) (PeerStatus, error) {
 
 // PeerURLs are the APIs of the other nodes, as far as this one knows them. There are none for a
 // node that is of no cluster, or is stopping.
-func (ms *membership) PeerURLs() []string {
-	if ms.identity().ClusterID == "" || ms.removed.Load() || ms.closing.Load() {
+func (n *Node) PeerURLs() []string { return n.registrar.PeerURLs() }
+
+func (rg *registrar) PeerURLs() []string {
+	if rg.identity.get().ClusterID == "" || rg.life.removed.Load() || rg.life.closing.Load() {
 		return nil
 	}
-	urls := ms.rememberedURLs()
-	for _, m := range ms.machine.Members() {
-		urls = append(urls, ms.cfg.url(m.HttpAddr))
+	urls := rg.rememberedURLs()
+	for _, m := range rg.machine.Members() {
+		urls = append(urls, rg.cfg.url(m.HttpAddr))
 	}
 	for i, url := range urls {
 		urls[i] = strings.TrimSuffix(url, "/")
 	}
 	slices.Sort(urls)
-	return slices.DeleteFunc(slices.Compact(urls), func(url string) bool { return url == ms.cfg.httpURL() })
+	return slices.DeleteFunc(slices.Compact(urls), func(url string) bool { return url == rg.cfg.httpURL() })
 }
 
 // rememberedURLs are the configured peers, and then the members that the data directory knows.
-func (ms *membership) rememberedURLs() []string {
-	urls := slices.Clone(ms.cfg.Peers)
-	for _, url := range ms.identity().Known {
+func (rg *registrar) rememberedURLs() []string {
+	urls := slices.Clone(rg.cfg.Peers)
+	for _, url := range rg.identity.get().Known {
 		_, address, _ := strings.Cut(url, "://")
-		url = ms.cfg.url(address) // as it is now, if that was changed in between
+		url = rg.cfg.url(address) // as it is now, if that was changed in between
 		if !slices.Contains(urls, url) {
 			urls = append(urls, url)
 		}
@@ -255,24 +276,24 @@ func (ms *membership) rememberedURLs() []string {
 // askToJoin asks the peers, and the members that it knows, one after another, to
 // record this node; whichever leads does, and the others pass the question on or say
 // that they cannot. ErrRemoved: the cluster has had it, and does not have it now.
-func (ms *membership) askToJoin(ctx context.Context) error {
-	urls := ms.rememberedURLs()
+func (rg *registrar) askToJoin(ctx context.Context) error {
+	urls := rg.rememberedURLs()
 	err := ErrNoLeader
 	for _, url := range urls {
-		if url == ms.cfg.httpURL() && len(urls) > 1 {
+		if url == rg.cfg.httpURL() && len(urls) > 1 {
 			continue
 		}
-		if err = ms.askOneToJoin(ctx, url); err == nil || errors.Is(err, ErrRemoved) || ctx.Err() != nil {
+		if err = rg.askOneToJoin(ctx, url); err == nil || errors.Is(err, ErrRemoved) || ctx.Err() != nil {
 			return err
 		}
 	}
 	return err
 }
 
-func (ms *membership) askOneToJoin(ctx context.Context, url string) error {
+func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*askBound)
 	defer cancel()
-	self, id, member := ms.ownRecord(), ms.identity(), ms.wasMember()
+	self, id, member := rg.cfg.ownRecord(rg.identity.get()), rg.identity.get(), rg.life.wasMember()
 	body, err := json.Marshal(map[string]any{
 		"name": self.Name, "id": self.Id, "raft_addr": self.RaftAddr, "http_addr": self.HttpAddr,
 		"voter": self.Voter, "version": self.Version, "understands": self.Understands,
@@ -281,12 +302,7 @@ func (ms *membership) askOneToJoin(ctx context.Context, url string) error {
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, strings.TrimSuffix(url, "/")+MembersPath, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := ms.peers.send(req)
+	resp, err := rg.peers.send(ctx, http.MethodPost, url, MembersPath, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}

@@ -63,7 +63,7 @@ func TestP9_Formation(t *testing.T) {
 			cfg.Name, cfg.RaftAddr, cfg.HTTPAddr, cfg.Expect = tt.self, tt.self+":1", tt.self+":2", tt.expect
 			n := newNode(cfg)
 			defer n.close()
-			n.id = datadir.Identity{Name: tt.self, ID: tt.self + "-id"}
+			n.identity.id = datadir.Identity{Name: tt.self, ID: tt.self + "-id"}
 			var joined []string
 			n.cfg.Peers = []string{peer(t, n.PeerStatus(), &joined)} // itself, as others see it
 			for _, f := range tt.peers {
@@ -72,7 +72,7 @@ func TestP9_Formation(t *testing.T) {
 			if tt.dead {
 				n.cfg.Peers = append(n.cfg.Peers, "http://"+freeAddrs(t, 1)[0])
 			}
-			id, why := n.formOnce(t.Context())
+			id, why := n.registrar.formOnce(t.Context())
 			switch {
 			case tt.cluster == "new":
 				if id.ClusterID == "" || len(id.Bootstrap) != tt.expect {
@@ -84,7 +84,7 @@ func TestP9_Formation(t *testing.T) {
 			if !strings.Contains(why, tt.why) {
 				t.Fatalf("waits for %q, want %q", why, tt.why)
 			}
-			if tt.joins != (len(joined) == 1 && joined[0] == n.id.ID) {
+			if tt.joins != (len(joined) == 1 && joined[0] == n.identity.id.ID) {
 				t.Fatalf("asked to join: %v", joined)
 			}
 		})
@@ -110,9 +110,9 @@ func TestNobodyFormsASecondCluster(t *testing.T) {
 			cfg.Name, cfg.RaftAddr, cfg.HTTPAddr, cfg.Expect = "a", "a:1", "a:2", 1
 			n := newNode(cfg)
 			defer n.close()
-			n.id = datadir.Identity{Name: "a", ID: "a-id"}
+			n.identity.id = datadir.Identity{Name: "a", ID: "a-id"}
 			n.cfg.Peers = append(peers, peer(t, n.PeerStatus(), &joined))
-			id, why := n.formOnce(t.Context())
+			id, why := n.registrar.formOnce(t.Context())
 			if len(id.Bootstrap) > 0 || id.ClusterID != "" && id.ClusterID != "X" {
 				t.Fatalf("formed %+v (%s)", id, why)
 			}
@@ -147,7 +147,7 @@ func TestAnotherClustersDirectoryDoesNotStart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for deadline := time.Now().Add(20 * time.Second); n.ready.term() == 0; time.Sleep(10 * time.Millisecond) {
+		for deadline := time.Now().Add(20 * time.Second); n.lead.ready.term() == 0; time.Sleep(10 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatal("no leader in 20 s")
 			}
@@ -192,7 +192,7 @@ func TestRestartsAsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer n.Close()
-	if n.member.Load() != nil {
+	if n.life.member.Load() != nil {
 		t.Fatal("it runs Raft")
 	}
 	if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "removed") {

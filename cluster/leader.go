@@ -12,6 +12,8 @@ import (
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/clock"
 	"fencepost/cluster/internal/gate"
+	"fencepost/cluster/internal/machine"
+	"fencepost/cluster/internal/waits"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -36,10 +38,13 @@ const (
 
 // leaderWork is what a leader does in its term.
 type leaderWork struct {
-	*self
-	lead     *leadership
-	requests *requests
-	members  *membership
+	cfg         *Config
+	life        *lifecycle
+	machine     *machine.Machine
+	lead        *leadership
+	proposer    *proposer
+	waits       *waits.Waits
+	tendMembers func(context.Context, *member)
 }
 
 // followLeadership starts and ends the leader's work. Raft's channel is always
@@ -56,8 +61,8 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 			stop()
 			w.lead.ready.set(0)
 			w.lead.reading.Store(nil)
-			w.requests.gate.TurnAway(ErrNoLeader)
-			w.requests.waits.Reset()
+			w.proposer.gate.TurnAway(ErrNoLeader)
+			w.waits.Reset()
 			if !leads {
 				stop = func() {}
 				continue
@@ -79,16 +84,14 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 	case <-w.lead.reprove: // of a time when it did not lead
 	default:
 	}
-	for !w.takeOffice(ctx, mb) {
-		if !await.Sleep(ctx, leaderRetry) || mb.raft.State() != raft.Leader {
-			return
-		}
+	if !w.insistOnOffice(ctx, mb) {
+		return
 	}
-	w.log.Info("leading", "term", w.lead.ready.term())
-	w.requests.waits.Begin()
+	w.cfg.Logger.Info("leading", "term", w.lead.ready.term())
+	w.waits.Begin()
 	var wg sync.WaitGroup
-	wg.Go(func() { w.members.tendMembers(ctx, mb) })
-	wg.Go(func() { w.requests.waits.Tend(ctx) })
+	wg.Go(func() { w.tendMembers(ctx, mb) })
+	wg.Go(func() { w.waits.Tend(ctx) })
 	w.keepTime(ctx, mb)
 	wg.Wait()
 }
@@ -105,11 +108,11 @@ func (w *leaderWork) takeOffice(ctx context.Context, mb *member) bool {
 		var clockMS uint64
 		w.machine.View(func(s *fsm.State) { clockMS = s.ClockMS() })
 		w.lead.reading.Store(clock.Start(clockMS, term, w.lead.clock))
-		if _, err := w.requests.propose(ctx, time.Now(), w.machine.Tick()); err != nil {
+		if _, err := w.proposer.propose(ctx, time.Now(), w.machine.Tick()); err != nil {
 			return false
 		}
 	}
-	if w.lead.pauses.count.Load() != pausesBefore || w.closing.Load() {
+	if w.lead.pauses.count.Load() != pausesBefore || w.life.closing.Load() {
 		return false
 	}
 	if !w.lead.ready.set(term) {
@@ -167,9 +170,9 @@ func (w *leaderWork) proposeDue(ctx context.Context, c *fsmpb.Command) error {
 	errs := make([]error, count)
 	var wg sync.WaitGroup
 	for i := 1; i < count; i++ {
-		wg.Go(func() { _, errs[i] = w.requests.propose(ctx, time.Now(), advance()) })
+		wg.Go(func() { _, errs[i] = w.proposer.propose(ctx, time.Now(), advance()) })
 	}
-	_, errs[0] = w.requests.propose(ctx, time.Now(), c)
+	_, errs[0] = w.proposer.propose(ctx, time.Now(), c)
 	wg.Wait()
 	return errors.Join(errs...)
 }
@@ -223,11 +226,16 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 // recover proves after a pause that this node still leads. Then it lets renewals in before it ends
 // any lease: they arrived while the process stood still.
 func (w *leaderWork) recover(ctx context.Context, mb *member) bool {
-	w.log.Warn("leadership must be proved again: this process stood still for longer than the leader lease, or could not give leadership away")
+	w.cfg.Logger.Warn("leadership must be proved again: this process stood still for longer than the leader lease, or could not give leadership away")
+	return w.insistOnOffice(ctx, mb) && await.Sleep(ctx, renewIntake)
+}
+
+// insistOnOffice repeats takeOffice while this node leads.
+func (w *leaderWork) insistOnOffice(ctx context.Context, mb *member) bool {
 	for !w.takeOffice(ctx, mb) {
 		if !await.Sleep(ctx, leaderRetry) || mb.raft.State() != raft.Leader {
 			return false
 		}
 	}
-	return await.Sleep(ctx, renewIntake)
+	return true
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -12,12 +11,11 @@ import (
 
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/clock"
-	"fencepost/fsm"
 )
 
 // leadership is whether this node leads, and may answer as the leader.
 type leadership struct {
-	*self
+	life          *lifecycle
 	ready         *readiness
 	confirmations *confirmations
 	pauses        *pauses
@@ -29,9 +27,9 @@ type leadership struct {
 	clock   func() time.Time              // monotonic
 }
 
-func newLeadership(s *self) *leadership {
+func newLeadership(life *lifecycle, leaderLease time.Duration) *leadership {
 	return &leadership{
-		self: s, ready: newReadiness(), confirmations: newConfirmations(), pauses: newPauses(s.cfg.LeaderLease),
+		life: life, ready: newReadiness(), confirmations: newConfirmations(), pauses: newPauses(leaderLease),
 		reprove: make(chan struct{}, 1), clock: time.Now,
 	}
 }
@@ -173,7 +171,7 @@ func (l *leadership) awaitReady(ctx context.Context) (term uint64, err error) {
 		if term != 0 {
 			return term, nil
 		}
-		mb := l.member.Load()
+		mb := l.life.member.Load()
 		if mb.raft.State() != raft.Leader {
 			return 0, ErrNoLeader
 		}
@@ -181,7 +179,7 @@ func (l *leadership) awaitReady(ctx context.Context) (term uint64, err error) {
 		case <-changed:
 		case <-ctx.Done():
 			return 0, errNotProven
-		case <-l.closed.Done():
+		case <-l.life.closed.Done():
 			return 0, ErrShuttingDown
 		}
 	}
@@ -205,7 +203,7 @@ func (l *leadership) runConfirms(ctx context.Context) {
 // verifyLeader asks a quorum whether this node leads. Raft may never answer
 // while the disk hangs, so the answer is not waited for longer than a read.
 func (l *leadership) verifyLeader(ctx context.Context) error {
-	mb := l.member.Load()
+	mb := l.life.member.Load()
 	if mb == nil {
 		return ErrNoLeader
 	}
@@ -235,54 +233,15 @@ func (l *leadership) dropReady() {
 // steady says that no pause is waiting to be dealt with.
 func (l *leadership) steady() bool { return l.pauses.running() && l.ready.term() != 0 }
 
-// Ready says why this node does not do its part yet, or nil. It may have no vote, know no
-// leader, or be far behind, for example.
-func (l *leadership) Ready() error {
-	mb := l.member.Load()
-	switch s := l.Status(); {
-	case l.closing.Load():
-		return ErrShuttingDown
-	case s.Removed:
-		return errRemovedSelf
-	case mb == nil:
-		if why := l.unresolved.Load(); why != nil {
-			return fmt.Errorf("waiting for a name to resolve: %w", *why)
+// committed moves the clock on after an entry, and says whether this node leads in its term.
+func (l *leadership) committed(term uint64) bool {
+	for {
+		r := l.reading.Load()
+		if r == nil || r.Term != term {
+			return false
 		}
-		return errors.New("not a member of a cluster yet")
-	case !mb.votes(l.identity().ID):
-		// Whoever replaces nodes one after another by this must not lose the quorum.
-		return errors.New("a member without a vote yet")
-	case l.dir != nil && !l.registered(): // else another does it, see OpenOn
-		if s.LeaderID == "" { // without one it can't register
-			return errors.New("no leader is known")
+		if l.reading.CompareAndSwap(r, r.Rebase()) {
+			return true
 		}
-		return errors.New("not registered with the others yet")
-	case mb.store.Full() != nil:
-		return fmt.Errorf("no room on the disk for the log: %w", mb.store.Full())
-	case l.certificateError() != nil:
-		return l.certificateError()
-	case s.LeaderURL == "":
-		return errors.New("no leader is known")
-	case s.IsLeader && l.ready.term() == 0:
-		return errors.New("leading, but not caught up yet")
-	case s.IsLeader && l.clockStands():
-		return errors.New("the cluster clock stands still: nothing commits")
-	case !s.IsLeader && s.LastContact > 3*l.cfg.Heartbeat:
-		return fmt.Errorf("the leader was last heard of %s ago", s.LastContact.Round(time.Millisecond))
-	case !l.caughtUp():
-		return ErrCatchingUp
 	}
-	if behind := mb.entriesBehind(); behind > 10_000 {
-		return fmt.Errorf("%d entries behind", behind)
-	}
-	return nil
-}
-
-// clockStands says that this leader has seen no commit for so long that it
-// counts no further, though something has a deadline.
-func (l *leadership) clockStands() bool {
-	r := l.reading.Load()
-	needed := false
-	l.machine.View(func(s *fsm.State) { needed = s.HasDeadline() })
-	return needed && r != nil && r.Age() > clock.Standstill
 }

@@ -1,9 +1,13 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
+	"strings"
 	"time"
 
+	"fencepost/cluster/backup"
+	"fencepost/cluster/internal/await"
 	"fencepost/fsm"
 )
 
@@ -108,15 +112,15 @@ func (r *refusedValue) fills(limit string, dataBytes uint64) bool {
 }
 
 // usages says how much of each limit this node uses.
-func (n *self) usages() (list []Usage) {
+func (q *quotas) usages() (list []Usage) {
 	count := func(name string, used, most int, by string) {
 		list = append(list, limitNamed(name).Usage(uint64(used), uint64(most), by))
 	}
-	n.machine.View(func(s *fsm.State) {
+	q.machine.View(func(s *fsm.State) {
 		counts := s.Counts()
 		bytes := func(name string, used, most uint64) {
 			u := limitNamed(name).Usage(used, most, "")
-			u.Full = u.Full || n.refusedValue.Load().fills(name, counts.DataBytes)
+			u.Full = u.Full || q.refusedValue.Load().fills(name, counts.DataBytes)
 			list = append(list, u)
 		}
 		share := func(name string, all int, of func(fsm.Use) int) {
@@ -124,18 +128,85 @@ func (n *self) usages() (list []Usage) {
 				count(name, used, principalShare(all), principal)
 			}
 		}
-		if used, limit := n.memoryUse(s); limit > 0 {
+		if used, limit := q.memoryUse(s); limit > 0 {
 			bytes(limitMemory, used, valueMemory(limit))
 		}
-		bytes(limitData, counts.DataBytes, n.cfg.MaxDataBytes)
-		count(limitLeases, counts.Leases, n.cfg.MaxLeases, "")
-		share(limitPrincipalLeases, n.cfg.MaxLeases, func(u fsm.Use) int { return u.Leases })
-		count(limitRequests, counts.Requests, n.cfg.MaxRequests, "")
-		share(limitPrincipalRequests, n.cfg.MaxRequests, func(u fsm.Use) int { return u.Requests })
+		bytes(limitData, counts.DataBytes, q.cfg.MaxDataBytes)
+		count(limitLeases, counts.Leases, q.cfg.MaxLeases, "")
+		share(limitPrincipalLeases, q.cfg.MaxLeases, func(u fsm.Use) int { return u.Leases })
+		count(limitRequests, counts.Requests, q.cfg.MaxRequests, "")
+		share(limitPrincipalRequests, q.cfg.MaxRequests, func(u fsm.Use) int { return u.Requests })
 		lease, waiters := s.LongestQueue()
-		count(limitQueue, waiters, n.cfg.MaxQueue, lease)
-		count(limitWaiters, counts.Waiters, n.cfg.MaxWaiters, "")
+		count(limitQueue, waiters, q.cfg.MaxQueue, lease)
+		count(limitWaiters, counts.Waiters, q.cfg.MaxWaiters, "")
 	})
-	count(limitWatchers, n.machine.Feed.Watchers(), n.cfg.MaxWatchers, "")
+	count(limitWatchers, q.machine.Feed.Watchers(), q.cfg.MaxWatchers, "")
 	return list
+}
+
+// maxReasonBytes bounds the reason for a rejected file, which can have an error in every line.
+const maxReasonBytes = 1000
+
+// A Condition is what a node reports about its limits and its files.
+type Condition struct {
+	Limits []Usage        `json:"limits"`
+	Files  []ReloadedFile `json:"files,omitempty"`
+	Room   Room           `json:"room"`
+}
+
+// A ReloadedFile is a file, or a set of TLS files, that a node reads again while it runs.
+type ReloadedFile struct {
+	Use      string `json:"use"`                // permissions, http or raft
+	Rejected string `json:"rejected,omitempty"` // why the node can't use what is on disk; "": it does
+}
+
+// Room decides whether a backup fits on a node. All figures are bytes.
+type Room struct {
+	MemoryUsed   uint64  `json:"memory_used"`  // without an unfinished restore, which the next one replaces
+	MemoryLimit  uint64  `json:"memory_limit"` // as in Config.MemoryUse
+	MaxDataBytes uint64  `json:"max_data_bytes"`
+	DiskFree     *uint64 `json:"disk_free,omitempty"` // nil: unknown
+}
+
+func (q *quotas) condition() *Condition {
+	return &Condition{Limits: q.usages(), Files: q.cfg.reloadedFiles(), Room: q.room()}
+}
+
+func (c *Config) reloadedFiles() (list []ReloadedFile) {
+	add := func(use string, err error) {
+		reason := ""
+		if err != nil {
+			reason = strings.Join(strings.Fields(err.Error()), " ")
+		}
+		if len(reason) > maxReasonBytes {
+			reason = reason[:maxReasonBytes] + "…"
+		}
+		list = append(list, ReloadedFile{use, strings.ToValidUTF8(reason, "?")})
+	}
+	if c.PermissionsRejected != nil {
+		add("permissions", c.PermissionsRejected())
+	}
+	for _, cert := range c.certificates() {
+		add(cert.Use, cert.Rejected())
+	}
+	return list
+}
+
+func (q *quotas) room() Room {
+	r := Room{DiskFree: q.diskFreeBytes.Load()}
+	q.machine.View(func(s *fsm.State) {
+		r.MaxDataBytes = q.cfg.MaxDataBytes
+		r.MemoryUsed, r.MemoryLimit = q.memoryUse(s)
+		r.MemoryUsed -= min(r.MemoryUsed, s.StagedBytes())
+	})
+	return r
+}
+
+// watchDiskSpace measures free space in the background, so that a hung disk does not block the status.
+func (q *quotas) watchDiskSpace(ctx context.Context, dir string) {
+	for running := true; running; running = await.Sleep(ctx, time.Second) {
+		if free, known := backup.DiskFree(dir); known {
+			q.diskFreeBytes.Store(&free)
+		}
+	}
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -14,6 +13,7 @@ import (
 
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/gate"
+	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/transport"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -31,56 +31,33 @@ const (
 // alive.
 var ErrNameInUse = errors.New("another member has this name or Raft address")
 
-// membership is who is in the cluster, and who of them leads it.
+// membership changes who is in the cluster, and who of them leads it.
 type membership struct {
-	*self
-	lead     *leadership
-	requests *requests
-	peers    peers
-	changing chan struct{} // holds one while the members are being changed
+	cfg       *Config
+	identity  *identity
+	life      *lifecycle
+	machine   *machine.Machine
+	peers     *peers
+	report    statusSource
+	roster    *roster
+	transfers *transfers
+	propose   proposeFunc
+	read      func(context.Context, func(*fsm.State)) (ReadInfo, error)
+	changing  chan struct{} // holds one while the members are being changed
 }
 
-func newMembership(s *self, l *leadership, q *requests) *membership {
-	return &membership{
-		self: s, lead: l, requests: q, changing: make(chan struct{}, 1),
-		peers: peers{&http.Client{Transport: s.cfg.peerTransport()}, s.cfg.SignRequest},
-	}
+// statusSource is what the parts that deal with other nodes need of a reporter.
+type statusSource interface {
+	Status() Status
+	PeerStatus() PeerStatus
+	Ready() error
 }
 
-func (m *member) configuration() raft.Configuration {
-	f := m.raft.GetConfiguration() // answered from memory, at once
-	if f.Error() != nil {
-		return raft.Configuration{}
-	}
-	return f.Configuration()
-}
-
-func (m *member) hasNonvoters() bool {
-	for _, s := range m.configuration().Servers {
-		if s.Suffrage != raft.Voter {
-			return true
-		}
-	}
-	return false
-}
-
-func (m *member) votes(id string) bool {
-	s, ok := m.server(id)
-	return ok && s.Suffrage == raft.Voter
-}
-
-func (m *member) server(id string) (raft.Server, bool) {
-	for _, s := range m.configuration().Servers {
-		if string(s.ID) == id {
-			return s, true
-		}
-	}
-	return raft.Server{}, false
-}
-
-func recorded(s *fsm.State, want *fsmpb.Node) bool {
-	have, ok := s.Node(want.Name)
-	return ok && have.Id == want.Id && have.RaftAddr == want.RaftAddr && have.HttpAddr == want.HttpAddr &&
+// registered says that the state has a node as it is.
+func registered(m *machine.Machine, want *fsmpb.Node) bool {
+	var have *fsmpb.Node
+	m.View(func(s *fsm.State) { have, _ = s.Node(want.Name) })
+	return have != nil && have.Id == want.Id && have.RaftAddr == want.RaftAddr && have.HttpAddr == want.HttpAddr &&
 		have.Voter == want.Voter && have.Version == want.Version && have.Understands == want.Understands
 }
 
@@ -88,7 +65,14 @@ func recorded(s *fsm.State, want *fsmpb.Node) bool {
 // leader. A node that comes back wiped replaces its former self, which is known
 // by its name or its Raft address, but only if that is not alive (ErrNameInUse). A member's
 // addresses change only if it answers at the new ones (ErrUnproven).
+func (n *Node) Join(ctx context.Context, node *fsmpb.Node) error { return n.members.Join(ctx, node) }
+
 func (ms *membership) Join(ctx context.Context, node *fsmpb.Node) error {
+	return ms.admit(ctx, node, ms.joinNow)
+}
+
+// admit runs a change for a node whose addresses are proven, on the leader, while no other change runs.
+func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(context.Context, *member, *fsmpb.Node) error) error {
 	if err := ms.proven(ctx, node); err != nil {
 		return err
 	}
@@ -97,11 +81,11 @@ func (ms *membership) Join(ctx context.Context, node *fsmpb.Node) error {
 		return err
 	}
 	defer done()
-	mb := ms.member.Load()
+	mb := ms.life.member.Load()
 	if mb == nil || mb.raft.State() != raft.Leader {
 		return ErrNoLeader
 	}
-	return ms.joinNow(ctx, mb, node)
+	return change(ctx, mb, node)
 }
 
 func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node) error {
@@ -138,7 +122,7 @@ func (ms *membership) formerSelves(mb *member, node *fsmpb.Node) (ids []string) 
 
 func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Node, formers []string, steps *int) error {
 	for _, id := range formers {
-		ms.log.Info("a member came back wiped: its former identity is removed", "name", node.Name, "former", id, "new", node.Id)
+		ms.cfg.Logger.Info("a member came back wiped: its former identity is removed", "name", node.Name, "former", id, "new", node.Id)
 		if err := awaitRaft(ctx, nil, mb.raft.RemoveServer(raft.ServerID(id), 0, gate.Bound)); err != nil {
 			return err
 		}
@@ -150,13 +134,11 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 			commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: m.Name, Id: m.Id}}})
 		}
 	}
-	right := false
-	ms.machine.View(func(s *fsm.State) { right = recorded(s, node) })
-	if !right {
-		commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: ms.identity().ClusterID}}})
+	if !registered(ms.machine, node) {
+		commands = append(commands, &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: ms.identity.get().ClusterID}}})
 	}
 	for _, c := range commands {
-		r, err := ms.requests.propose(ctx, time.Now(), c)
+		r, err := ms.propose(ctx, time.Now(), c)
 		if err != nil {
 			return err
 		}
@@ -171,7 +153,7 @@ func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Nod
 		}
 		// The change that made it so may be an earlier attempt's, and is committed
 		// only if an entry after it is.
-		_, err := ms.requests.propose(ctx, time.Now(), ms.machine.Tick())
+		_, err := ms.propose(ctx, time.Now(), ms.machine.Tick())
 		return err
 	} else if ok && s.Suffrage == raft.Voter {
 		return awaitRaft(ctx, nil, mb.raft.AddVoter(s.ID, raft.ServerAddress(node.RaftAddr), 0, gate.Bound))
@@ -208,22 +190,32 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 			continue
 		}
 		f, err := ms.peers.ask(ctx, ms.cfg.url(want.HttpAddr))
-		if err != nil || f.ID != want.Id || f.Removed || f.Index+transport.CaughtUp < ms.Status().Index ||
+		if err != nil || f.ID != want.Id || f.Removed || f.Index+transport.CaughtUp < ms.report.Status().Index ||
 			ms.answersRaft(mb, s.ID, s.Address) != nil {
 			continue
 		}
 		if err := awaitRaft(ctx, nil, mb.raft.AddVoter(s.ID, s.Address, 0, gate.Bound)); err != nil {
-			ms.log.Warn("promoting a member failed", "name", want.Name, "error", err)
+			ms.cfg.Logger.Warn("promoting a member failed", "name", want.Name, "error", err)
 			continue
 		}
-		ms.log.Info("promoted a member that has caught up", "name", want.Name, "id", want.Id)
+		ms.cfg.Logger.Info("promoted a member that has caught up", "name", want.Name, "id", want.Id)
 	}
+}
+
+// roster lists the members, and asks them how they are.
+type roster struct {
+	cfg      *Config
+	identity *identity
+	life     *lifecycle
+	machine  *machine.Machine
+	peers    *peers
+	report   statusSource
 }
 
 // knownMembers are the nodes on record, and those that only Raft's configuration has. After a
 // restart without a quorum that is all of them: nothing of the log counts as committed yet.
-func (ms *membership) knownMembers(ctx context.Context, mb *member) []*fsmpb.Node {
-	nodes := slices.Clip(ms.machine.Members()) // which others read
+func (ro *roster) knownMembers(ctx context.Context, mb *member) []*fsmpb.Node {
+	nodes := slices.Clip(ro.machine.Members()) // which others read
 	var missing []raft.Server
 	for _, s := range mb.configuration().Servers {
 		if !slices.ContainsFunc(nodes, func(m *fsmpb.Node) bool { return m.Id == string(s.ID) }) {
@@ -233,8 +225,8 @@ func (ms *membership) knownMembers(ctx context.Context, mb *member) []*fsmpb.Nod
 	if len(missing) == 0 {
 		return nodes
 	}
-	answers, _ := ms.peers.askAll(ctx, ms.cfg.Peers)
-	answers = append(answers, ms.PeerStatus())
+	answers, _ := ro.peers.askAll(ctx, ro.cfg.Peers)
+	answers = append(answers, ro.report.PeerStatus())
 	for _, s := range missing {
 		node := &fsmpb.Node{Name: string(s.ID), Id: string(s.ID), RaftAddr: string(s.Address)}
 		for _, f := range answers {
@@ -255,13 +247,15 @@ func WithoutProbes(ctx context.Context) context.Context {
 }
 
 // Members lists the nodes of the cluster. A leader asks each how far it is.
-func (ms *membership) Members(ctx context.Context) ([]Member, error) {
-	mb := ms.member.Load()
+func (n *Node) Members(ctx context.Context) ([]Member, error) { return n.roster.Members(ctx) }
+
+func (ro *roster) Members(ctx context.Context) ([]Member, error) {
+	mb := ro.life.member.Load()
 	if mb == nil {
 		return nil, nil
 	}
-	status := ms.Status()
-	nodes := ms.knownMembers(ctx, mb)
+	status := ro.report.Status()
+	nodes := ro.knownMembers(ctx, mb)
 	list := make([]Member, len(nodes))
 	var wg sync.WaitGroup
 	for i, node := range nodes {
@@ -271,15 +265,15 @@ func (ms *membership) Members(ctx context.Context) ([]Member, error) {
 			Voter: s.Suffrage == raft.Voter && s.ID != "", Leader: node.Id == status.LeaderID,
 		}
 		if node.Id == status.ID {
-			list[i].Healthy, list[i].AppliedIndex, list[i].LastContact = ms.lead.Ready() == nil, status.Index, status.LastContact
-			list[i].Permissions, list[i].Condition = ms.cfg.Permissions(), ms.condition()
+			list[i].Healthy, list[i].AppliedIndex, list[i].LastContact = ro.report.Ready() == nil, status.Index, status.LastContact
+			list[i].Permissions, list[i].Condition = ro.cfg.Permissions(), ro.report.PeerStatus().Condition
 			continue
 		}
 		if ctx.Value(withoutProbes{}) != nil {
 			continue
 		}
 		wg.Go(func() {
-			f, err := ms.peers.ask(ctx, ms.cfg.url(node.HttpAddr))
+			f, err := ro.peers.ask(ctx, ro.cfg.url(node.HttpAddr))
 			if err != nil || f.ID != node.Id || f.Removed {
 				var bad *tls.CertificateVerificationError
 				list[i].Unfit = errors.As(err, &bad)
@@ -287,7 +281,7 @@ func (ms *membership) Members(ctx context.Context) ([]Member, error) {
 			}
 			list[i].AppliedIndex, list[i].LastContact = f.Index, time.Duration(f.LastContactMS)*time.Millisecond
 			list[i].Unfit, list[i].Permissions, list[i].Condition = f.Unfit, f.Permissions, f.Condition
-			lately := 3 * ms.cfg.Heartbeat
+			lately := 3 * ro.cfg.Heartbeat
 			list[i].Healthy = s.ID != "" && !f.Unfit && f.LastContactMS <= lately.Milliseconds() &&
 				(!status.IsLeader || mb.transport.IsUpToDate(node.Id, lately)) // else it could not stand in for another
 		})
@@ -308,17 +302,15 @@ var ErrUnproven = errors.New("the member itself does not answer at these address
 // It is called on the leader, and before changingMembers, since an address may take long not to
 // answer.
 func (ms *membership) proven(ctx context.Context, node *fsmpb.Node) error {
-	mb := ms.member.Load()
+	mb := ms.life.member.Load()
 	if mb == nil || mb.raft.State() != raft.Leader {
 		return ErrNoLeader
 	}
 	server, member := mb.server(node.Id)
-	known := false
-	ms.machine.View(func(s *fsm.State) { known = recorded(s, node) })
-	if !member || known && string(server.Address) == node.RaftAddr {
+	if !member || registered(ms.machine, node) && string(server.Address) == node.RaftAddr {
 		return nil
 	}
-	f, self := ms.PeerStatus(), node.Id == ms.identity().ID
+	f, self := ms.report.PeerStatus(), node.Id == ms.identity.get().ID
 	if !self {
 		var err error
 		if f, err = ms.peers.ask(ctx, ms.cfg.url(node.HttpAddr)); err != nil {
@@ -338,7 +330,7 @@ func (ms *membership) proven(ctx context.Context, node *fsmpb.Node) error {
 // term 0, which changes nothing there; the answer names the node. Nodes of other clusters
 // don't answer, and with TLS only a member's certificate is accepted.
 func (ms *membership) answersRaft(mb *member, id raft.ServerID, at raft.ServerAddress) error {
-	ask := &raft.RequestPreVoteRequest{RPCHeader: mb.rpcHeader(ms.identity().ID)}
+	ask := &raft.RequestPreVoteRequest{RPCHeader: mb.rpcHeader(ms.identity.get().ID)}
 	var answer raft.RequestPreVoteResponse
 	if err := mb.transport.RequestPreVote(id, at, ask, &answer); err != nil {
 		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
@@ -347,4 +339,29 @@ func (ms *membership) answersRaft(mb *member, id raft.ServerID, at raft.ServerAd
 		return fmt.Errorf("%w: the Raft address %s is node %s", ErrUnproven, at, answer.ID)
 	}
 	return nil
+}
+
+// aliveVoters are the voters that surely work, by id: heartbeats to them do not fail,
+// and they say themselves that they hear the leader. The second notices at once what
+// takes the first the time-out of a connection: a process that stands still.
+//
+// A leader that has just taken over has not heard of everybody. So it looks again for as
+// long as an election may take, until it finds those that are needed.
+func (ro *roster) aliveVoters(ctx context.Context, mb *member, enough func(map[string]Member) bool) (map[string]Member, error) {
+	self := ro.identity.get().ID
+	for since := time.Now(); ; {
+		list, err := ro.Members(ctx)
+		if err != nil {
+			return nil, err
+		}
+		alive := make(map[string]Member, len(list))
+		for _, m := range list {
+			if m.Voter && (m.ID == self || m.Healthy && mb.health.healthy(m.ID)) {
+				alive[m.ID] = m
+			}
+		}
+		if enough(alive) || time.Since(since) >= ro.cfg.Election || !await.Sleep(ctx, ro.cfg.Heartbeat/4) {
+			return alive, nil
+		}
+	}
 }

@@ -51,7 +51,7 @@ func TestP9_AMemberMovesOnlyToWhereItAnswers(t *testing.T) {
 		l := s.leader()
 		n := s.followers(l)[0]
 		at := func() string {
-			server, _ := l.member.Load().server(n.id)
+			server, _ := l.life.member.Load().server(n.id)
 			return string(server.Address)
 		}
 		move := func(advertised string, change func(*Config)) error {
@@ -63,7 +63,7 @@ func TestP9_AMemberMovesOnlyToWhereItAnswers(t *testing.T) {
 				}
 			}
 			s.connectAll()
-			return l.Join(t.Context(), n.ownRecord())
+			return l.Join(t.Context(), n.cfg.ownRecord(n.identity.get()))
 		}
 		name, was := n.cfg.Name, n.cfg.RaftAddr
 		if err := move(was, func(c *Config) { c.AdvertiseRaft = "nowhere" }); !errors.Is(err, ErrUnproven) || at() != was {
@@ -103,10 +103,10 @@ func TestJoinOfAWipedNode(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s cannot come back: %v", n.Id, err)
 			}
-			if _, ok := l.member.Load().server(n.Id); !ok {
+			if _, ok := l.life.member.Load().server(n.Id); !ok {
 				t.Fatalf("%s is not in Raft's configuration", n.Id)
 			}
-			if _, ok := l.member.Load().server(gone); ok {
+			if _, ok := l.life.member.Load().server(gone); ok {
 				t.Fatalf("%s is still in Raft's configuration", gone)
 			}
 			for _, m := range l.machine.Members() {
@@ -118,26 +118,26 @@ func TestJoinOfAWipedNode(t *testing.T) {
 		set := func(n *fsmpb.Node) {
 			t.Helper()
 			c := &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: n, ClusterId: "c1"}}}
-			if _, err := l.propose(t.Context(), time.Now(), c); err != nil {
+			if _, err := l.proposer.propose(t.Context(), time.Now(), c); err != nil {
 				t.Fatal(err)
 			}
 		}
 		set(record("n9", "ghost", "n9"))
 		joined(record("n9", "id9", "n9"), "ghost")
 		joined(record("other-name", "id10", "n9"), "id9")
-		if err := awaitRaft(t.Context(), nil, l.member.Load().raft.AddNonvoter("unrecorded", "n11", 0, 0)); err != nil {
+		if err := awaitRaft(t.Context(), nil, l.life.member.Load().raft.AddNonvoter("unrecorded", "n11", 0, 0)); err != nil {
 			t.Fatal(err)
 		}
 		joined(record("n11", "id11", "n11"), "unrecorded")
 
 		synctest.Wait() // the last join has committed, but may not be applied yet
-		before := l.member.Load().raft.LastIndex()
+		before := l.life.member.Load().raft.LastIndex()
 		for _, n := range []*fsmpb.Node{record(l.cfg.Name, "id8", "n8"), record("n8", "id8", l.cfg.RaftAddr)} {
 			if err := l.Join(t.Context(), n); err != ErrNameInUse {
 				t.Errorf("join of %v: %v", n, err)
 			}
 		}
-		if synctest.Wait(); l.member.Load().raft.LastIndex() != before {
+		if synctest.Wait(); l.life.member.Load().raft.LastIndex() != before {
 			t.Error("a refused join left an entry")
 		}
 	})

@@ -82,9 +82,9 @@ func (c *Config) advertisedAPI() ownAddress { return ownAddress{"--advertise-htt
 
 // awaitNames waits for addresses. Meanwhile Ready names the one that is missing.
 func (n *Node) awaitNames(addresses ...ownAddress) bool {
-	defer n.unresolved.Store(nil)
+	defer n.report.unresolved.Store(nil)
 	for _, a := range addresses {
-		if !a.await(n.closed, n.log, func(err error) { n.unresolved.Store(&err) }) {
+		if !a.await(n.life.closed, n.cfg.Logger, func(err error) { n.report.unresolved.Store(&err) }) {
 			return false
 		}
 	}
@@ -95,13 +95,13 @@ func (n *Node) awaitNames(addresses ...ownAddress) bool {
 // the background. It doesn't wait for the name of its API: its vote counts without that.
 func (n *Node) rejoin() error {
 	n.wg.Go(func() {
-		if err := n.cfg.advertisedAPI().usable(n.closed); err != nil && n.closed.Err() == nil {
-			n.log.Warn("the advertised name does not resolve here: other nodes need it to forward requests", "error", err)
+		if err := n.cfg.advertisedAPI().usable(n.life.closed); err != nil && n.life.closed.Err() == nil {
+			n.cfg.Logger.Warn("the advertised name does not resolve here: other nodes need it to forward requests", "error", err)
 		}
 	})
 	var err error
 	for _, a := range n.cfg.raftAddresses() {
-		err = errors.Join(err, a.usableSoon(n.closed))
+		err = errors.Join(err, a.usableSoon(n.life.closed))
 	}
 	if err == nil {
 		if err = n.join(); !isUnresolved(err) {
@@ -110,7 +110,7 @@ func (n *Node) rejoin() error {
 	}
 	n.wg.Go(func() {
 		if err := n.joinOnceResolved(); err != nil {
-			n.broken(err)
+			n.cfg.broken(err)
 		}
 	})
 	return nil
@@ -123,8 +123,8 @@ func (n *Node) joinOnceResolved() error {
 		if !isUnresolved(err) { // name servers may disagree for a while
 			return err
 		}
-		n.log.Warn("a name has stopped resolving", "error", err)
-		await.Sleep(n.closed, resolveEvery)
+		n.cfg.Logger.Warn("a name has stopped resolving", "error", err)
+		await.Sleep(n.life.closed, resolveEvery)
 	}
 	return nil
 }

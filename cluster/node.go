@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,10 +14,11 @@ import (
 	"fencepost/cluster/backup"
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/feed"
-	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/batch"
+	"fencepost/cluster/internal/gate"
 	"fencepost/cluster/internal/machine"
+	"fencepost/cluster/internal/waits"
 	"fencepost/cluster/recovery"
-	"fencepost/cluster/storage"
 	"fencepost/cluster/transport"
 	"fencepost/fsm"
 )
@@ -28,29 +30,34 @@ const closeBound = 15 * time.Second
 // Node is one node of a cluster. All its methods may be called at any time and
 // from any goroutine; before it is a member they answer ErrNoLeader.
 //
-// It consists of parts with one job each. A part may use those above it.
+// It consists of parts with one job each. newNode gives each what it needs, and none knows the Node.
 type Node struct {
-	*self       // what a node knows of itself
-	*leadership // whether it leads, and what the cluster clock says
-	*requests   // what clients ask for: commands and reads
-	*membership // who is in the cluster, and who leads it
-	*restores   // backups
+	cfg      Config
+	metrics  *metrics
+	identity *identity
+	life     *lifecycle
+	machine  *machine.Machine
+	lead     *leadership
+	report   *reporter
 
-	unfit     chan struct{} // buffer of one: a certificate expires
+	quotas           *quotas
+	proposer         *proposer
+	renewals, writes *batch.Batcher
+	waits            *waits.Waits
+	reader           *reader
+	restores         *restores
+
+	peers     *peers
+	roster    *roster
+	transfers *transfers
+	members   *membership
+	registrar *registrar
+	fitness   *fitness
+
 	close     context.CancelFunc
 	wg        sync.WaitGroup
 	closeOnce sync.Once
 	closeErr  error
-}
-
-// member is the part of a node that exists once it is of a cluster.
-type member struct {
-	raft      *raft.Raft
-	transport *transport.Transport
-	store     *storage.Store
-	notify    chan bool
-	health    *health
-	close     func() error // store and transport
 }
 
 // Open starts a node and returns at once; it finds or forms its cluster in the
@@ -67,23 +74,23 @@ func Open(cfg Config) (*Node, error) {
 		return nil, errors.Join(err, dir.Close())
 	}
 	n := newNode(cfg)
-	n.dir = dir
+	n.identity.dir = dir
 	if err := backup.ClearSpools(cfg.DataDir); err != nil {
-		n.log.Warn("removing an abandoned upload failed", "error", err)
+		cfg.Logger.Warn("removing an abandoned upload failed", "error", err)
 	}
-	if n.id, err = dir.Identity(cfg.Name); err != nil {
+	if n.identity.id, err = dir.Identity(cfg.Name); err != nil {
 		dir.Close()
 		return nil, err
 	}
 	n.start()
-	n.warnOfOpenPort()
-	if n.id.Removed {
-		n.removed.Store(true)
-		n.logRemoved()
+	cfg.warnOfOpenPort()
+	if n.identity.id.Removed {
+		n.life.removed.Store(true)
+		n.registrar.logRemoved()
 		return n, nil
 	}
-	if n.id.ClusterID == "" {
-		n.wg.Go(func() { n.findCluster(n.closed) })
+	if n.identity.id.ClusterID == "" {
+		n.wg.Go(func() { n.findCluster(n.life.closed) })
 		return n, nil
 	}
 	if err := n.rejoin(); err != nil {
@@ -93,42 +100,65 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-func newNode(cfg Config) *Node {
-	s := &self{cfg: cfg, log: cfg.Logger, metrics: newMetrics(), started: time.Now()}
-	l := newLeadership(s)
-	q := newRequests(s, l)
-	n := &Node{
-		self: s, leadership: l, requests: q, membership: newMembership(s, l, q), restores: newRestores(s, l, q),
-		unfit: make(chan struct{}, 1),
+func newNode(settings Config) *Node {
+	n := &Node{cfg: settings, metrics: newMetrics(), identity: &identity{}, life: &lifecycle{}}
+	cfg, id, life := &n.cfg, n.identity, n.life
+	life.closed, n.close = context.WithCancel(context.Background())
+	lead := newLeadership(life, cfg.LeaderLease)
+	var waiting *waits.Waits // made last: it needs the machine and the proposer, which both tell it of decisions
+	m := machine.New(func(term uint64, decided []fsm.Decision) {
+		if lead.committed(term) && len(decided) > 0 {
+			waiting.NoteGrants(decided)
+		}
+	}, cfg.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers))
+	p := &proposer{cfg: cfg, life: life, machine: m, lead: lead, gate: gate.New(gate.Slots), schema: ownSchema(), commitSeconds: n.metrics.commit}
+	waiting = waits.New(cfg.WaiterGrace, m.View, p.submit)
+	p.deliver = waiting.Deliver
+	n.machine, n.lead, n.proposer, n.waits = m, lead, p, waiting
+
+	n.renewals = batch.New(gate.Leader, batch.JoinRenewals, p.gate, p.handOver, &p.inFlight)
+	n.writes = batch.New(gate.Write, batch.JoinWrites, p.gate, p.handOver, &p.inFlight)
+	n.reader = &reader{life: life, machine: m, lead: lead, propose: p.propose}
+	n.quotas = &quotas{cfg: cfg, machine: m}
+	n.report = &reporter{cfg: cfg, identity: id, life: life, machine: m, lead: lead, condition: n.quotas.condition, started: time.Now()}
+	n.peers = &peers{&http.Client{Transport: cfg.peerTransport()}, cfg.SignRequest}
+	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report}
+	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: lead, roster: n.roster, atRaft: p.atRaft.Load}
+	n.fitness = &fitness{cfg: cfg, transfers: n.transfers, unfit: make(chan struct{}, 1)}
+	n.members = &membership{
+		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, roster: n.roster, transfers: n.transfers,
+		propose: p.propose, read: n.reader.read, changing: make(chan struct{}, 1),
 	}
-	n.askPeer = func(ctx context.Context, url string) (PeerStatus, error) { return n.peers.ask(ctx, url) }
-	s.metrics.registry.MustRegister(s.expiry()...)
-	s.metrics.registry.MustRegister(newGauges(n), UsageCollector(s.usages))
-	s.machine = machine.New(q.committed, s.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers))
-	s.closed, n.close = context.WithCancel(context.Background())
+	n.registrar = &registrar{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, ready: lead.ready, join: n.members.Join}
+	n.restores = &restores{
+		cfg: cfg, identity: id, life: life, machine: m, lead: lead, propose: p.propose, room: n.quotas.room, askPeer: n.peers.ask,
+		wall: time.Now, backups: make(chan struct{}, backupsAtOnce),
+	}
+	n.metrics.registry.MustRegister(cfg.expiry()...)
+	n.metrics.registry.MustRegister(newGauges(cfg, id, life), UsageCollector(n.quotas.usages))
 	return n
 }
 
 // start begins the work that does not need Raft to be there yet.
 func (n *Node) start() {
 	n.wg.Go(func() {
-		n.pauses.watch(n.closed, func() {
+		n.lead.pauses.watch(n.life.closed, func() {
 			n.metrics.pauses.Inc()
-			n.dropReady()
+			n.lead.dropReady()
 		})
 	})
-	n.wg.Go(func() { n.renewals.Run(n.closed) })
-	n.wg.Go(func() { n.writes.Run(n.closed) })
-	n.wg.Go(func() { n.runConfirms(n.closed) })
-	n.wg.Go(func() { n.tendWatches(n.closed) })
+	n.wg.Go(func() { n.renewals.Run(n.life.closed) })
+	n.wg.Go(func() { n.writes.Run(n.life.closed) })
+	n.wg.Go(func() { n.lead.runConfirms(n.life.closed) })
+	n.wg.Go(func() { tendWatches(n.life.closed, n.machine.Feed, n.life.knowsLeader) })
 	if n.cfg.MeasureMemory != nil {
-		n.wg.Go(func() { n.watchMemory(n.closed) })
+		n.wg.Go(func() { n.quotas.watchMemory(n.life.closed) })
 	}
-	if n.dir != nil {
-		n.wg.Go(func() { n.watchDiskSpace(n.closed) })
+	if n.identity.dir != nil {
+		n.wg.Go(func() { n.quotas.watchDiskSpace(n.life.closed, n.identity.dir.Path) })
 	}
-	if len(n.certificates()) > 0 {
-		n.wg.Go(func() { n.tendCertificates(n.closed) })
+	if len(n.cfg.certificates()) > 0 {
+		n.wg.Go(func() { n.fitness.tendCertificates(n.life.closed) })
 	}
 }
 
@@ -163,11 +193,11 @@ func (n *Node) run(p *parts) error {
 		r := at.Load()
 		return r != nil && r.State() == raft.Follower
 	}
-	peers := transport.New(n.closed, p.transport, transport.Node{
-		Now: n.wall, CommitLimit: p.store.CommitLimit, Leads: n.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.RPC,
+	peers := transport.New(n.life.closed, p.transport, transport.Node{
+		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.RPC,
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
 	})
-	r, err := raft.NewRaft(conf, n.machine, p.store, p.store, stoppableSnapshots{p.store.Snapshots, n.closed}, peers)
+	r, err := raft.NewRaft(conf, n.machine, p.store, p.store, stoppableSnapshots{p.store.Snapshots, n.life.closed}, peers)
 	at.Store(r)
 	if err != nil {
 		peers.Close()
@@ -175,19 +205,20 @@ func (n *Node) run(p *parts) error {
 	}
 	var of string
 	n.machine.View(func(s *fsm.State) { of = s.ClusterID() })
-	if own := n.identity().ClusterID; of != "" && of != own {
+	if own := n.identity.get().ClusterID; of != "" && of != own {
 		return errors.Join(fmt.Errorf("the data directory's snapshot is of cluster %s, its node.json of %s", of, own), r.Shutdown().Error())
 	}
 	mb := &member{raft: r, transport: peers, store: p.store, notify: notify, health: watchHealth(r), close: p.close}
-	n.member.Store(mb)
-	work := &leaderWork{n.self, n.leadership, n.requests, n.membership}
-	n.wg.Go(func() { work.followLeadership(n.closed, mb) })
-	n.wg.Go(func() { mb.health.run(n.closed, n.metrics.leaderChanges.Inc) })
-	n.wg.Go(func() { work.watchCommits(n.closed, mb) })
-	n.wg.Go(func() { n.compact(n.closed, mb) })
-	n.wg.Go(func() { n.tendFitness(n.closed, mb) })
-	if n.dir != nil {
-		n.wg.Go(func() { n.register(n.closed, mb) })
+	n.life.member.Store(mb)
+	work := &leaderWork{cfg: &n.cfg, life: n.life, machine: n.machine, lead: n.lead, proposer: n.proposer, waits: n.waits, tendMembers: n.members.tendMembers}
+	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics}
+	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })
+	n.wg.Go(func() { mb.health.run(n.life.closed, n.metrics.leaderChanges.Inc) })
+	n.wg.Go(func() { work.watchCommits(n.life.closed, mb, n.identity.get().ID) })
+	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
+	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
+	if n.identity.dir != nil {
+		n.wg.Go(func() { n.registrar.register(n.life.closed, mb) })
 	}
 	return nil
 }
@@ -200,53 +231,30 @@ func (n *Node) Close() error {
 }
 
 func (n *Node) shutDown() error {
-	n.closing.Store(true)
+	n.life.closing.Store(true)
 	n.machine.Feed.End(ErrShuttingDown)
 	bound := time.AfterFunc(closeBound, func() { n.cfg.Exit("stopping has taken longer than " + closeBound.String()) })
 	defer bound.Stop()
-	n.gate.Close(ErrShuttingDown)
-	n.ready.hold() // before the transfer: others may lead any moment
-	mb := n.member.Load()
+	n.proposer.gate.Close(ErrShuttingDown)
+	n.lead.ready.hold() // before the transfer: others may lead any moment
+	mb := n.life.member.Load()
 	if mb != nil && mb.raft.State() == raft.Leader {
-		n.handOver(mb)
+		n.transfers.handOver(mb)
 	}
 	n.close()
 	n.wg.Wait()
-	n.rememberOthers() // the last news of them, for when it is started again
+	n.registrar.rememberOthers() // the last news of them, for when it is started again
 	n.peers.client.CloseIdleConnections()
 	var errs []error
-	if mb = n.member.Load(); mb != nil {
+	if mb = n.life.member.Load(); mb != nil {
 		if err := mb.raft.Shutdown().Error(); err != nil {
 			errs = append(errs, fmt.Errorf("shut down raft: %w", err))
 		}
 		mb.health.stop(mb.raft)
 		errs = append(errs, mb.close())
 	}
-	if n.dir != nil {
-		errs = append(errs, n.dir.Close())
+	if n.identity.dir != nil {
+		errs = append(errs, n.identity.dir.Close())
 	}
 	return errors.Join(errs...)
-}
-
-// handOver gives leadership to a follower that has caught up, so that a planned
-// stop costs milliseconds and not an election.
-func (n *Node) handOver(mb *member) {
-	ctx, cancel := context.WithTimeout(context.Background(), 4*n.cfg.Election)
-	defer cancel()
-	tried := map[string]int{}
-	for mb.raft.State() == raft.Leader {
-		asking, done := context.WithTimeout(ctx, n.cfg.Election) // of nodes that are down as well
-		to, ok := n.successor(asking, mb, tried)
-		done()
-		if ok {
-			tried[to.ID]++
-			if n.stepDownFor(ctx, mb, to) == nil {
-				return
-			}
-		}
-		if !await.Sleep(ctx, leaderRetry) {
-			n.log.Warn("no other node took over leadership before this one stopped")
-			return
-		}
-	}
 }

@@ -88,7 +88,7 @@ func TestP7_OverloadCostsNoLiveHolderItsLease(t *testing.T) {
 			}
 		})
 		time.Sleep(4 * ttl)
-		if free := l.gate.EnterNow(); free || turnedAway.Load() == 0 {
+		if free := l.proposer.gate.EnterNow(); free || turnedAway.Load() == 0 {
 			t.Errorf("a slot is free: %v; %d were turned away: this was no overload", free, turnedAway.Load())
 		}
 		close(stop)
@@ -193,13 +193,13 @@ func acquireAll(t *testing.T, l *simNode, tokens []uint64, ttl time.Duration) {
 func (n *simNode) fill() (empty func()) {
 	n.s.t.Helper()
 	for range gate.Slots {
-		if err := n.gate.Enter(n.s.t.Context(), gate.Leader, time.Second); err != nil {
+		if err := n.proposer.gate.Enter(n.s.t.Context(), gate.Leader, time.Second); err != nil {
 			n.s.t.Fatal(err)
 		}
 	}
 	return func() {
 		for range gate.Slots {
-			n.gate.Leave()
+			n.proposer.gate.Leave()
 		}
 	}
 }
@@ -346,7 +346,7 @@ func TestP10_ADeposedLeaderRefusesNoNewToken(t *testing.T) {
 		old := s.leader()
 		s.cut(old)
 		synctest.Wait() // answers that were on their way would still prove that it leads
-		if old.member.Load().raft.State() != raft.Leader {
+		if old.life.member.Load().raft.State() != raft.Leader {
 			t.Fatal("it knows already")
 		}
 		r, err := old.Renew(t.Context(), []*fsmpb.Renewal{{Name: "new", Token: 1 << 20}})
@@ -363,7 +363,7 @@ func TestP7_AReleaseFindsRoomBesideWrites(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		token := l.mustAcquire("db", time.Hour).Token
-		l.inFlight.Add(l.cfg.MaxInFlightBytes)
+		l.proposer.inFlight.Add(l.cfg.MaxInFlightBytes)
 		if o, err := l.put("k", token, "v"); !errors.Is(err, ErrOverloaded) {
 			t.Errorf("a write: %v %v, want ErrOverloaded", o, err)
 		}
@@ -371,10 +371,10 @@ func TestP7_AReleaseFindsRoomBesideWrites(t *testing.T) {
 		if err != nil || !r.Outcome.Released {
 			t.Errorf("a release: %v %v", r.Outcome, err)
 		}
-		l.inFlight.Add(l.cfg.MaxInFlightBytes)
+		l.proposer.inFlight.Add(l.cfg.MaxInFlightBytes)
 		if _, err := l.Release(context.Background(), time.Now(), &fsmpb.Release{Name: "db", Token: token}); !errors.Is(err, ErrOverloaded) {
 			t.Errorf("a release where twice the limit is in flight: %v", err)
 		}
-		l.inFlight.Add(-2 * l.cfg.MaxInFlightBytes)
+		l.proposer.inFlight.Add(-2 * l.cfg.MaxInFlightBytes)
 	})
 }

@@ -22,16 +22,16 @@ type parts struct {
 }
 
 func (n *Node) openParts() (*parts, error) {
-	id := n.identity()
+	id := n.identity.get()
 	store, err := storage.Open(storage.Options{
-		Dir: n.dir, Identity: id, SaveIdentity: n.become,
-		Exit: n.cfg.Exit, Log: n.log, DiskFull: n.metrics.diskFull, AppendSeconds: n.metrics.append,
+		Dir: n.identity.dir, Identity: id, SaveIdentity: n.identity.become,
+		Exit: n.cfg.Exit, Log: n.cfg.Logger, DiskFull: n.metrics.diskFull, AppendSeconds: n.metrics.append,
 	})
 	if err != nil {
 		return nil, err
 	}
 	network, err := transport.Open(n.cfg.RaftAddr, transport.Options{
-		ClusterID: id.ClusterID, Advertise: n.cfg.advertiseRaft(), Secret: n.cfg.RaftSecret, TLS: n.cfg.RaftTLS, Timeout: n.cfg.RPC, Log: n.log.Named("transport"),
+		ClusterID: id.ClusterID, Advertise: n.cfg.advertiseRaft(), Secret: n.cfg.RaftSecret, TLS: n.cfg.RaftTLS, Timeout: n.cfg.RPC, Log: n.cfg.Logger.Named("transport"),
 	})
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
@@ -58,7 +58,7 @@ const maxAppendEntries = 64
 
 func (n *Node) raftConfig(notify chan bool) *raft.Config {
 	c := raft.DefaultConfig()
-	c.LocalID = raft.ServerID(n.identity().ID)
+	c.LocalID = raft.ServerID(n.identity.get().ID)
 	c.HeartbeatTimeout = n.cfg.Heartbeat
 	c.ElectionTimeout = n.cfg.Election
 	c.LeaderLeaseTimeout = n.cfg.LeaderLease
@@ -71,7 +71,7 @@ func (n *Node) raftConfig(notify chan bool) *raft.Config {
 	c.TrailingLogs = n.cfg.TrailingEntries
 	c.NotifyCh = notify
 	c.NoLegacyTelemetry = true
-	c.Logger = n.log.Named("raft")
+	c.Logger = n.cfg.Logger.Named("raft")
 	return c
 }
 
@@ -107,19 +107,19 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 		return nil, fmt.Errorf("%w: Exit is not set", ErrConfig)
 	}
 	n := newNode(cfg)
-	n.id = datadir.Identity{Name: cfg.Name, ID: s.ID, ClusterID: s.ClusterID}
+	n.identity.id = datadir.Identity{Name: cfg.Name, ID: s.ID, ClusterID: s.ClusterID}
 	if s.Clock != nil {
-		n.clock = s.Clock
+		n.lead.clock = s.Clock
 	}
 	if s.schema != nil {
-		n.schema = *s.schema
+		n.proposer.schema = *s.schema
 	}
 	if s.Peers == nil {
 		s.Peers = noPeers{}
 	}
 	n.peers.client = &http.Client{Transport: s.Peers}
 	n.start()
-	store := storage.New(s.Logs, s.Stable, s.Snapshots, s.HasRoom, storage.Options{Exit: cfg.Exit, Log: n.log, DiskFull: n.metrics.diskFull})
+	store := storage.New(s.Logs, s.Stable, s.Snapshots, s.HasRoom, storage.Options{Exit: cfg.Exit, Log: cfg.Logger, DiskFull: n.metrics.diskFull})
 	stopWatching := store.Watch(cfg.DiskBound, cfg.Exit)
 	p := &parts{store: store, transport: s.Transport, close: func() error { defer stopWatching(); return store.Close() }}
 	for id, addr := range s.Voters {
@@ -128,7 +128,7 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	if err := n.run(p); err != nil {
 		return nil, errors.Join(err, n.Close(), p.close())
 	}
-	mb := n.member.Load()
-	n.wg.Go(func() { n.register(n.closed, mb) })
+	mb := n.life.member.Load()
+	n.wg.Go(func() { n.registrar.register(n.life.closed, mb) })
 	return n, nil
 }

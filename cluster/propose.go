@@ -9,58 +9,39 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
 	"fencepost/cluster/internal/batch"
 	"fencepost/cluster/internal/gate"
 	"fencepost/cluster/internal/machine"
-	"fencepost/cluster/internal/waits"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
 
-// requests is what clients ask for: commands, which go through the log, and reads.
-type requests struct {
-	*self
-	lead     *leadership
-	gate     *gate.Gate
+// proposer takes commands through the log.
+type proposer struct {
+	cfg           *Config
+	life          *lifecycle
+	machine       *machine.Machine
+	lead          *leadership
+	gate          *gate.Gate
+	schema        schema
+	deliver       func(decided []fsm.Decision, index uint64, stamped time.Time) // to those who wait in a queue
+	commitSeconds prometheus.Observer
+
 	inFlight atomic.Int64  // bytes at the gate and at Raft that have not ended
 	begun    atomic.Uint64 // proposals that have passed the gate
 	atRaft   atomic.Int64  // those of them that have not ended
-	renewals *batch.Batcher
-	writes   *batch.Batcher
-	waits    *waits.Waits
-	schema   schema
-	cleanup  cleanupReserve
 }
 
-func newRequests(s *self, l *leadership) *requests {
-	q := &requests{self: s, lead: l, gate: gate.New(gate.Slots), schema: ownSchema()}
-	q.renewals = batch.New(gate.Leader, batch.JoinRenewals, q.gate, q.handOver, &q.inFlight)
-	q.writes = batch.New(gate.Write, batch.JoinWrites, q.gate, q.handOver, &q.inFlight)
-	q.waits = waits.New(s.cfg.WaiterGrace, func(see func(*fsm.State)) { s.machine.View(see) }, q.submit)
-	return q
-}
-
-// Release proposes a release. received is when the request came in.
-func (q *requests) Release(ctx context.Context, received time.Time, c *fsmpb.Release) (Reply[*fsmpb.Outcome], error) {
-	if !q.canRemember(c) {
-		c.Request = nil // a token is released once, however often it is asked for
-	}
-	return q.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Release{Release: c}})
-}
-
-func (q *requests) mutate(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
-	if err := q.checkQuota(c); err != nil {
-		return Reply[*fsmpb.Outcome]{}, err
-	}
-	return q.propose(ctx, received, c)
-}
+// proposeFunc is proposer.propose.
+type proposeFunc func(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error)
 
 // inFlightLimit is how many bytes may be in flight when a proposal joins them. Renewals,
 // ticks and Advances are few and have no limit; releases and cancels have as much again as
 // all others, which must not crowd them out.
-func (q *requests) inFlightLimit(c gate.Class) int64 {
+func (q *proposer) inFlightLimit(c gate.Class) int64 {
 	switch c {
 	case gate.Leader, gate.Advance:
 		return math.MaxInt64
@@ -76,7 +57,7 @@ const stampBytes = 2 * (1 + 10)
 
 // reserve counts the bytes of a command as in flight. What waits for its turn counts as well, or it
 // would grow without a limit.
-func (q *requests) reserve(c *fsmpb.Command) (size int64, err error) {
+func (q *proposer) reserve(c *fsmpb.Command) (size int64, err error) {
 	size = int64(proto.Size(c)) + stampBytes
 	if q.inFlight.Add(size) > q.inFlightLimit(gate.ClassOf(c)) {
 		q.inFlight.Add(-size)
@@ -86,11 +67,11 @@ func (q *requests) reserve(c *fsmpb.Command) (size int64, err error) {
 }
 
 // mayPropose is nil if this node leads and every member understands the command.
-func (q *requests) mayPropose(c *fsmpb.Command) error {
-	if q.closing.Load() {
+func (q *proposer) mayPropose(c *fsmpb.Command) error {
+	if q.life.closing.Load() {
 		return ErrShuttingDown
 	}
-	mb := q.member.Load()
+	mb := q.life.member.Load()
 	if mb == nil || q.lead.reading.Load() == nil {
 		return ErrNoLeader
 	}
@@ -99,7 +80,7 @@ func (q *requests) mayPropose(c *fsmpb.Command) error {
 
 // propose waits for the command's turn, hands it to Raft and waits for the outcome. The
 // command must not be used again.
-func (q *requests) propose(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
+func (q *proposer) propose(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
 	var none Reply[*fsmpb.Outcome]
 	if err := q.mayPropose(c); err != nil {
 		return none, err
@@ -122,7 +103,7 @@ func (q *requests) propose(ctx context.Context, received time.Time, c *fsmpb.Com
 
 // handOver stamps a command, which has a slot of the gate, with the cluster clock and gives it to
 // Raft. ended is called when Raft no longer has it, be it long after everybody has given up.
-func (q *requests) handOver(c *fsmpb.Command, ended func(batch.Verdict)) {
+func (q *proposer) handOver(c *fsmpb.Command, ended func(batch.Verdict)) {
 	q.begun.Add(1)
 	q.atRaft.Add(1)
 	end := func(v batch.Verdict) {
@@ -142,7 +123,7 @@ func (q *requests) handOver(c *fsmpb.Command, ended func(batch.Verdict)) {
 		end(batch.Verdict{Err: err})
 		return
 	}
-	f := q.member.Load().raft.Apply(data, gate.Bound)
+	f := q.life.member.Load().raft.Apply(data, gate.Bound)
 	// In a goroutine of its own, because nothing bounds the wait: a hung disk may keep the entry for as
 	// long as it hangs.
 	go func() {
@@ -156,15 +137,15 @@ func (q *requests) handOver(c *fsmpb.Command, ended func(batch.Verdict)) {
 			return
 		}
 		if len(a.Decided) > 0 {
-			q.waits.Deliver(a.Decided, a.Index, stamped)
+			q.deliver(a.Decided, a.Index, stamped)
 		}
-		q.metrics.commit.Observe(time.Since(stamped).Seconds())
+		q.commitSeconds.Observe(time.Since(stamped).Seconds())
 		end(batch.Verdict{Outcome: a.Outcome, Index: a.Index, Stamped: stamped})
 	}()
 }
 
 // await waits for the verdict on a request that came in at received.
-func (q *requests) await(ctx context.Context, received time.Time, done <-chan batch.Verdict) (Reply[*fsmpb.Outcome], error) {
+func (q *proposer) await(ctx context.Context, received time.Time, done <-chan batch.Verdict) (Reply[*fsmpb.Outcome], error) {
 	var none Reply[*fsmpb.Outcome]
 	select {
 	case v := <-done:
@@ -174,7 +155,7 @@ func (q *requests) await(ctx context.Context, received time.Time, done <-chan ba
 		return Reply[*fsmpb.Outcome]{Outcome: v.Outcome, Index: v.Index, Waited: max(0, v.Stamped.Sub(received))}, nil
 	case <-ctx.Done():
 		return none, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
-	case <-q.closed.Done():
+	case <-q.life.closed.Done():
 		return none, fmt.Errorf("%w: the node is going down", ErrOutcomeUnknown)
 	}
 }
@@ -201,22 +182,6 @@ var (
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 )
 
-// committed is called by the state machine after each entry.
-func (q *requests) committed(term uint64, decided []fsm.Decision) {
-	for {
-		r := q.lead.reading.Load()
-		if r == nil || r.Term != term {
-			return
-		}
-		if q.lead.reading.CompareAndSwap(r, r.Rebase()) {
-			break
-		}
-	}
-	if len(decided) > 0 {
-		q.waits.NoteGrants(decided)
-	}
-}
-
 // awaitRaft waits for Raft's answer, or until closed is: a shutdown leaves some questions unanswered.
 func awaitRaft(ctx context.Context, closed <-chan struct{}, f raft.Future) error {
 	answer := make(chan error, 1)
@@ -235,7 +200,7 @@ func awaitRaft(ctx context.Context, closed <-chan struct{}, f raft.Future) error
 }
 
 // proposeShared is propose for a command that can share its entry.
-func (q *requests) proposeShared(ctx context.Context, received time.Time, s *batch.Batcher, rank uint64, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
+func (q *proposer) proposeShared(ctx context.Context, received time.Time, s *batch.Batcher, rank uint64, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
 	size, err := q.reserve(c)
 	if err != nil {
 		return Reply[*fsmpb.Outcome]{}, err
@@ -244,7 +209,7 @@ func (q *requests) proposeShared(ctx context.Context, received time.Time, s *bat
 	reply, err := q.await(ctx, received, p.Done)
 	if err != nil && s.Withdraw(p) {
 		q.inFlight.Add(-size)
-		if err = gate.GivenUp(ctx); q.closing.Load() {
+		if err = gate.GivenUp(ctx); q.life.closing.Load() {
 			err = ErrShuttingDown
 		}
 	}
@@ -255,7 +220,7 @@ func (q *requests) proposeShared(ctx context.Context, received time.Time, s *bat
 }
 
 // submit is propose for a caller that needs no outcome.
-func (q *requests) submit(ctx context.Context, c *fsmpb.Command) error {
+func (q *proposer) submit(ctx context.Context, c *fsmpb.Command) error {
 	_, err := q.propose(ctx, time.Now(), c)
 	return err
 }

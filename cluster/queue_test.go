@@ -207,9 +207,9 @@ func TestP12_AFailoverWithManyWaiters(t *testing.T) {
 		}
 		old.crash()
 		next := s.leader(old)
-		term := next.ready.term()
+		term := next.lead.ready.term()
 		wg.Wait()
-		if now := s.leader(old).member.Load().raft.CurrentTerm(); now != term {
+		if now := s.leader(old).life.member.Load().raft.CurrentTerm(); now != term {
 			t.Errorf("the election was repeated: term %d, now %d", term, now)
 		}
 		for name, got := range order {

@@ -2,11 +2,27 @@ package cluster
 
 import (
 	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
+
+// quotas knows how full a node is, and refuses what does not fit.
+type quotas struct {
+	cfg     *Config
+	machine *machine.Machine
+
+	memory        memoryBaseline
+	cleanup       cleanupReserve
+	refusedValue  atomic.Pointer[refusedValue] // nil: none so far
+	diskFreeBytes atomic.Pointer[uint64]       // nil: unknown
+}
 
 // checkQuota refuses what would make the state larger than this node's flags
 // allow. It is done by the leader before the log and not in the state machine,
@@ -15,7 +31,7 @@ import (
 //
 // When memory runs short, values are refused first and acquisitions later. One principal gets
 // at most half of all leases and requests.
-func (q *requests) checkQuota(c *fsmpb.Command) (refused error) {
+func (q *quotas) checkQuota(c *fsmpb.Command) (refused error) {
 	q.machine.View(func(s *fsm.State) {
 		switch op := c.Op.(type) {
 		case *fsmpb.Command_Acquire:
@@ -32,7 +48,7 @@ func (q *requests) checkQuota(c *fsmpb.Command) (refused error) {
 	return refused
 }
 
-func (q *requests) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
+func (q *quotas) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
 	refused := cmp.Or(q.leasesFull(s, a), q.queueFull(s, a, s.Counts().Waiters))
 	if refused == nil && a.Request != nil {
 		refused = q.requestsFull(s, a.Principal)
@@ -47,7 +63,7 @@ func (q *requests) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
 	return cmp.Or(refused, noMemory)
 }
 
-func (q *requests) checkWrite(s *fsm.State, w *fsmpb.Write) error {
+func (q *quotas) checkWrite(s *fsm.State, w *fsmpb.Write) error {
 	dataBytes := s.Counts().DataBytes
 	var noRoom *QuotaError
 	if overfills(s, w, dataBytes, q.cfg.MaxDataBytes) {
@@ -71,7 +87,7 @@ func (q *requests) checkWrite(s *fsm.State, w *fsmpb.Write) error {
 	return nil
 }
 
-func (q *requests) memoryFull(s *fsm.State) error {
+func (q *quotas) memoryFull(s *fsm.State) error {
 	if used, limit := q.memoryUse(s); used > limit {
 		return &QuotaError{"data in memory", limit, limitMemory}
 	}
@@ -81,7 +97,7 @@ func (q *requests) memoryFull(s *fsm.State) error {
 // principalShare is how much of a limit one principal gets. It is refused once it has more than half.
 func principalShare(limit int) int { return limit/2 + 1 }
 
-func (q *requests) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
+func (q *quotas) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
 	_, exists := s.Lease(a.Name)
 	switch most := q.cfg.MaxLeases; {
 	case exists:
@@ -93,7 +109,7 @@ func (q *requests) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
 	return nil
 }
 
-func (q *requests) requestsFull(s *fsm.State, principal string) error {
+func (q *quotas) requestsFull(s *fsm.State, principal string) error {
 	switch most := q.cfg.MaxRequests; {
 	case s.Counts().Requests >= most:
 		return &QuotaError{"requests", uint64(most), limitRequests}
@@ -104,7 +120,7 @@ func (q *requests) requestsFull(s *fsm.State, principal string) error {
 }
 
 // canRemember says that there is room for the outcome of a release under its key.
-func (q *requests) canRemember(c *fsmpb.Release) (can bool) {
+func (q *quotas) canRemember(c *fsmpb.Release) (can bool) {
 	q.machine.View(func(s *fsm.State) {
 		can = !q.reserveFull(s, c.Principal) || s.Remembers(c.Principal, c.Request)
 	})
@@ -112,13 +128,13 @@ func (q *requests) canRemember(c *fsmpb.Release) (can bool) {
 }
 
 // reserveFull says that there is no room even for what makes room: in all, or for this principal.
-func (q *requests) reserveFull(s *fsm.State, principal string) bool {
+func (q *quotas) reserveFull(s *fsm.State, principal string) bool {
 	most := q.cfg.MaxRequests + q.cfg.ReservedRequests
 	return s.Counts().Requests >= most || s.UseOf(principal).Requests > most/2
 }
 
 // queueFull refuses a request that would have to wait where too many do.
-func (q *requests) queueFull(s *fsm.State, a *fsmpb.Acquire, waiters int) error {
+func (q *quotas) queueFull(s *fsm.State, a *fsmpb.Acquire, waiters int) error {
 	if a.WaitMs == 0 || s.Free(a) {
 		return nil
 	}
@@ -157,4 +173,91 @@ func grows(s *fsm.State, w *fsmpb.Write) (bytes uint64) {
 // opBytes is what a key takes, not counting the name of its lease.
 func opBytes(op *fsmpb.WriteOp) uint64 {
 	return uint64(len(op.Key) + len(op.Value) + len(op.ContentType))
+}
+
+// valueMemory is the memory use at which values are refused, given the limit of Config.MemoryUse. The
+// rest is for leases. That limit is 75% of --memory-limit, so this is 60%.
+func valueMemory(limit uint64) uint64 { return limit / 5 * 4 }
+
+// memoryFlagFor is the --memory-limit that gives Config.MemoryUse this limit.
+func memoryFlagFor(limit uint64) uint64 { return (limit + 2) / 3 * 4 }
+
+// memoryBaseline is the last measurement of memory, and the state when we first saw it.
+type memoryBaseline struct {
+	mu        sync.Mutex // guards all
+	measured  uint64
+	keyBytes  uint64
+	snapshots uint64 // installed so far
+}
+
+func keyBytes(s *fsm.State) uint64 { return s.Counts().DataBytes + s.StagedBytes() }
+
+// memoryUse is Config.MemoryUse, corrected for the keys that were written or deleted since. Go measures
+// live memory only when it collects garbage, which can be two minutes ago.
+func (q *quotas) memoryUse(s *fsm.State) (used, limit uint64) {
+	measured, limit := q.cfg.MemoryUse()
+	if limit == 0 {
+		return 0, 0
+	}
+	b, now, snapshots := &q.memory, keyBytes(s), q.machine.Restored.Load()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if measured != b.measured || snapshots != b.snapshots {
+		b.measured, b.keyBytes, b.snapshots = measured, now, snapshots
+	}
+	return max(measured+now, b.keyBytes) - b.keyBytes, limit
+}
+
+// watchMemory measures memory again while it is full, and after the keys have changed much. A node
+// that refuses requests makes little garbage, so it would be slow to notice that there is room again.
+func (q *quotas) watchMemory(ctx context.Context) {
+	var before uint64
+	for pause := time.Second; await.Sleep(ctx, pause); {
+		var used, limit, now uint64
+		q.machine.View(func(s *fsm.State) {
+			used, limit = q.memoryUse(s)
+			now = keyBytes(s)
+		})
+		began := time.Now()
+		if limit > 0 && (used >= valueMemory(limit) || max(now, before)-min(now, before) > limit/32) {
+			q.cfg.MeasureMemory()
+			before = now
+		}
+		pause = min(max(time.Second, 20*time.Since(began)), time.Minute) // about 5% of the time at most
+	}
+}
+
+const (
+	cleanupLeases = 64              // held at a time
+	cleanupReuse  = 6 * time.Second // of a slot; ended leases take memory too, so this limits their rate
+)
+
+// cleanupReserve admits a few acquisitions when memory is full, because deleting a key needs its lease.
+// Its zero value is ready.
+type cleanupReserve struct {
+	mu    sync.Mutex // guards slots
+	slots [cleanupLeases]struct {
+		lease string
+		taken time.Time
+	}
+}
+
+// admit takes a slot for a lease that is free and can delete values.
+func (r *cleanupReserve) admit(s *fsm.State, lease string) bool {
+	held := func(name string) bool {
+		l, ok := s.Lease(name)
+		return ok && l.Live()
+	}
+	if !s.MayDeleteValues(lease) || held(lease) {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range r.slots {
+		if slot := &r.slots[i]; time.Since(slot.taken) >= cleanupReuse && !held(slot.lease) {
+			slot.lease, slot.taken = lease, time.Now()
+			return true
+		}
+	}
+	return false
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 )
 
@@ -15,6 +16,14 @@ const readBound = 2 * time.Second
 
 var errNotProven = errors.New("leadership could not be confirmed")
 
+// reader answers linearizable reads.
+type reader struct {
+	life    *lifecycle
+	machine *machine.Machine
+	lead    *leadership
+	propose proposeFunc
+}
+
 // Read runs see on the applied state. see must not block; records that it takes
 // from the state are immutable and may be kept. It may be called several times:
 // only the last one counts.
@@ -22,19 +31,23 @@ var errNotProven = errors.New("leadership could not be confirmed")
 // A linearizable read first reads and then proves, with a quorum that answers
 // to a question asked after the read, that this node was still the leader. A
 // stale read proves nothing and says how old it may be.
-func (q *requests) Read(ctx context.Context, stale bool, see func(*fsm.State)) (ReadInfo, error) {
-	if stale && q.removed.Load() {
+func (n *Node) Read(ctx context.Context, stale bool, see func(*fsm.State)) (ReadInfo, error) {
+	if !stale {
+		return n.reader.read(ctx, see)
+	}
+	if n.life.removed.Load() {
 		return ReadInfo{}, errRemovedSelf
 	}
-	if stale {
-		caughtUp := q.caughtUp()
-		info := q.look(see)
-		info.Lag = q.Status().LastContact
-		if !caughtUp {
-			info.Lag = time.Since(q.started) // contact with the leader says nothing of this state yet
-		}
-		return info, nil
+	caughtUp := n.report.caughtUp()
+	info := n.reader.look(see)
+	info.Lag = n.report.Status().LastContact
+	if !caughtUp {
+		info.Lag = time.Since(n.report.started) // contact with the leader says nothing of this state yet
 	}
+	return info, nil
+}
+
+func (q *reader) read(ctx context.Context, see func(*fsm.State)) (ReadInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, readBound)
 	defer cancel()
 	for {
@@ -49,11 +62,11 @@ func (q *requests) Read(ctx context.Context, stale bool, see func(*fsm.State)) (
 }
 
 // tryRead makes one attempt; errNotProven says that another may succeed.
-func (q *requests) tryRead(ctx context.Context, see func(*fsm.State)) (ReadInfo, error) {
-	if q.closing.Load() {
+func (q *reader) tryRead(ctx context.Context, see func(*fsm.State)) (ReadInfo, error) {
+	if q.life.closing.Load() {
 		return ReadInfo{}, ErrShuttingDown
 	}
-	mb := q.member.Load()
+	mb := q.life.member.Load()
 	if mb == nil || mb.raft.State() != raft.Leader {
 		return ReadInfo{}, ErrNoLeader
 	}
@@ -73,7 +86,7 @@ func (q *requests) tryRead(ctx context.Context, see func(*fsm.State)) (ReadInfo,
 		return q.look(see), nil
 	}
 	info := q.look(see)
-	if err := q.lead.confirmations.confirm(ctx, q.closed); err != nil {
+	if err := q.lead.confirmations.confirm(ctx, q.life.closed); err != nil {
 		return ReadInfo{}, err
 	}
 	if !q.lead.pauses.running() {
@@ -86,4 +99,14 @@ func (q *requests) tryRead(ctx context.Context, see func(*fsm.State)) (ReadInfo,
 		return ReadInfo{}, errNotProven
 	}
 	return info, nil
+}
+
+// look reads the state that is applied here, which may be old.
+func (q *reader) look(see func(*fsm.State)) ReadInfo {
+	var info ReadInfo
+	q.machine.View(func(s *fsm.State) {
+		info.Index = s.Index()
+		see(s)
+	})
+	return info
 }

@@ -19,24 +19,24 @@ func TestP10_ReadAfterAPauseProvesAnew(t *testing.T) {
 		const reads = 10
 		entries := 0
 		for range reads {
-			before := l.member.Load().raft.LastIndex()
+			before := l.life.member.Load().raft.LastIndex()
 			if _, _, err := l.lease("db"); err != nil {
 				t.Fatal(err)
 			}
-			if l.member.Load().raft.LastIndex() != before {
+			if l.life.member.Load().raft.LastIndex() != before {
 				entries++ // a Tick can come at the same time
 			}
 		}
 		if entries == reads {
 			t.Fatal("ordinary reads went through the log")
 		}
-		before := l.member.Load().raft.LastIndex()
+		before := l.life.member.Load().raft.LastIndex()
 		// As if the ticker had not run for ten leader leases.
-		l.pauses.stamp.Store(int64(time.Since(l.pauses.start) - 10*l.cfg.LeaderLease))
+		l.lead.pauses.stamp.Store(int64(time.Since(l.lead.pauses.start) - 10*l.cfg.LeaderLease))
 		if _, _, err := l.lease("db"); err != nil {
 			t.Fatal(err)
 		}
-		if after := l.member.Load().raft.LastIndex(); after <= before {
+		if after := l.life.member.Load().raft.LastIndex(); after <= before {
 			t.Fatal("the read after the pause was answered without a proof")
 		}
 	})
@@ -47,14 +47,14 @@ func TestP10_ReadAfterAPauseProvesAnew(t *testing.T) {
 func TestP10_ReadsWithANonvoterGoThroughTheLog(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		if err := awaitRaft(t.Context(), nil, l.member.Load().raft.AddNonvoter("id9", "n9", 0, 0)); err != nil {
+		if err := awaitRaft(t.Context(), nil, l.life.member.Load().raft.AddNonvoter("id9", "n9", 0, 0)); err != nil {
 			t.Fatal(err)
 		}
-		before := l.member.Load().raft.LastIndex()
+		before := l.life.member.Load().raft.LastIndex()
 		if _, _, err := l.lease("db"); err != nil {
 			t.Fatal(err)
 		}
-		if after := l.member.Load().raft.LastIndex(); after <= before {
+		if after := l.life.member.Load().raft.LastIndex(); after <= before {
 			t.Fatal("the read did not go through the log")
 		}
 	})

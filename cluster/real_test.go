@@ -48,7 +48,7 @@ func realCluster(t testing.TB) *Node {
 	}
 	for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		for _, n := range nodes {
-			if n.ready.term() != 0 {
+			if n.lead.ready.term() != 0 {
 				return n
 			}
 		}
@@ -121,7 +121,7 @@ func startAlone(t *testing.T, dir, name string) *Node {
 			t.Errorf("close: %v", err)
 		}
 	})
-	eventually(t, "it leads", func() bool { return n.ready.term() != 0 })
+	eventually(t, "it leads", func() bool { return n.lead.ready.term() != 0 })
 	return n
 }
 

@@ -88,11 +88,11 @@ func TestP9_ARealDiskIsFull(t *testing.T) {
 		small := nodes[0]
 		leads(t, small, nodes)
 		token := mustHold(t, nodes, "guard")
-		within(t, 20*time.Second, "the others know it", small.registered) // it has no API to ask them by later
+		within(t, 20*time.Second, "the others know it", func() bool { return registered(small.machine, small.cfg.ownRecord(small.identity.get())) }) // it has no API to ask them by later
 		free := fill(t, dir)
 		value := make([]byte, 256<<10)
 		written := 0
-		for written = 0; small.member.Load().raft.State() == raft.Leader; written++ {
+		for written = 0; small.life.member.Load().raft.State() == raft.Leader; written++ {
 			if written > 400 { // 100 MiB
 				t.Fatal("it leads for ever on a full disk")
 			}
@@ -104,7 +104,7 @@ func TestP9_ARealDiskIsFull(t *testing.T) {
 		for i := range 80 { // 20 MiB: its last file is full now, too
 			store(t, nodes, token, fmt.Sprint("k", i%8), value)
 		}
-		if small.member.Load().raft.State() == raft.Leader {
+		if small.life.member.Load().raft.State() == raft.Leader {
 			t.Error("the full node leads again")
 		}
 		free()
@@ -291,11 +291,11 @@ func leads(t *testing.T, n *Node, nodes []*Node) {
 	t.Helper()
 	within(t, 20*time.Second, "this node leads", func() bool {
 		for _, other := range nodes {
-			if other != n && other.member.Load().raft.State() == raft.Leader {
-				_ = other.member.Load().raft.LeadershipTransferToServer(raft.ServerID(n.identity().ID), raft.ServerAddress(n.cfg.RaftAddr)).Error()
+			if other != n && other.life.member.Load().raft.State() == raft.Leader {
+				_ = other.life.member.Load().raft.LeadershipTransferToServer(raft.ServerID(n.identity.get().ID), raft.ServerAddress(n.cfg.RaftAddr)).Error()
 			}
 		}
-		return n.ready.term() != 0
+		return n.lead.ready.term() != 0
 	})
 }
 

@@ -36,7 +36,7 @@ func (ms *membership) changingMembers(ctx context.Context) (done func(), err err
 		return func() { <-ms.changing }, nil
 	case <-ctx.Done():
 		return nil, ErrOverloaded
-	case <-ms.closed.Done():
+	case <-ms.life.closed.Done():
 		return nil, ErrShuttingDown
 	}
 }
@@ -49,7 +49,10 @@ func (ms *membership) changingMembers(ctx context.Context) (done func(), err err
 // ErrHandedOver. Raft could commit its own removal and step down, but then nobody
 // leads until an election timeout has passed, and the second step below is left to
 // whoever wins.
-//
+func (n *Node) Remove(ctx context.Context, name string, force bool) error {
+	return n.members.Remove(ctx, name, force)
+}
+
 // Raft forgets it first, and the state then, so that a removal which broke off in
 // between still has the name that it is finished by: by a repetition, or by a leader
 // that finds it so (tendMembers).
@@ -60,18 +63,18 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 	}
 	defer done()
 	var node *fsmpb.Node
-	if _, err := ms.requests.Read(ctx, false, func(s *fsm.State) { node, _ = s.Node(name) }); err != nil {
+	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(name) }); err != nil {
 		return err // a read: nothing has happened
 	}
-	mb := ms.member.Load()
+	mb := ms.life.member.Load()
 	if node == nil {
 		return ErrUnknownMember
 	}
 	if err := ms.mayRemove(ctx, mb, node.Id, force); err != nil {
 		return err
 	}
-	if node.Id == ms.identity().ID {
-		switch err := ms.handOverToAny(ctx, mb); {
+	if node.Id == ms.identity.get().ID {
+		switch err := ms.transfers.handOverToAny(ctx, mb); {
 		case errors.Is(err, ErrOutcomeUnknown):
 			return ErrNoLeader // somebody leads or will, and nobody has been removed
 		case err != nil:
@@ -80,8 +83,8 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 		return ErrHandedOver
 	}
 	if _, member := mb.server(node.Id); member {
-		ms.log.Info("removing a member", "name", name, "id", node.Id, "forced", force)
-		if err := awaitRaft(ctx, ms.closed.Done(), mb.raft.RemoveServer(raft.ServerID(node.Id), 0, gate.Bound)); err != nil {
+		ms.cfg.Logger.Info("removing a member", "name", name, "id", node.Id, "forced", force)
+		if err := awaitRaft(ctx, ms.life.closed.Done(), mb.raft.RemoveServer(raft.ServerID(node.Id), 0, gate.Bound)); err != nil {
 			return err
 		}
 	}
@@ -92,7 +95,7 @@ func (ms *membership) Remove(ctx context.Context, name string, force bool) error
 func (ms *membership) removeRecord(ctx context.Context, node *fsmpb.Node) error {
 	c := &fsmpb.Command{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: node.Name, Id: node.Id}}}
 	// Refused only if another incarnation has the name by now, so this one is gone.
-	if _, err := ms.requests.propose(ctx, time.Now(), c); err != nil {
+	if _, err := ms.propose(ctx, time.Now(), c); err != nil {
 		return fmt.Errorf("%w: raft has removed it, its record is still there: %w", ErrOutcomeUnknown, err)
 	}
 	return nil
@@ -105,7 +108,7 @@ func (ms *membership) mayRemove(ctx context.Context, mb *member, id string, forc
 		return nil
 	}
 	voters, up := 0, 0
-	_, err := ms.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
+	_, err := ms.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
 		voters, up = 0, 0
 		for _, s := range mb.configuration().Servers {
 			if s.Suffrage != raft.Voter || string(s.ID) == id {
@@ -130,31 +133,6 @@ func (ms *membership) mayRemove(ctx context.Context, mb *member, id string, forc
 	return nil
 }
 
-// aliveVoters are the voters that surely work, by id: heartbeats to them do not fail,
-// and they say themselves that they hear the leader. The second notices at once what
-// takes the first the time-out of a connection: a process that stands still.
-//
-// A leader that has just taken over has not heard of everybody. So it looks again for as
-// long as an election may take, until it finds those that are needed.
-func (ms *membership) aliveVoters(ctx context.Context, mb *member, enough func(map[string]Member) bool) (map[string]Member, error) {
-	self := ms.identity().ID
-	for since := time.Now(); ; {
-		list, err := ms.Members(ctx)
-		if err != nil {
-			return nil, err
-		}
-		alive := make(map[string]Member, len(list))
-		for _, m := range list {
-			if m.Voter && (m.ID == self || m.Healthy && mb.health.healthy(m.ID)) {
-				alive[m.ID] = m
-			}
-		}
-		if enough(alive) || time.Since(since) >= ms.cfg.Election || !await.Sleep(ctx, ms.cfg.Heartbeat/4) {
-			return alive, nil
-		}
-	}
-}
-
 // finishRemovals takes nodes out of the state that Raft does not have: a removal broke
 // off, or a join, and then the node asks again. No change of the members is under
 // way, and all earlier ones have been committed, since this leader is ready.
@@ -164,10 +142,10 @@ func (ms *membership) finishRemovals(ctx context.Context, mb *member) {
 			continue
 		}
 		if err := ms.removeRecord(ctx, node); err != nil {
-			ms.log.Warn("finishing the removal of a member failed", "name", node.Name, "error", err)
+			ms.cfg.Logger.Warn("finishing the removal of a member failed", "name", node.Name, "error", err)
 			return
 		}
-		ms.log.Info("finished the removal of a member", "name", node.Name, "id", node.Id)
+		ms.cfg.Logger.Info("finished the removal of a member", "name", node.Name, "id", node.Id)
 	}
 }
 
@@ -178,12 +156,12 @@ var errRemovedSelf = fmt.Errorf("%w: this node was removed from its cluster: wip
 // it understands. While it hears no leader, it asks whether it is still a member. Its own log
 // cannot tell: a removed node may get the entry that removes it, but does not learn that this was
 // committed.
-func (ms *membership) register(ctx context.Context, mb *member) {
+func (rg *registrar) register(ctx context.Context, mb *member) {
 	pause := tendEvery / 4 // until it is known, others wait for it
 	for {
-		switch err := ms.registerOnce(ctx, mb); {
+		switch err := rg.registerOnce(ctx, mb); {
 		case errors.Is(err, ErrRemoved):
-			ms.leave(mb)
+			rg.leave(mb)
 			return
 		case err == nil:
 			pause = tendEvery
@@ -194,75 +172,70 @@ func (ms *membership) register(ctx context.Context, mb *member) {
 	}
 }
 
-func (ms *membership) registerOnce(ctx context.Context, mb *member) error {
-	self := ms.ownRecord()
+func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
+	self := rg.cfg.ownRecord(rg.identity.get())
 	server, member := mb.server(self.Id)
-	right := ms.registered() && member && string(server.Address) == self.RaftAddr
-	leads := ms.Status().IsLeader
+	right := registered(rg.machine, self) && member && string(server.Address) == self.RaftAddr
+	leads := rg.report.Status().IsLeader
 	switch {
 	case right && mb.inTouch():
-		ms.rememberOthers()
+		rg.rememberOthers()
 		return nil
 	case leads:
-		err := ms.Join(ctx, self)
+		err := rg.join(ctx, self)
 		if err != nil {
-			ms.log.Debug("registering this node failed", "error", err)
+			rg.cfg.Logger.Debug("registering this node failed", "error", err)
 		}
 		return err
 	}
-	return ms.askToJoin(ctx)
+	return rg.askToJoin(ctx)
 }
 
 // rememberOthers stores the addresses of the other members.
-func (ms *membership) rememberOthers() {
-	id := ms.identity()
+func (rg *registrar) rememberOthers() {
+	id := rg.identity.get()
 	var known []string
-	for _, m := range ms.machine.Members() {
+	for _, m := range rg.machine.Members() {
 		if m.Id != id.ID {
-			known = append(known, ms.cfg.url(m.HttpAddr))
+			known = append(known, rg.cfg.url(m.HttpAddr))
 		}
 	}
-	if ms.dir == nil || len(known) == 0 || slices.Equal(id.Known, known) {
+	if rg.identity.dir == nil || len(known) == 0 || slices.Equal(id.Known, known) {
 		return
 	}
 	id.Known = known
-	if err := ms.become(id); err != nil {
-		ms.log.Warn("storing the addresses of the other members failed", "error", err)
+	if err := rg.identity.become(id); err != nil {
+		rg.cfg.Logger.Warn("storing the addresses of the other members failed", "error", err)
 	}
 }
 
 // leave stops Raft on a node that was removed, so that it neither stands for election nor votes.
 // The node keeps its data, and answers requests only with the reason.
-func (ms *membership) leave(mb *member) {
-	ms.removed.Store(true)
-	ms.lead.ready.hold()
-	if ms.dir != nil {
-		id := ms.identity()
+func (rg *registrar) leave(mb *member) {
+	rg.life.removed.Store(true)
+	rg.ready.hold()
+	if rg.identity.dir != nil {
+		id := rg.identity.get()
 		id.Removed = true
-		if err := ms.become(id); err != nil {
-			ms.log.Error("storing that this node was removed failed; it will ask again when it is restarted", "error", err)
+		if err := rg.identity.become(id); err != nil {
+			rg.cfg.Logger.Error("storing that this node was removed failed; it will ask again when it is restarted", "error", err)
 		}
 	}
-	ms.logRemoved()
-	ms.machine.Feed.End(ErrNoLeader)
+	rg.logRemoved()
+	rg.machine.Feed.End(ErrNoLeader)
 	if err := mb.raft.Shutdown().Error(); err != nil {
-		ms.log.Error("stopping Raft failed", "error", err)
+		rg.cfg.Logger.Error("stopping Raft failed", "error", err)
 	}
 }
 
 // Correct is Join for a node that has been a member before. It never makes it one again: ErrRemoved
 // says for certain that it was removed.
-func (ms *membership) Correct(ctx context.Context, node *fsmpb.Node) error {
-	if err := ms.proven(ctx, node); err != nil {
-		return err
-	}
-	done, err := ms.changingMembers(ctx)
-	if err != nil {
-		return err
-	}
-	defer done()
-	mb := ms.member.Load()
-	if mb == nil || !ms.Status().IsLeader {
+func (n *Node) Correct(ctx context.Context, node *fsmpb.Node) error {
+	return n.members.admit(ctx, node, n.members.correct)
+}
+
+func (ms *membership) correct(ctx context.Context, mb *member, node *fsmpb.Node) error {
+	if ms.life.removed.Load() {
 		return ErrNoLeader
 	}
 	if _, ok := mb.server(node.Id); ok {
@@ -271,11 +244,18 @@ func (ms *membership) Correct(ctx context.Context, node *fsmpb.Node) error {
 	// An entry that is committed after this look proves that this node led, and that
 	// the removal it saw is committed. The second look is for a leader that lost a
 	// removal with its leadership and led again.
-	if _, err := ms.requests.propose(ctx, time.Now(), ms.machine.Tick()); err != nil {
+	if _, err := ms.propose(ctx, time.Now(), ms.machine.Tick()); err != nil {
 		return ErrNoLeader // a Tick changes nothing, so this is no lie
 	}
 	if _, ok := mb.server(node.Id); ok {
 		return ErrNoLeader
 	}
 	return ErrRemoved
+}
+
+// logRemoved says in the log what to do with a node that was removed.
+func (rg *registrar) logRemoved() {
+	id := rg.identity.get()
+	rg.cfg.Logger.Error("this node was removed from its cluster and takes no part in it any more: "+
+		"stop it, or wipe its data directory, and it joins again as a new member", "cluster", id.ClusterID, "name", id.Name, "id", id.ID)
 }

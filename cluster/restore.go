@@ -13,6 +13,7 @@ import (
 	"fencepost/cluster/backup"
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -60,18 +61,18 @@ type Restored struct {
 
 // restores takes backups of the guarded keys, and puts them in the place of those that are served.
 type restores struct {
-	*self
+	cfg       *Config
+	identity  *identity
+	life      *lifecycle
+	machine   *machine.Machine
 	lead      *leadership
-	requests  *requests
-	restoring oneRestore
-	backups   chan struct{}    // a place for each backup that is being written
+	propose   proposeFunc
+	room      func() Room
+	askPeer   func(ctx context.Context, url string) (PeerStatus, error)
 	diskFree  backup.FreeSpace // nil: what the file system says
 	wall      func() time.Time // the wall clock
-	askPeer   func(ctx context.Context, url string) (PeerStatus, error)
-}
-
-func newRestores(s *self, l *leadership, q *requests) *restores {
-	return &restores{self: s, lead: l, requests: q, backups: make(chan struct{}, backupsAtOnce), wall: time.Now}
+	restoring oneRestore
+	backups   chan struct{} // a place for each backup that is being written
 }
 
 // Restore replaces the guarded keys by those of a verified backup, on all nodes by
@@ -79,8 +80,12 @@ func newRestores(s *self, l *leadership, q *requests) *restores {
 // or where the backup is from (P1, P5): all leases are over, and names are free
 // again when their holders' time and grace would have been. It is called on the
 // leader. An error but ErrOutcomeUnknown means that the old contents are served on.
+func (n *Node) Restore(ctx context.Context, s *backup.Spool, o RestoreOptions) (Restored, error) {
+	return n.restores.Restore(ctx, s, o)
+}
+
 func (rs *restores) Restore(ctx context.Context, s *backup.Spool, o RestoreOptions) (Restored, error) {
-	end, err := rs.restoring.begin(ctx, rs.closed, o.Request)
+	end, err := rs.restoring.begin(ctx, rs.life.closed, o.Request)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -92,9 +97,9 @@ func (rs *restores) Restore(ctx context.Context, s *backup.Spool, o RestoreOptio
 	}
 	id := datadir.RandomHex(16)
 	began := time.Now()
-	rs.log.Info("restoring a backup", "staging", id, "of_cluster", h.ClusterId, "at_index", h.Index, "keys", h.Keys, "bytes", h.DataBytes)
+	rs.cfg.Logger.Info("restoring a backup", "staging", id, "of_cluster", h.ClusterId, "at_index", h.Index, "keys", h.Keys, "bytes", h.DataBytes)
 	if err := rs.stage(ctx, id, s); err != nil {
-		rs.log.Warn("restore failed: nothing was replaced", "staging", id, "error", err)
+		rs.cfg.Logger.Warn("restore failed: nothing was replaced", "staging", id, "error", err)
 		return done, err
 	}
 	c := &fsmpb.RestoreCommit{
@@ -102,9 +107,9 @@ func (rs *restores) Restore(ctx context.Context, s *backup.Spool, o RestoreOptio
 		SinceMs: fsm.SinceJumpEpochMS(rs.wall().UnixMilli()), Above: o.Above, Request: o.Request,
 	}
 	rs.machine.View(func(s *fsm.State) { c.Base = s.Base() })
-	r, err := rs.requests.propose(ctx, time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: c}})
+	r, err := rs.propose(ctx, time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: c}})
 	if err != nil {
-		rs.log.Warn("restore outcome unknown", "staging", id, "error", err)
+		rs.cfg.Logger.Warn("restore outcome unknown", "staging", id, "error", err)
 		return done, err
 	}
 	if err := commitError(r.Outcome); err != nil {
@@ -114,14 +119,14 @@ func (rs *restores) Restore(ctx context.Context, s *backup.Spool, o RestoreOptio
 	if at := r.Outcome.Index; at < r.Index { // done before, under the same key
 		done.Index = at
 	}
-	rs.log.Info("restored a backup", "staging", id, "floor", done.Index, "took", time.Since(began))
+	rs.cfg.Logger.Info("restored a backup", "staging", id, "floor", done.Index, "took", time.Since(began))
 	return done, nil
 }
 
 // mayRestore says why not. It sets the index if it was done before, under the same
 // key.
 func (rs *restores) mayRestore(ctx context.Context, s *backup.Spool, o *RestoreOptions, done *Restored) error {
-	mb := rs.member.Load()
+	mb := rs.life.member.Load()
 	if mb == nil || rs.lead.reading.Load() == nil || rs.lead.ready.term() == 0 {
 		return ErrNoLeader
 	}
@@ -141,8 +146,8 @@ func (rs *restores) mayRestore(ctx context.Context, s *backup.Spool, o *RestoreO
 	if !s.Kept() {
 		return fmt.Errorf("%w: %w: its key was known, and is no more", ErrBrokenOff, ErrOverloaded)
 	}
-	if h.ClusterId != rs.identity().ClusterID && !o.Force {
-		return fmt.Errorf("%w, %s, and this is %s", ErrForeignBackup, h.ClusterId, rs.identity().ClusterID)
+	if h.ClusterId != rs.identity.get().ClusterID && !o.Force {
+		return fmt.Errorf("%w, %s, and this is %s", ErrForeignBackup, h.ClusterId, rs.identity.get().ClusterID)
 	}
 	if o.Request != nil && counts.Requests >= rs.cfg.MaxRequests {
 		return &QuotaError{"requests", uint64(rs.cfg.MaxRequests), limitRequests}
@@ -189,7 +194,7 @@ func (rs *restores) stage(ctx context.Context, id string, s *backup.Spool) error
 // anybody sees has changed: so no error of it is "unknown".
 func (rs *restores) stageStep(ctx context.Context, c *fsmpb.Command) error {
 	for tries := 1; ; tries++ {
-		r, err := rs.requests.propose(ctx, time.Now(), proto.CloneOf(c))
+		r, err := rs.propose(ctx, time.Now(), proto.CloneOf(c))
 		switch {
 		case errors.Is(err, ErrOverloaded) && tries < chunkTries && await.Sleep(ctx, 10*time.Millisecond):
 			continue
@@ -232,11 +237,13 @@ var ErrTooManyBackups = errors.New("too many backups are being written by this n
 // Ready says whether this one is close to the leader. The error is
 // ErrTooManyBackups, ErrShuttingDown, or ErrNoLeader of a node that is of no
 // cluster yet.
+func (n *Node) Backup() (*backup.Backup, error) { return n.restores.Backup() }
+
 func (rs *restores) Backup() (*backup.Backup, error) {
-	if rs.closing.Load() {
+	if rs.life.closing.Load() {
 		return nil, ErrShuttingDown
 	}
-	id := rs.identity().ClusterID
+	id := rs.identity.get().ClusterID
 	if id == "" {
 		return nil, ErrNoLeader // it is of no cluster yet
 	}
@@ -256,13 +263,17 @@ func (rs *restores) Backup() (*backup.Backup, error) {
 // Of id, the key and path count. If a restore under it was decided, the upload is only
 // read: a disk that this restore has filled must not refuse to tell what became of it,
 // nor may what is too much now be told as refused while the same goes on here (P10).
+func (n *Node) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, error) {
+	return n.restores.Spool(upload, id)
+}
+
 func (rs *restores) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, error) {
 	if rs.knowsRestore(id) {
 		return backup.VerifyOnly(upload)
 	}
 	dir := ""
-	if rs.dir != nil {
-		dir = rs.dir.Path
+	if rs.identity.dir != nil {
+		dir = rs.identity.dir.Path
 	}
 	s, err := backup.NewSpool(dir, int64(min(rs.cfg.MaxDataBytes, 1<<62))+fsm.BackupOverheadBytes, upload, rs.diskFree)
 	var large *backup.TooLargeError
@@ -324,4 +335,10 @@ func (o *oneRestore) runs(id *fsmpb.Request) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.ended != nil && o.key != "" && o.key == id.GetKey()
+}
+
+// knowsRestore says that this node has applied the outcome of a restore under this request's key.
+func (rs *restores) knowsRestore(id *fsmpb.Request) (was bool) {
+	rs.machine.View(func(s *fsm.State) { was = s.Remembers("", id) })
+	return was
 }

@@ -139,7 +139,7 @@ func TestP1_P5_RestoreAfterALoss(t *testing.T) {
 	for round := range 2 {
 		inSim(t, func(t *testing.T, s *sim) {
 			l := s.leader()
-			l.wall = func() time.Time { return time.Date(2026, 7, 1, 12, 0, round, 0, time.UTC) }
+			l.restores.wall = func() time.Time { return time.Date(2026, 7, 1, 12, 0, round, 0, time.UTC) }
 			for range 1 + round { // and the second time once more, into the same one
 				l.mustRestore(backup, RestoreOptions{})
 			}
@@ -205,7 +205,7 @@ func TestP5_P8_RestoreOfARunningCluster(t *testing.T) {
 		s.sameEverywhere()
 		for range 3 {
 			for _, n := range s.nodes {
-				if err := n.member.Load().raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+				if err := n.life.member.Load().raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 					t.Fatal(err)
 				}
 			}
@@ -378,7 +378,7 @@ func TestP10_P11_RestoreRepeatedOnADiskThatItFilled(t *testing.T) {
 		saved := l.backedUp()
 		var room atomic.Uint64
 		room.Store(1 << 40)
-		l.diskFree = func(string) (uint64, bool) { return room.Load(), true }
+		l.restores.diskFree = func(string) (uint64, bool) { return room.Load(), true }
 		done := l.mustRestore(saved, restoreUnder("mine", 1))
 		room.Store(0)
 		if _, err := l.restore(t.Context(), saved, restoreUnder("another", 1)); !errors.Is(err, backup.ErrDiskFull) {
@@ -438,11 +438,11 @@ func TestP15_RestoresThatAreRefused(t *testing.T) {
 		if _, err := l.restore(t.Context(), saved, RestoreOptions{Above: fsm.MaxToken/2 + 2}); !errors.Is(err, fsm.ErrJumpUnconfirmed) {
 			t.Errorf("half of all numbers used up without a confirmation: %v", err)
 		}
-		l.wall = func() time.Time { return time.Date(2090, 1, 2, 0, 0, 0, 0, time.UTC) }
+		l.restores.wall = func() time.Time { return time.Date(2090, 1, 2, 0, 0, 0, 0, time.UTC) }
 		if _, err := l.restore(t.Context(), saved, RestoreOptions{}); !errors.Is(err, fsm.ErrClockWrong) || !strings.Contains(err.Error(), "2090") {
 			t.Errorf("in 2090: %v", err)
 		}
-		l.wall = time.Now
+		l.restores.wall = time.Now
 		for _, n := range s.nodes {
 			if n != l {
 				if _, err := n.restore(t.Context(), saved, RestoreOptions{}); !errors.Is(err, ErrNoLeader) {

@@ -32,7 +32,7 @@ func (rs *restores) checkRoom(ctx context.Context, mb *member, s *backup.Spool) 
 	rooms := make([]*Room, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
-		if m.Id != rs.identity().ID {
+		if m.Id != rs.identity.get().ID {
 			wg.Go(func() { rooms[i] = rs.roomOf(ctx, mb, m) })
 		}
 	}
@@ -60,7 +60,7 @@ func (rs *restores) roomOf(ctx context.Context, mb *member, m *fsmpb.Node) *Room
 			return &f.Condition.Room
 		}
 		if err == nil || try == roomTries || !mb.health.healthy(m.Id) {
-			rs.log.Warn("cannot check whether the backup fits on a member: it is down, or runs an older version", "name", m.Name, "error", err)
+			rs.cfg.Logger.Warn("cannot check whether the backup fits on a member: it is down, or runs an older version", "name", m.Name, "error", err)
 			return nil
 		}
 	}

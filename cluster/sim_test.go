@@ -133,7 +133,7 @@ func inSimOn(t *testing.T, setUp func(s *sim), run func(t *testing.T, s *sim)) {
 		l := s.leader()
 		for _, server := range s.servers {
 			node := &fsmpb.Node{Name: server.Addr, Id: server.ID, RaftAddr: server.Addr, HttpAddr: server.Addr + ":80", Voter: true, Understands: fsm.Understands}
-			if _, err := l.propose(t.Context(), time.Now(), &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: "c1"}}}); err != nil {
+			if _, err := l.proposer.propose(t.Context(), time.Now(), &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: "c1"}}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -245,7 +245,7 @@ func (s *sim) leader(except ...*simNode) *simNode {
 					continue nodes
 				}
 			}
-			if !n.down && n.member.Load().raft.State() == raft.Leader && n.ready.term() != 0 {
+			if !n.down && n.life.member.Load().raft.State() == raft.Leader && n.lead.ready.term() != 0 {
 				return n
 			}
 		}

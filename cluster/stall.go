@@ -25,16 +25,15 @@ const (
 // watchCommits makes a leader resign that has work and applies nothing. Raft keeps a leader as long
 // as its heartbeats are answered, even if its entries don't get through, its disk hangs, or one of
 // its goroutines is stuck. This takes no lock that such a goroutine could hold.
-func (w *leaderWork) watchCommits(ctx context.Context, mb *member) {
+func (w *leaderWork) watchCommits(ctx context.Context, mb *member, self string) {
 	look := max(minStallLook, w.cfg.Election)
-	self := w.identity().ID
 	var term, applied, begun uint64
 	for stalled := 0; await.Sleep(ctx, look); {
-		nowApplied, nowBegun := w.machine.Entries.Load(), w.requests.begun.Load()
+		nowApplied, nowBegun := w.machine.Entries.Load(), w.proposer.begun.Load()
 		switch {
 		case !mb.leads(term) || nowApplied != applied:
 			stalled = 0
-		case nowBegun != begun || w.requests.atRaft.Load() > 0 || w.lead.ready.term() == 0:
+		case nowBegun != begun || w.proposer.atRaft.Load() > 0 || w.lead.ready.term() == 0:
 			stalled++
 		}
 		if stalled >= stallLooks && !mb.anotherMayDoBetter(self, term, stallLooks/2*look) {
@@ -72,7 +71,7 @@ func (m *member) anotherMayDoBetter(self string, term uint64, lately time.Durati
 
 // resign gives up the leadership of a term. If Raft does not even notice that, the node exits.
 func (w *leaderWork) resign(ctx context.Context, mb *member, term uint64) {
-	w.log.Error("this leader cannot commit, and resigns: check its disk, and that large packets reach the other nodes", "term", term)
+	w.cfg.Logger.Error("this leader cannot commit, and resigns: check its disk, and that large packets reach the other nodes", "term", term)
 	w.lead.leaving.Add(1)
 	defer w.lead.leaving.Add(-1)
 	mb.transport.Resign(term, abstainElections*w.cfg.Election)

@@ -1,49 +1,33 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"fencepost/cluster/certs"
-	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/clock"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
-	"fencepost/fsm/fsmpb"
 )
 
-// self is what a node knows of itself. All its parts share it.
-type self struct {
-	cfg     Config
-	log     hclog.Logger
-	metrics *metrics
-	machine *machine.Machine
-	started time.Time
-	headroom
-
-	member  atomic.Pointer[member] // nil until it is of a cluster
-	removed atomic.Bool            // the cluster does not have it any more, for good
-	closing atomic.Bool            // no new work
-	closed  context.Context
+// reporter says how a node is doing.
+type reporter struct {
+	cfg       *Config
+	identity  *identity
+	life      *lifecycle
+	machine   *machine.Machine
+	lead      *leadership
+	condition func() *Condition
+	started   time.Time
 
 	replayed   atomic.Bool           // see caughtUp
 	unresolved atomic.Pointer[error] // why it waits for a name of its own; nil: it doesn't
-
-	dir  *datadir.Dir // nil in simulations
-	idMu sync.Mutex   // guards id
-	id   datadir.Identity
-}
-
-// headroom is what a node keeps track of to say how full it is.
-type headroom struct {
-	memory        memoryBaseline
-	refusedValue  atomic.Pointer[refusedValue] // nil: none so far
-	diskFreeBytes atomic.Pointer[uint64]       // nil: unknown
 }
 
 // Status is what a node knows of itself and the cluster without asking anybody.
@@ -100,34 +84,32 @@ type ReadInfo struct {
 
 // Status is what this node knows without asking anybody. It is cheap: every
 // request looks at it.
-func (n *self) Status() Status {
-	id := n.identity()
-	s := Status{Name: id.Name, ID: id.ID, ClusterID: id.ClusterID, Index: n.machine.Index.Load(), ClockMS: n.machine.Clock.Load(), Watchers: n.machine.Feed.Watchers()}
-	mb := n.member.Load()
-	if s.Removed = n.removed.Load(); s.Removed {
-		s.LastContact = time.Since(n.started)
-		return s
-	}
-	if mb == nil {
-		s.LastContact = time.Since(n.started)
+func (n *Node) Status() Status { return n.report.Status() }
+
+func (rp *reporter) Status() Status {
+	id := rp.identity.get()
+	s := Status{Name: id.Name, ID: id.ID, ClusterID: id.ClusterID, Index: rp.machine.Index.Load(), ClockMS: rp.machine.Clock.Load(), Watchers: rp.machine.Feed.Watchers()}
+	mb := rp.life.member.Load()
+	if s.Removed = rp.life.removed.Load(); s.Removed || mb == nil {
+		s.LastContact = time.Since(rp.started)
 		return s
 	}
 	s.IsLeader = mb.raft.State() == raft.Leader
 	s.Term = mb.raft.CurrentTerm()
 	if s.IsLeader {
-		s.LeaderID, s.LeaderURL = s.ID, n.cfg.httpURL()
+		s.LeaderID, s.LeaderURL = s.ID, rp.cfg.httpURL()
 		return s
 	}
 	_, leader := mb.raft.LeaderWithID()
 	s.LeaderID = string(leader)
-	for _, m := range n.machine.Members() {
+	for _, m := range rp.machine.Members() {
 		if m.Id == s.LeaderID {
-			s.LeaderURL = n.cfg.url(m.HttpAddr)
+			s.LeaderURL = rp.cfg.url(m.HttpAddr)
 		}
 	}
 	last := mb.raft.LastContact()
 	if last.IsZero() {
-		last = n.started // not heard of since this node started
+		last = rp.started // not heard of since this node started
 	}
 	s.LastContact = time.Since(last)
 	return s
@@ -135,7 +117,7 @@ func (n *self) Status() Status {
 
 // Live says why this process should be restarted, if it should. A node that was removed
 // would come back as it is, so it is not ready, and live.
-func (n *self) Live() error {
+func (n *Node) Live() error {
 	if n.machine.Failed.Load() {
 		return errors.New("an entry of the log could not be applied")
 	}
@@ -196,123 +178,106 @@ func (h *health) healthy(id string) bool {
 
 func (h *health) stop(r *raft.Raft) { r.DeregisterObserver(h.observer) }
 
-// leadsNode says that this node leads in a term, and the other one is a member.
-func (n *self) leadsNode(term uint64, other raft.ServerID) bool {
-	mb := n.member.Load()
-	if mb == nil || mb.raft.State() != raft.Leader || mb.raft.CurrentTerm() != term {
+// ErrCatchingUp means that this node has not applied all that the cluster has committed.
+var ErrCatchingUp = errors.New("this node is still catching up with the log")
+
+// caughtUp reports whether this node has applied what was committed when it first heard from a
+// leader after its start. Until then its state may be older than what it has served before.
+func (rp *reporter) caughtUp() bool {
+	if rp.replayed.Load() {
+		return true
+	}
+	mb := rp.life.member.Load()
+	if mb == nil {
 		return false
 	}
-	_, ok := mb.server(string(other))
-	return ok
-}
-
-// leaderName is the name of the node that leads, as far as this one knows.
-func (n *self) leaderName() string {
-	id := n.Status().LeaderID
-	for _, m := range n.machine.Members() {
-		if m.Id == id {
-			return m.Name
-		}
-	}
-	return ""
-}
-
-func (n *self) knowsLeader() bool {
-	mb := n.member.Load()
-	if mb == nil || n.removed.Load() {
+	own := mb.raft.CommitIndex() // counts if this node was the first leader that it knew
+	first, _ := mb.transport.LeaderCommits()
+	target := cmp.Or(first, own)
+	if target == 0 || !rp.hasApplied(mb, target) {
 		return false
 	}
-	_, id := mb.raft.LeaderWithID()
-	return id != ""
+	rp.replayed.Store(true)
+	return true
 }
 
-// look reads the state that is applied here, which may be old.
-func (n *self) look(see func(*fsm.State)) ReadInfo {
-	var info ReadInfo
-	n.machine.View(func(s *fsm.State) {
-		info.Index = s.Index()
-		see(s)
-	})
-	return info
-}
-
-// knowsRestore says that this node has applied the outcome of a restore under this request's key.
-func (n *self) knowsRestore(id *fsmpb.Request) (was bool) {
-	n.machine.View(func(s *fsm.State) { was = s.Remembers("", id) })
-	return was
-}
-
-// registered says that the state has this node as it is.
-func (n *self) registered() (right bool) {
-	n.machine.View(func(s *fsm.State) { right = recorded(s, n.ownRecord()) })
-	return right
-}
-
-// wasMember says that this node has been a member: its log has entries, and only members get any.
-// Raft's configuration cannot tell, since the last one that a removed node gets is without it.
-func (n *self) wasMember() bool {
-	mb := n.member.Load()
-	return mb != nil && mb.raft.LastIndex() > 0
-}
-
-// logRemoved says in the log what to do with a node that was removed.
-func (n *self) logRemoved() {
-	id := n.identity()
-	n.log.Error("this node was removed from its cluster and takes no part in it any more: "+
-		"stop it, or wipe its data directory, and it joins again as a new member", "cluster", id.ClusterID, "name", id.Name, "id", id.ID)
-}
-
-// ownRecord is this node as it wants to be recorded.
-func (n *self) ownRecord() *fsmpb.Node {
-	id := n.identity()
-	return &fsmpb.Node{
-		Name: id.Name, Id: id.ID, RaftAddr: n.cfg.advertiseRaft(), HttpAddr: n.cfg.HTTPAddr,
-		Voter: true, Version: n.cfg.Version, Understands: fsm.Understands,
+// hasApplied reports whether the state has all commands up to a Raft index. Raft's own applied
+// index also counts entries that are only queued for the state machine.
+func (rp *reporter) hasApplied(mb *member, index uint64) bool {
+	if mb.raft.AppliedIndex() < index {
+		return false
 	}
-}
-
-// certificates are those that this node has.
-func (n *self) certificates() (list []*certs.Source) {
-	for _, c := range []*certs.Source{n.cfg.RaftTLS, n.cfg.HTTPTLS} {
-		if c != nil {
-			list = append(list, c)
+	for ; index > 0; index-- { // back to the last command: other entries don't reach the state
+		applied := false
+		rp.machine.View(func(s *fsm.State) { applied = s.PublicIndex(index) <= s.Index() })
+		if applied {
+			return true
+		}
+		var entry raft.Log
+		if err := mb.store.GetLog(index, &entry); err != nil || entry.Type == raft.LogCommand {
+			return errors.Is(err, raft.ErrLogNotFound) // then a snapshot covers it
 		}
 	}
-	return list
+	return true
 }
 
-// certificateError says that one of the node's certificates has expired, or is about to.
-func (n *self) certificateError() error {
-	for _, c := range n.certificates() {
-		if err := c.Over(); err != nil {
-			return err
+// entriesBehind is how many committed entries this node has yet to receive or apply.
+func (mb *member) entriesBehind() uint64 {
+	_, latest := mb.transport.LeaderCommits()
+	committed := max(latest, mb.raft.CommitIndex())
+	return committed - min(committed, mb.raft.AppliedIndex())
+}
+
+// Ready says why this node does not do its part yet, or nil. It may have no vote, know no
+// leader, or be far behind, for example.
+func (n *Node) Ready() error { return n.report.Ready() }
+
+func (rp *reporter) Ready() error {
+	mb := rp.life.member.Load()
+	switch s := rp.Status(); {
+	case rp.life.closing.Load():
+		return ErrShuttingDown
+	case s.Removed:
+		return errRemovedSelf
+	case mb == nil:
+		if why := rp.unresolved.Load(); why != nil {
+			return fmt.Errorf("waiting for a name to resolve: %w", *why)
 		}
+		return errors.New("not a member of a cluster yet")
+	case !mb.votes(rp.identity.get().ID):
+		// Whoever replaces nodes one after another by this must not lose the quorum.
+		return errors.New("a member without a vote yet")
+	case rp.identity.dir != nil && !registered(rp.machine, rp.cfg.ownRecord(rp.identity.get())): // else another does it, see OpenOn
+		if s.LeaderID == "" { // without one it can't register
+			return errors.New("no leader is known")
+		}
+		return errors.New("not registered with the others yet")
+	case mb.store.Full() != nil:
+		return fmt.Errorf("no room on the disk for the log: %w", mb.store.Full())
+	case rp.cfg.certificateError() != nil:
+		return rp.cfg.certificateError()
+	case s.LeaderURL == "":
+		return errors.New("no leader is known")
+	case s.IsLeader && rp.lead.ready.term() == 0:
+		return errors.New("leading, but not caught up yet")
+	case s.IsLeader && rp.clockStands():
+		return errors.New("the cluster clock stands still: nothing commits")
+	case !s.IsLeader && s.LastContact > 3*rp.cfg.Heartbeat:
+		return fmt.Errorf("the leader was last heard of %s ago", s.LastContact.Round(time.Millisecond))
+	case !rp.caughtUp():
+		return ErrCatchingUp
+	}
+	if behind := mb.entriesBehind(); behind > 10_000 {
+		return fmt.Errorf("%d entries behind", behind)
 	}
 	return nil
 }
 
-// identity is who this node is.
-func (n *self) identity() datadir.Identity {
-	n.idMu.Lock()
-	defer n.idMu.Unlock()
-	return n.id
-}
-
-// become changes the node's identity, on disk first.
-func (n *self) become(id datadir.Identity) error {
-	if n.dir != nil {
-		if err := n.dir.Save(id); err != nil {
-			return err
-		}
-	}
-	n.idMu.Lock()
-	defer n.idMu.Unlock()
-	n.id = id
-	return nil
-}
-
-// broken ends the process, since this replica must not go on.
-func (n *self) broken(err error) {
-	n.log.Error("this replica cannot continue", "error", err)
-	n.cfg.Exit(err.Error())
+// clockStands says that this leader has seen no commit for so long that it
+// counts no further, though something has a deadline.
+func (rp *reporter) clockStands() bool {
+	r := rp.lead.reading.Load()
+	needed := false
+	rp.machine.View(func(s *fsm.State) { needed = s.HasDeadline() })
+	return needed && r != nil && r.Age() > clock.Standstill
 }

@@ -49,7 +49,7 @@ func started(t *testing.T, cfg Config) *Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.Close() })
-	for deadline := time.Now().Add(20 * time.Second); n.ready.term() == 0; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(20 * time.Second); n.lead.ready.term() == 0; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("no leader in 20 s")
 		}
@@ -82,7 +82,7 @@ func killedNode(t *testing.T) (dir string, snapshot uint64, acknowledged map[uin
 		t.Fatal(err)
 	}
 	n = started(t, n.cfg)
-	f := n.member.Load().raft.Snapshot()
+	f := n.life.member.Load().raft.Snapshot()
 	if err := f.Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -265,12 +265,12 @@ func TestP1_ReadLogOverRestores(t *testing.T) {
 				step(fmt.Sprint("before", i))
 				floors = append(floors, restoreOwn(t, n))
 				// One that must restore nothing, though it looks as if it could.
-				if r, err := n.propose(t.Context(), time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: &fsmpb.RestoreCommit{Id: "x"}}}); err != nil || r.Outcome.Code == fsmpb.Code_CODE_OK {
+				if r, err := n.proposer.propose(t.Context(), time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: &fsmpb.RestoreCommit{Id: "x"}}}); err != nil || r.Outcome.Code == fsmpb.Code_CODE_OK {
 					t.Fatal(r, err)
 				}
 				step(fmt.Sprint("after", i))
 				if snapshot {
-					if err := n.member.Load().raft.Snapshot().Error(); err != nil {
+					if err := n.life.member.Load().raft.Snapshot().Error(); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -371,7 +371,7 @@ func TestP9_StartingEndsARecovery(t *testing.T) {
 	}
 	n = startAlone(t, dir, "n1")
 	report := r.Report()
-	if id := n.identity(); id.ID != report.ID || id.ClusterID != report.ClusterID {
+	if id := n.identity.get(); id.ID != report.ID || id.ClusterID != report.ClusterID {
 		t.Errorf("it started as %+v", id)
 	}
 	// Recorded under its own address, as the only member.

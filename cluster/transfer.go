@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -23,6 +22,10 @@ var ErrNotEligible = errors.New("the node cannot lead now")
 // leads then. If it is this one already, nothing is done. ErrOutcomeUnknown: it may
 // have been handed over, or may be yet; ErrUnknownMember, ErrNotEligible, and all that
 // a read fails with: nothing was done.
+func (n *Node) Transfer(ctx context.Context, to string) (leader string, err error) {
+	return n.members.Transfer(ctx, to)
+}
+
 func (ms *membership) Transfer(ctx context.Context, to string) (leader string, err error) {
 	done, err := ms.changingMembers(ctx)
 	if err != nil {
@@ -30,7 +33,7 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 	}
 	defer done()
 	id := ""
-	if _, err := ms.requests.Read(ctx, false, func(s *fsm.State) {
+	if _, err := ms.read(ctx, func(s *fsm.State) {
 		id = ""
 		if node, ok := s.Node(to); ok {
 			id = node.Id
@@ -38,11 +41,11 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 	}); err != nil {
 		return "", err
 	}
-	mb := ms.member.Load()
-	self := ms.identity()
+	mb := ms.life.member.Load()
+	self := ms.identity.get()
 	switch {
 	case to == "":
-		if err := ms.handOverToAny(ctx, mb); err != nil {
+		if err := ms.transfers.handOverToAny(ctx, mb); err != nil {
 			return "", err
 		}
 		return ms.leaderName(), nil
@@ -51,7 +54,7 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 	case id == self.ID:
 		return self.Name, nil
 	}
-	alive, err := ms.aliveVoters(ctx, mb, func(alive map[string]Member) bool { _, ok := alive[id]; return ok })
+	alive, err := ms.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool { _, ok := alive[id]; return ok })
 	if err != nil {
 		return "", err
 	}
@@ -59,7 +62,7 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 	if !ok {
 		return "", fmt.Errorf("%w: %s has no vote, does not answer, or should not lead now", ErrNotEligible, to)
 	}
-	if err := ms.handOverTo(ctx, mb, target); err != nil {
+	if err := ms.transfers.handOverTo(ctx, mb, target); err != nil {
 		return "", err
 	}
 	if now := ms.leaderName(); now != to {
@@ -68,10 +71,20 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 	return to, nil
 }
 
+// transfers hands leadership over.
+type transfers struct {
+	cfg      *Config
+	identity *identity
+	life     *lifecycle
+	lead     *leadership
+	roster   *roster
+	atRaft   func() int64 // proposals that Raft has not answered
+}
+
 // handOverToAny makes the healthy voter that is furthest the leader.
-func (ms *membership) handOverToAny(ctx context.Context, mb *member) error {
-	self := ms.identity().ID
-	if _, err := ms.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
+func (tr *transfers) handOverToAny(ctx context.Context, mb *member) error {
+	self := tr.identity.get().ID
+	if _, err := tr.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
 		delete(alive, self)
 		return len(alive) > 0
 	}); err != nil {
@@ -79,12 +92,12 @@ func (ms *membership) handOverToAny(ctx context.Context, mb *member) error {
 	}
 	err := fmt.Errorf("%w: no other voter is up and fit to lead", ErrNotEligible)
 	for tried := map[string]int{}; errors.Is(err, ErrNotEligible); {
-		to, ok := ms.successor(ctx, mb, tried)
+		to, ok := tr.successor(ctx, mb, tried)
 		if !ok || !to.Healthy || tried[to.ID] > 0 {
 			break
 		}
 		tried[to.ID]++
-		err = ms.handOverTo(ctx, mb, to)
+		err = tr.handOverTo(ctx, mb, to)
 	}
 	return err
 }
@@ -96,12 +109,12 @@ func (ms *membership) handOverToAny(ctx context.Context, mb *member) error {
 // If none is healthy, it takes one that does not answer, but gets heartbeats: a leader whose own
 // certificate has expired may be unable to ask anybody. It takes the next one in the order of the
 // configuration. So leadership goes round until it reaches a node that is fit.
-func (ms *membership) successor(ctx context.Context, mb *member, tried map[string]int) (to Member, ok bool) {
-	list, err := ms.Members(ctx)
+func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string]int) (to Member, ok bool) {
+	list, err := tr.roster.Members(ctx)
 	if err != nil {
 		return Member{}, false
 	}
-	servers, self := mb.configuration().Servers, ms.identity().ID
+	servers, self := mb.configuration().Servers, tr.identity.get().ID
 	at := func(id string) int {
 		return slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
 	}
@@ -124,13 +137,13 @@ func (ms *membership) successor(ctx context.Context, mb *member, tried map[strin
 }
 
 // handOverTo makes another voter the leader, and returns when this node knows the new one.
-func (ms *membership) handOverTo(ctx context.Context, mb *member, to Member) error {
-	if err := ms.stepDownFor(ctx, mb, to); err != nil {
+func (tr *transfers) handOverTo(ctx context.Context, mb *member, to Member) error {
+	if err := tr.stepDownFor(ctx, mb, to); err != nil {
 		return err
 	}
-	if !await.Until(ctx, 4*ms.cfg.Election, func() bool {
+	if !await.Until(ctx, 4*tr.cfg.Election, func() bool {
 		_, id := mb.raft.LeaderWithID()
-		return id != "" && string(id) != ms.identity().ID
+		return id != "" && string(id) != tr.identity.get().ID
 	}) {
 		return fmt.Errorf("%w: leadership was given up, and nobody is known to have it", ErrOutcomeUnknown)
 	}
@@ -142,29 +155,29 @@ func (ms *membership) handOverTo(ctx context.Context, mb *member, to Member) err
 //
 // It replaces Raft's LeadershipTransfer, which refuses all proposals while it waits for a stalled
 // follower, and can go on refusing them until the process ends (hashicorp/raft#696).
-func (ms *membership) stepDownFor(ctx context.Context, mb *member, to Member) error {
-	if ms.closed.Err() != nil {
+func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) error {
+	if tr.life.closed.Err() != nil {
 		return ErrShuttingDown
 	}
 	term, last := mb.raft.CurrentTerm(), mb.raft.LastIndex()
 	has := func(index uint64) bool { return mb.transport.Matched(raft.ServerID(to.ID), term) >= index }
-	ready := await.Until(ctx, ms.cfg.Election, func() bool { return has(last) || !mb.leads(term) })
+	ready := await.Until(ctx, tr.cfg.Election, func() bool { return has(last) || !mb.leads(term) })
 	if ready {
-		defer ms.lead.leaving.Add(-1)
-		if ms.lead.leaving.Add(1) > 1 {
+		defer tr.lead.leaving.Add(-1)
+		if tr.lead.leaving.Add(1) > 1 {
 			return ErrNoLeader // another transfer came first
 		}
 		// Proposals that finish here get a definite answer. A slow disk of our own is no reason to stay.
-		await.Until(ctx, ms.cfg.Election, func() bool { return ms.requests.atRaft.Load() == 0 && has(mb.raft.LastIndex()) || !mb.leads(term) })
+		await.Until(ctx, tr.cfg.Election, func() bool { return tr.atRaft() == 0 && has(mb.raft.LastIndex()) || !mb.leads(term) })
 		ready = has(mb.raft.LastIndex())
 	}
 	switch {
 	case !mb.leads(term):
 		return ErrNoLeader
 	case !ready:
-		return fmt.Errorf("%w: %s did not catch up with the log within %s", ErrNotEligible, to.Name, ms.cfg.Election)
+		return fmt.Errorf("%w: %s did not catch up with the log within %s", ErrNotEligible, to.Name, tr.cfg.Election)
 	}
-	return ms.callElection(ctx, mb, term, to)
+	return tr.callElection(ctx, mb, term, to)
 }
 
 // callElection tells a voter to start an election at once, and waits until that ends this term.
@@ -173,42 +186,60 @@ func (ms *membership) stepDownFor(ctx context.Context, mb *member, to Member) er
 // arrive late. So a quorum may confirm that this node leads, and elect another one right after.
 // Therefore this node answers no reads until the transfer is over. If it still leads then, its
 // reads go through the log for the rest of its term.
-func (ms *membership) callElection(ctx context.Context, mb *member, term uint64, to Member) error {
-	ms.lead.handOverTerm.Store(term)
-	ms.lead.ready.hold()
+func (tr *transfers) callElection(ctx context.Context, mb *member, term uint64, to Member) error {
+	tr.lead.handOverTerm.Store(term)
+	tr.lead.ready.hold()
 	defer func() {
-		ms.lead.ready.letGo()
+		tr.lead.ready.letGo()
 		if mb.raft.State() == raft.Leader {
-			ms.lead.dropReady() // it proves itself anew
+			tr.lead.dropReady() // it proves itself anew
 		}
 	}()
-	ms.log.Info("handing leadership over", "to", to.Name)
+	tr.cfg.Logger.Info("handing leadership over", "to", to.Name)
 	ctx, failed := context.WithCancel(ctx)
 	defer failed()
 	go func() { // ends by the transport's timeout, which is too long to pause proposals for
-		ask := &raft.TimeoutNowRequest{RPCHeader: mb.rpcHeader(ms.identity().ID)}
+		ask := &raft.TimeoutNowRequest{RPCHeader: mb.rpcHeader(tr.identity.get().ID)}
 		if mb.transport.TimeoutNow(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr), ask, new(raft.TimeoutNowResponse)) != nil {
 			failed()
 		}
 	}()
-	if !await.Until(ctx, ms.cfg.Election, func() bool { return !mb.leads(term) }) {
+	if !await.Until(ctx, tr.cfg.Election, func() bool { return !mb.leads(term) }) {
 		return fmt.Errorf("%w: %s was told to take over, and has not done so yet", ErrOutcomeUnknown, to.Name)
 	}
 	return nil
 }
 
-func (m *member) leads(term uint64) bool {
-	return m.raft.State() == raft.Leader && m.raft.CurrentTerm() == term
-}
-
-// rpcHeader begins a Raft message that the node with this id sends past the library.
-func (m *member) rpcHeader(id string) raft.RPCHeader {
-	return raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: m.transport.EncodePeer(raft.ServerID(id), m.transport.LocalAddr()),
+// handOver gives leadership to a follower that has caught up, so that a planned
+// stop costs milliseconds and not an election.
+func (tr *transfers) handOver(mb *member) {
+	ctx, cancel := context.WithTimeout(context.Background(), 4*tr.cfg.Election)
+	defer cancel()
+	tried := map[string]int{}
+	for mb.raft.State() == raft.Leader {
+		asking, done := context.WithTimeout(ctx, tr.cfg.Election) // of nodes that are down as well
+		to, ok := tr.successor(asking, mb, tried)
+		done()
+		if ok {
+			tried[to.ID]++
+			if tr.stepDownFor(ctx, mb, to) == nil {
+				return
+			}
+		}
+		if !await.Sleep(ctx, leaderRetry) {
+			tr.cfg.Logger.Warn("no other node took over leadership before this one stopped")
+			return
+		}
 	}
 }
 
-// inTouch says that this node leads or has heard from the leader just now.
-func (m *member) inTouch() bool {
-	return m.raft.State() == raft.Leader || time.Since(m.raft.LastContact()) < tendEvery
+// leaderName is the name of the node that leads, as far as this one knows.
+func (ms *membership) leaderName() string {
+	id := ms.report.Status().LeaderID
+	for _, m := range ms.machine.Members() {
+		if m.Id == id {
+			return m.Name
+		}
+	}
+	return ""
 }

@@ -110,7 +110,7 @@ func TestP10_TransferThatMayStillHappen(t *testing.T) {
 			case err = <-ended:
 				wait = false
 			case <-time.After(time.Millisecond):
-				if l.handOverTerm.Load() != 0 && l.ready.term() != 0 {
+				if l.lead.handOverTerm.Load() != 0 && l.lead.ready.term() != 0 {
 					t.Fatal("ready to answer reads while leadership is being handed over")
 				}
 			}
@@ -118,7 +118,7 @@ func TestP10_TransferThatMayStillHappen(t *testing.T) {
 		if !errors.Is(err, ErrOutcomeUnknown) {
 			t.Fatalf("the transfer ended with %v", err)
 		}
-		if l.handOverTerm.Load() != l.member.Load().raft.CurrentTerm() {
+		if l.lead.handOverTerm.Load() != l.life.member.Load().raft.CurrentTerm() {
 			t.Fatal("the leader trusts confirmations in this term")
 		}
 		if s.leader() == l {
@@ -156,7 +156,7 @@ func TestReadinessIsHeldDown(t *testing.T) {
 
 // isMember says what the leader knows of a node: in Raft, and in the state.
 func (s *sim) isMember(l *simNode, id string) (inRaft, inState bool) {
-	_, inRaft = l.member.Load().server(id)
+	_, inRaft = l.life.member.Load().server(id)
 	for _, m := range l.machine.Members() {
 		inState = inState || m.Id == id
 	}
@@ -222,7 +222,7 @@ func TestP10_RemovalThatIsCutOff(t *testing.T) {
 			if err := next.Join(t.Context(), node); err != nil {
 				t.Fatalf("round %d: join again: %v", round, err)
 			}
-			for i := 0; next.member.Load().hasNonvoters(); i++ {
+			for i := 0; next.life.member.Load().hasNonvoters(); i++ {
 				if i > 100 {
 					t.Fatalf("round %d: not promoted", round)
 				}
@@ -253,14 +253,14 @@ func TestRemovalKeepsAQuorum(t *testing.T) {
 		if err := l.Remove(t.Context(), down.cfg.Name, false); err != nil {
 			t.Fatalf("remove what is down: %v", err)
 		}
-		if err := l.Correct(t.Context(), down.ownRecord()); !errors.Is(err, ErrRemoved) {
+		if err := l.Correct(t.Context(), down.cfg.ownRecord(down.identity.get())); !errors.Is(err, ErrRemoved) {
 			t.Fatalf("one that was removed asks: %v", err)
 		}
-		if err := l.Correct(t.Context(), up.ownRecord()); err != nil {
+		if err := l.Correct(t.Context(), up.cfg.ownRecord(up.identity.get())); err != nil {
 			t.Fatalf("a member asks: %v", err)
 		}
 		s.cut(l) // it does not know that others may have changed the members
-		if err := l.Correct(t.Context(), down.ownRecord()); !errors.Is(err, ErrNoLeader) {
+		if err := l.Correct(t.Context(), down.cfg.ownRecord(down.identity.get())); !errors.Is(err, ErrNoLeader) {
 			t.Fatalf("a deposed leader is asked: %v", err)
 		}
 		s.connectAll()
@@ -288,7 +288,7 @@ func TestRemovalIsFinishedByTheNextLeader(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		victim, next := s.followers(l)[0], s.followers(l)[1]
-		if err := l.member.Load().raft.RemoveServer(raft.ServerID(victim.id), 0, time.Second).Error(); err != nil {
+		if err := l.life.member.Load().raft.RemoveServer(raft.ServerID(victim.id), 0, time.Second).Error(); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := l.Transfer(t.Context(), next.cfg.Name); err != nil {
@@ -314,13 +314,13 @@ func TestP10_AJoinIsAcknowledgedWhenItIsCommitted(t *testing.T) {
 		l := s.leader()
 		node := &fsmpb.Node{Name: "n4", Id: "id4", RaftAddr: "n4", HttpAddr: "n4:80", Voter: true, Understands: 1}
 		set := &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: "c1"}}}
-		if _, err := l.propose(t.Context(), time.Now(), set); err != nil {
+		if _, err := l.proposer.propose(t.Context(), time.Now(), set); err != nil {
 			t.Fatal(err)
 		}
 		s.cut(l)
-		added := l.member.Load().raft.AddNonvoter("id4", "n4", 0, time.Second)
+		added := l.life.member.Load().raft.AddNonvoter("id4", "n4", 0, time.Second)
 		for i := 0; ; i++ {
-			if _, ok := l.member.Load().server("id4"); ok {
+			if _, ok := l.life.member.Load().server("id4"); ok {
 				break
 			} else if i > 1000 {
 				t.Fatal("the change did not come into the log")
@@ -348,12 +348,12 @@ func TestReadyOnlyWithAVote(t *testing.T) {
 		if f == l {
 			f = s.nodes[1]
 		}
-		id := f.identity().ID
-		if err := l.member.Load().raft.DemoteVoter(raft.ServerID(id), 0, time.Second).Error(); err != nil {
+		id := f.identity.get().ID
+		if err := l.life.member.Load().raft.DemoteVoter(raft.ServerID(id), 0, time.Second).Error(); err != nil {
 			t.Fatal(err)
 		}
 		for range 1000 { // it learns of that, and is promoted again soon after
-			if !f.member.Load().votes(id) {
+			if !f.life.member.Load().votes(id) {
 				break
 			}
 			time.Sleep(100 * time.Microsecond)
@@ -394,10 +394,10 @@ func TestANodeThatStopsLeavesNoQuestionBehind(t *testing.T) {
 		for range 10 {
 			l := s.leader()
 			to := Member{Name: "n9", ID: "n9", RaftAddr: "n9"}
-			go l.handOverTo(t.Context(), l.member.Load(), to)
+			go l.transfers.handOverTo(t.Context(), l.life.member.Load(), to)
 			l.crash()
 			for range 10 {
-				if err := l.handOverTo(t.Context(), l.member.Load(), to); !errors.Is(err, ErrShuttingDown) {
+				if err := l.transfers.handOverTo(t.Context(), l.life.member.Load(), to); !errors.Is(err, ErrShuttingDown) {
 					t.Errorf("a node that has stopped hands over: %v", err)
 				}
 			}

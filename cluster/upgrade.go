@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -31,7 +32,7 @@ func ownSchema() schema { return schema{fsm.Understands, fsm.Needs} }
 // understoodByAll is nil if every member has announced that it can apply the
 // command. A node that joins between this look and the entry, with an older
 // version, stops at the entry: that is safe, and its operator is told why (P14).
-func (q *requests) understoodByAll(mb *member, c *fsmpb.Command) error {
+func (q *proposer) understoodByAll(mb *member, c *fsmpb.Command) error {
 	if q.schema.newest == 1 {
 		return nil // there is no member that doesn't understand the first version
 	}
@@ -48,25 +49,21 @@ func (q *requests) understoodByAll(mb *member, c *fsmpb.Command) error {
 // oldestMember is the one that understands least, of those that are recorded and
 // those that are only in Raft's configuration. One that has announced nothing is
 // taken to understand the first version.
-func (n *self) oldestMember(mb *member) (name string, lowest uint32) {
+func (q *proposer) oldestMember(mb *member) (name string, lowest uint32) {
 	lowest = math.MaxUint32
 	note := func(of string, understands uint32) {
 		if understands = max(understands, 1); understands < lowest {
 			name, lowest = of, understands
 		}
 	}
-	members := n.machine.Members()
+	members := q.machine.Members()
 	for _, m := range members {
 		note(m.Name, m.Understands)
 	}
-servers:
 	for _, s := range mb.configuration().Servers {
-		for _, m := range members {
-			if m.Id == string(s.ID) {
-				continue servers
-			}
+		if !slices.ContainsFunc(members, func(m *fsmpb.Node) bool { return m.Id == string(s.ID) }) {
+			note(string(s.ID), 1)
 		}
-		note(string(s.ID), 1)
 	}
 	return name, lowest
 }

@@ -24,7 +24,7 @@ func nextVersion() *schema {
 
 func (n *simNode) record(t *testing.T, node *fsmpb.Node) {
 	t.Helper()
-	r, err := n.propose(t.Context(), time.Now(), &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: "c1"}}})
+	r, err := n.proposer.propose(t.Context(), time.Now(), &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: "c1"}}})
 	if err != nil || r.Outcome.Code != fsmpb.Code_CODE_OK {
 		t.Fatal(r.Outcome, err)
 	}
@@ -48,28 +48,28 @@ func TestP14_NewCommandsWaitForTheLastMember(t *testing.T) {
 		upgraded := map[string]bool{}
 		for i, server := range s.servers {
 			before := l.Status().Index
-			_, err := l.propose(t.Context(), time.Now(), cancelOf("db"))
+			_, err := l.proposer.propose(t.Context(), time.Now(), cancelOf("db"))
 			var older *NotUnderstoodError
 			if !errors.As(err, &older) || upgraded[older.Member] || older.Understands != fsm.Understands || older.Need != next || !strings.Contains(err.Error(), "upgrade") {
 				t.Fatalf("%d members upgraded: %v", i, err)
 			}
-			if l.member.Load().raft.LastIndex() != before {
+			if l.life.member.Load().raft.LastIndex() != before {
 				t.Fatalf("%d members upgraded: it was refused and proposed", i)
 			}
 			l.mustAcquire("old/"+server.Addr, time.Hour)
 			l.record(t, &fsmpb.Node{Name: server.Addr, Id: server.ID, RaftAddr: server.Addr, HttpAddr: server.Addr + ":80", Voter: true, Understands: next})
 			upgraded[server.Addr] = true
 		}
-		if _, err := l.propose(t.Context(), time.Now(), cancelOf("db")); err != nil {
+		if _, err := l.proposer.propose(t.Context(), time.Now(), cancelOf("db")); err != nil {
 			t.Fatalf("all members upgraded: %v", err)
 		}
 		// One whose record is gone and that Raft still counts may be of any version.
 		last := s.servers[2]
-		if _, err := l.propose(t.Context(), time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: last.Addr, Id: last.ID}}}); err != nil {
+		if _, err := l.proposer.propose(t.Context(), time.Now(), &fsmpb.Command{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: last.Addr, Id: last.ID}}}); err != nil {
 			t.Fatal(err)
 		}
 		var older *NotUnderstoodError
-		if _, err := l.propose(t.Context(), time.Now(), cancelOf("db")); !errors.As(err, &older) || older.Member != last.ID {
+		if _, err := l.proposer.propose(t.Context(), time.Now(), cancelOf("db")); !errors.As(err, &older) || older.Member != last.ID {
 			t.Fatalf("a member without a record: %v", err)
 		}
 		s.sameEverywhere()

@@ -122,7 +122,7 @@ func killedDirectory(t *testing.T) (dir string) {
 	}
 	n = startAlone(t, live, "n1")
 	work(t, n, "in-snapshot")
-	if err := n.member.Load().raft.Snapshot().Error(); err != nil {
+	if err := n.life.member.Load().raft.Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
 	work(t, n, "behind-it")
@@ -150,7 +150,7 @@ func work(t *testing.T, n *Node, name string) {
 	if err != nil || w.Outcome.Code != fsmpb.Code_CODE_OK {
 		t.Fatal(w.Outcome, err)
 	}
-	if _, err := n.propose(t.Context(), time.Now(), n.machine.Tick()); err != nil {
+	if _, err := n.proposer.propose(t.Context(), time.Now(), n.machine.Tick()); err != nil {
 		t.Fatal(err)
 	}
 }

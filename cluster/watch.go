@@ -25,16 +25,16 @@ const (
 // a *CompactedError. A node that has lost the leader, or shuts down, ends its
 // watches with these errors as well: another node may know more (P13).
 func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
-	replaying := from == 0 && !n.caughtUp() // old events would come as new ones
+	replaying := from == 0 && !n.report.caughtUp() // old events would come as new ones
 	w, err := n.machine.Feed.Watch(from, renewals)
 	if err != nil {
 		return nil, err
 	}
 	// After it was opened: what ends all watches from here on ends this one, too.
 	switch {
-	case n.closing.Load():
+	case n.life.closing.Load():
 		err = ErrShuttingDown
-	case !n.knowsLeader():
+	case !n.life.knowsLeader():
 		err = ErrNoLeader
 	case replaying:
 		err = ErrCatchingUp
@@ -47,7 +47,7 @@ func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
 
 // tendWatches tells watchers what is new, and ends their watches when the node
 // has been without a leader.
-func (n *Node) tendWatches(ctx context.Context) {
+func tendWatches(ctx context.Context, events *feed.Feed, knowsLeader func() bool) {
 	look := time.NewTicker(leaderLook)
 	defer look.Stop()
 	known := time.Now()
@@ -55,17 +55,17 @@ func (n *Node) tendWatches(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.machine.Feed.Due():
+		case <-events.Due():
 			began := time.Now()
-			n.machine.Feed.Announce()
+			events.Announce()
 			if !await.Sleep(ctx, max(announcePace, time.Since(began))) {
 				return
 			}
 		case <-look.C:
-			if n.knowsLeader() {
+			if knowsLeader() {
 				known = time.Now()
 			} else if time.Since(known) >= leaderless {
-				n.machine.Feed.End(ErrNoLeader)
+				events.End(ErrNoLeader)
 			}
 		}
 	}

@@ -23,7 +23,7 @@ const (
 	// Bound is how long a proposal waits for its turn at the gate, and then
 	// for Raft to take it. One that was not taken is surely not applied.
 	Bound = 2 * time.Second
-	// lowerTurn is which of the slots handed to waiters go to a lower Class.
+	// lowerTurn is which of the slots handed to waiters go to a lower class.
 	lowerTurn = 16
 )
 
@@ -71,7 +71,7 @@ type Gate struct {
 	closed  error      // what everybody is told from now on; nil: open
 	waiting [classes]list.List
 	handed  uint64 // slots that went to waiters
-	lower   Class  // which got the last slot of a lower Class
+	lower   Class  // which got the last slot of a lower class
 }
 
 // waiter is one proposal in a queue.

@@ -213,7 +213,7 @@ func (q *Waits) NoteGrants(decided []fsm.Decision) {
 }
 
 // Deliver gives the decisions of an entry to the clients that wait for them. It may be called later
-// than noteGrants, and out of order.
+// than NoteGrants, and out of order.
 func (q *Waits) Deliver(decided []fsm.Decision, index uint64, stamped time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

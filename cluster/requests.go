@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
+	"fencepost/cluster/internal/batch"
 	"fencepost/cluster/internal/waits"
+	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
 
@@ -14,20 +17,20 @@ import (
 // cancelled, or ctx ends. received is when the request came in. If ctx ends before the answer, the
 // place in the queue or the lease is cancelled after the waiter grace, unless the request was
 // repeated.
-func (q *requests) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire) (Reply[*fsmpb.Outcome], error) {
+func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire) (Reply[*fsmpb.Outcome], error) {
 	command := &fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: c}}
 	if c.Request == nil {
-		return q.mutate(ctx, received, command)
+		return n.mutate(ctx, received, command)
 	}
-	w, ended := q.waits.Attach(c)
-	reply, err := q.mutate(ctx, received, command)
+	w, ended := n.waits.Attach(c)
+	reply, err := n.mutate(ctx, received, command)
 	var attempt uint64
 	if err == nil {
 		attempt = reply.Outcome.Attempt
 	}
 	if err == nil && reply.Outcome.Code == fsmpb.Code_CODE_QUEUED {
 		Queued(ctx)
-		reply, err = q.awaitGrant(ctx, ended, w, reply.Index, received)
+		reply, err = n.awaitGrant(ctx, ended, w, reply.Index, received)
 		if gone, ok := ctx.Value(goneKey{}).(func() bool); ok && howLeft(ctx, reply.Outcome, err) == waits.Answered && gone() {
 			reply, err = Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: the client has disconnected", ErrOutcomeUnknown)
 		}
@@ -36,7 +39,7 @@ func (q *requests) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acq
 	if how == waits.Answered && ctx.Value(forwarded{}) != nil {
 		how = waits.PassedOn
 	}
-	if q.waits.Detach(w, how) {
+	if n.waits.Detach(w, how) {
 		reply.Claim = attempt
 	}
 	if how == waits.Unanswered && err == nil {
@@ -84,13 +87,13 @@ func Forwarded(ctx context.Context) context.Context {
 // client must be told that the outcome is unknown, and repeat its request. Without a Claim
 // the lease is cancelled after the waiter grace: a node that stalls, or has lost its client,
 // doesn't keep the lease from the next one in the queue.
-func (q *requests) Claim(c *fsmpb.Acquire, attempt uint64) bool {
-	return q.waits.Claim(c, attempt)
+func (n *Node) Claim(c *fsmpb.Acquire, attempt uint64) bool {
+	return n.waits.Claim(c, attempt)
 }
 
 // Unclaim takes a Claim back, since the client has gone before it was answered.
-func (q *requests) Unclaim(c *fsmpb.Acquire, attempt uint64) {
-	q.waits.Unclaim(c, attempt)
+func (n *Node) Unclaim(c *fsmpb.Acquire, attempt uint64) {
+	n.waits.Unclaim(c, attempt)
 }
 
 func howLeft(ctx context.Context, o *fsmpb.Outcome, err error) waits.Leaving {
@@ -108,10 +111,10 @@ func howLeft(ctx context.Context, o *fsmpb.Outcome, err error) waits.Leaving {
 // awaitGrant waits for the entry that decides a request in the queue. queued is the index of the
 // entry that put the request there, or found it there. Earlier decisions don't count: the answer
 // must rest on this attempt or a later one, so that no Cancel of an earlier attempt can undo it.
-func (q *requests) awaitGrant(ctx context.Context, ended <-chan struct{}, w *waits.Wait, queued uint64, received time.Time) (Reply[*fsmpb.Outcome], error) {
+func (n *Node) awaitGrant(ctx context.Context, ended <-chan struct{}, w *waits.Wait, queued uint64, received time.Time) (Reply[*fsmpb.Outcome], error) {
 	var none Reply[*fsmpb.Outcome]
 	for {
-		d, changed := q.waits.DecisionAfter(w, queued)
+		d, changed := n.waits.DecisionAfter(w, queued)
 		if d != nil {
 			return Reply[*fsmpb.Outcome]{Outcome: d.Outcome, Index: d.Index, Waited: max(0, d.Stamped.Sub(received))}, nil
 		}
@@ -121,26 +124,107 @@ func (q *requests) awaitGrant(ctx context.Context, ended <-chan struct{}, w *wai
 			return none, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
 		case <-ended:
 			return none, fmt.Errorf("%w: this node leads no longer; the place in the queue is kept", ErrOutcomeUnknown)
-		case <-q.closed.Done():
+		case <-n.life.closed.Done():
 			return none, fmt.Errorf("%w: the node is going down; the place in the queue is kept", ErrOutcomeUnknown)
 		}
 	}
 }
 
 // Cancel proposes the end of a wait, or of a grant that nobody picked up.
-func (q *requests) Cancel(ctx context.Context, received time.Time, c *fsmpb.Cancel) (Reply[*fsmpb.Outcome], error) {
-	return q.mutate(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
+func (n *Node) Cancel(ctx context.Context, received time.Time, c *fsmpb.Cancel) (Reply[*fsmpb.Outcome], error) {
+	return n.mutate(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
 }
 
 // Write proposes a guarded write. If its request has no key, but a time until when one would be
 // usable, it gets one.
-func (q *requests) Write(ctx context.Context, received time.Time, c *fsmpb.Write) (Reply[*fsmpb.Outcome], error) {
+func (n *Node) Write(ctx context.Context, received time.Time, c *fsmpb.Write) (Reply[*fsmpb.Outcome], error) {
 	command := &fsmpb.Command{Op: &fsmpb.Command_Write{Write: c}}
-	if err := q.checkQuota(command); err != nil {
+	if err := n.quotas.checkQuota(command); err != nil {
 		return Reply[*fsmpb.Outcome]{}, err
 	}
-	if err := q.mayPropose(command); err != nil {
+	if err := n.proposer.mayPropose(command); err != nil {
 		return Reply[*fsmpb.Outcome]{}, err
 	}
-	return q.proposeShared(ctx, received, q.writes, 0, command)
+	return n.proposer.proposeShared(ctx, received, n.writes, 0, command)
+}
+
+// Release proposes a release. received is when the request came in.
+func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release) (Reply[*fsmpb.Outcome], error) {
+	if !n.quotas.canRemember(c) {
+		c.Request = nil // a token is released once, however often it is asked for
+	}
+	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Release{Release: c}})
+}
+
+func (n *Node) mutate(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
+	if err := n.quotas.checkQuota(c); err != nil {
+		return Reply[*fsmpb.Outcome]{}, err
+	}
+	return n.proposer.propose(ctx, received, c)
+}
+
+// A renewCall is what of a call needs an entry.
+type renewCall struct {
+	renewals []*fsmpb.Renewal
+	leftMS   uint64 // of the lease among them that ends first
+}
+
+// Renew extends leases; each is answered by itself, in the order given. Only tokens that
+// hold their lease get into the log, so that nobody can fill it with others. A node that doesn't
+// lead answers, too, if all that is asked is refused for good.
+func (n *Node) Renew(ctx context.Context, rs []*fsmpb.Renewal) (Reply[[]*fsmpb.Outcome], error) {
+	var none Reply[[]*fsmpb.Outcome]
+	if n.life.closing.Load() {
+		return none, ErrShuttingDown
+	}
+	answer := Reply[[]*fsmpb.Outcome]{Outcome: make([]*fsmpb.Outcome, len(rs))}
+	call := &renewCall{}
+	later := false // a token is above this node's index: a newer leader may have issued it
+	n.machine.View(func(s *fsm.State) { later = call.sift(s, rs, &answer, false) })
+	if len(call.renewals) == 0 {
+		return answer, nil
+	}
+	if err := n.proposer.mayPropose(batch.RenewalsOf(call.renewals)); err != nil {
+		return none, err
+	}
+	if later {
+		// Nobody has such a token if this node still leads.
+		if _, err := n.Read(ctx, false, func(s *fsm.State) { call.sift(s, rs, &answer, true) }); err != nil {
+			return none, err
+		}
+	}
+	if len(call.renewals) == 0 {
+		return answer, nil
+	}
+	Queued(ctx)
+	reply, err := n.proposer.proposeShared(ctx, time.Now(), n.renewals, call.leftMS, batch.RenewalsOf(call.renewals))
+	if err != nil {
+		return none, err
+	}
+	answer.Index = reply.Index
+	outcomes := reply.Outcome.Renewals
+	for i, o := range answer.Outcome {
+		if o == nil {
+			answer.Outcome[i], outcomes = outcomes[0], outcomes[1:]
+		}
+	}
+	return answer, nil
+}
+
+// sift answers the renewals whose tokens hold nothing and never will again, and leaves the
+// others in the call. It says whether there is a token above the state's index, which is
+// refused only if the state is current.
+func (c *renewCall) sift(s *fsm.State, rs []*fsmpb.Renewal, answer *Reply[[]*fsmpb.Outcome], current bool) (later bool) {
+	c.renewals, c.leftMS, answer.Index = nil, math.MaxUint64, s.Index()
+	for i, r := range rs {
+		left := s.TimeLeftMS(r.GetName(), r.GetToken())
+		unknown := r.GetToken() > s.Index()
+		later = later || unknown
+		if answer.Outcome[i] = nil; left == 0 && (current || !unknown) {
+			answer.Outcome[i] = s.Lost(r.GetName(), r.GetToken())
+			continue
+		}
+		c.renewals, c.leftMS = append(c.renewals, r), min(c.leftMS, left)
+	}
+	return later
 }

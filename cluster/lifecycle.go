@@ -1,0 +1,127 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"fencepost/cluster/datadir"
+	"fencepost/cluster/storage"
+	"fencepost/cluster/transport"
+)
+
+// lifecycle is how far a node has come between its start and its end.
+type lifecycle struct {
+	member  atomic.Pointer[member] // nil until it is of a cluster
+	removed atomic.Bool            // the cluster does not have it any more, for good
+	closing atomic.Bool            // no new work
+	closed  context.Context
+}
+
+// leadsNode says that this node leads in a term, and the other one is a member.
+func (l *lifecycle) leadsNode(term uint64, other raft.ServerID) bool {
+	mb := l.member.Load()
+	if mb == nil || mb.raft.State() != raft.Leader || mb.raft.CurrentTerm() != term {
+		return false
+	}
+	_, ok := mb.server(string(other))
+	return ok
+}
+
+func (l *lifecycle) knowsLeader() bool {
+	mb := l.member.Load()
+	if mb == nil || l.removed.Load() {
+		return false
+	}
+	_, id := mb.raft.LeaderWithID()
+	return id != ""
+}
+
+// wasMember says that this node has been a member: its log has entries, and only members get any.
+// Raft's configuration cannot tell, since the last one that a removed node gets is without it.
+func (l *lifecycle) wasMember() bool {
+	mb := l.member.Load()
+	return mb != nil && mb.raft.LastIndex() > 0
+}
+
+// identity is who a node is.
+type identity struct {
+	dir *datadir.Dir // nil in simulations
+	mu  sync.Mutex   // guards id
+	id  datadir.Identity
+}
+
+func (i *identity) get() datadir.Identity {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.id
+}
+
+// become changes the identity, on disk first.
+func (i *identity) become(id datadir.Identity) error {
+	if i.dir != nil {
+		if err := i.dir.Save(id); err != nil {
+			return err
+		}
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.id = id
+	return nil
+}
+
+// member is the part of a node that exists once it is of a cluster.
+type member struct {
+	raft      *raft.Raft
+	transport *transport.Transport
+	store     *storage.Store
+	notify    chan bool
+	health    *health
+	close     func() error // store and transport
+}
+
+func (m *member) configuration() raft.Configuration {
+	f := m.raft.GetConfiguration() // answered from memory, at once
+	if f.Error() != nil {
+		return raft.Configuration{}
+	}
+	return f.Configuration()
+}
+
+func (m *member) hasNonvoters() bool {
+	return slices.ContainsFunc(m.configuration().Servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+}
+
+func (m *member) votes(id string) bool {
+	s, ok := m.server(id)
+	return ok && s.Suffrage == raft.Voter
+}
+
+func (m *member) server(id string) (raft.Server, bool) {
+	for _, s := range m.configuration().Servers {
+		if string(s.ID) == id {
+			return s, true
+		}
+	}
+	return raft.Server{}, false
+}
+
+func (m *member) leads(term uint64) bool {
+	return m.raft.State() == raft.Leader && m.raft.CurrentTerm() == term
+}
+
+// rpcHeader begins a Raft message that the node with this id sends past the library.
+func (m *member) rpcHeader(id string) raft.RPCHeader {
+	return raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: m.transport.EncodePeer(raft.ServerID(id), m.transport.LocalAddr()),
+	}
+}
+
+// inTouch says that this node leads or has heard from the leader just now.
+func (m *member) inTouch() bool {
+	return m.raft.State() == raft.Leader || time.Since(m.raft.LastContact()) < tendEvery
+}
