@@ -130,7 +130,7 @@ func (a *halfSnapshot) land(ctx context.Context, c *testbed.Cluster) (*landing, 
 
 // stage takes the follower away until the leader's log no longer has what it lacks,
 // lets it come back, stops it when a snapshot begins to come, and kills the leader.
-// errBusy: another led meanwhile, or all of the snapshot was on its way.
+// ErrBusy: another led meanwhile, or all of the snapshot was on its way.
 func (a *halfSnapshot) stage(ctx context.Context, c *testbed.Cluster, leader, follower *testbed.Node) (got int64, err error) {
 	s := testbed.Status(ctx, follower)
 	if s == nil {

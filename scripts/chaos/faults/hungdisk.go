@@ -20,7 +20,7 @@ import (
 // hungDisk is N12: the leader's disk hangs, really: its file system is frozen, and no
 // signal ends a thread that writes to it. The node must close what it listens on,
 // and another must lead. The cluster's clock stands still meanwhile, so none of those
-// who renew (keepers.go) may lose a lease, though some have a TTL shorter than that.
+// who renew (load.Keepers) may lose a lease, though some have a TTL shorter than that.
 type hungDisk struct {
 	r     *rand.Rand
 	disks testbed.DiskSet

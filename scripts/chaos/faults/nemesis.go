@@ -32,7 +32,7 @@ type Nemesis struct {
 	Settle bool
 	// Namespace: packets are dropped, so there must be a namespace to do it in.
 	Namespace bool
-	// Proxied: clients reach the nodes through a replyProxy each.
+	// Proxied: clients reach the nodes through a ReplyProxy each.
 	Proxied bool
 	// five: it needs five nodes.
 	five bool
@@ -44,10 +44,10 @@ type Nemesis struct {
 }
 
 // An Attack lands the faults of one nemesis on one cluster. It may also be a
-// preparer or a witness.
+// Preparer or a Witness.
 type Attack interface {
 	// land starts one fault, and returns when it is there. It changes only nodes
-	// that it has claimed, and releases them when it heals. errBusy: there was none
+	// that it has claimed, and releases them when it heals. ErrBusy: there was none
 	// to claim, or no leader; nothing was done.
 	land(ctx context.Context, c *testbed.Cluster) (*landing, error)
 }
@@ -71,7 +71,7 @@ type landing struct {
 	hold time.Duration // how long it stays at least: see testbed.Cluster.Outlast
 	// heal ends the fault and says what shows that it was there. It is called
 	// exactly once, whatever happens, with a context that ends after healBound, and
-	// leaves every node running. errMissed: nothing shows it, so the run has failed.
+	// leaves every node running. ErrMissed: nothing shows it, so the run has failed.
 	heal func(ctx context.Context) (evidence string, err error)
 	// parts are the single faults of one that is made of several.
 	parts []judge.Hit

@@ -16,7 +16,7 @@ import (
 )
 
 // overload is N26: floods that leave no entry. No holder that renews may lose its lease by them
-// (keepers.go), and the nodes keep to the memory that they may have.
+// (load.Keepers), and the nodes keep to the memory that they may have.
 type overload struct {
 	r *rand.Rand
 	load.Keepers

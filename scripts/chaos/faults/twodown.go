@@ -30,7 +30,7 @@ func takedowns() []takedown {
 	}
 }
 
-// heal ends a takedown. errMissed: the node answered while it was meant to be down.
+// heal ends a takedown. ErrMissed: the node answered while it was meant to be down.
 func (t takedown) heal(ctx context.Context, n *testbed.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, load.ProbeBound)
 	defer cancel()

@@ -32,7 +32,7 @@ type Evidence struct {
 	Dir     string   // for what a judge has to show
 
 	Loaded       testbed.Span // from the first acknowledgement to the end of the load
-	FirstRestore int64        // see cluster
+	FirstRestore int64        // see testbed.Cluster
 }
 
 // Verdicts asks all judges.

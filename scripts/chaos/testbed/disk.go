@@ -150,7 +150,7 @@ func ShutDown(f *os.File) error {
 	return nil
 }
 
-// Back mounts the disk again after a cut, when the node has ended. errMissed: the
+// Back mounts the disk again after a cut, when the node has ended. ErrMissed: the
 // canary did not lose what it should have.
 func (d *Disk) Back(ctx context.Context) error {
 	if err := d.unmount(); err != nil {

@@ -84,7 +84,7 @@ func raftPorts(l Link) string {
 var packets = regexp.MustCompile(`counter c(\d+) \{\s*packets (\d+)`)
 
 // Heal removes the table, and says how many packets each link has dropped. None at
-// all is errMissed.
+// all is ErrMissed.
 func (c *Cut) Heal(ctx context.Context) (evidence string, err error) {
 	listed, errList := nft(ctx, "list table inet "+c.table+"\n")
 	if out, err := nft(ctx, "delete table inet "+c.table+"\n"); err != nil {

@@ -44,7 +44,7 @@ func (n *Node) Release() {
 }
 
 // Restart starts the process, if none runs, and waits until it is ready. One that
-// ends instead is started again: that it ended is a finding, see cluster.note, and
+// ends instead is started again: that it ended is a finding, see Cluster.Crashes, and
 // no reason not to look at what follows.
 func (n *Node) Restart(ctx context.Context) (err error) {
 	for range 3 {

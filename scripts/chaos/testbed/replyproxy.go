@@ -20,7 +20,7 @@ import (
 // sent, with the Idempotency-Key of one that a client did send.
 const ProxyClient = "proxy/"
 
-// A BadReply is what a replyProxy does to a request.
+// A BadReply is what a ReplyProxy does to a request.
 type BadReply int
 
 const (
