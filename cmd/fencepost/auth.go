@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/stream"
@@ -17,7 +16,8 @@ import (
 )
 
 func newAuthCommand(env *environment) *cobra.Command {
-	c := newGroupCommand("auth", "Manage who may use the cluster", newAuthAddCommand(env), newAuthListCommand(env), newAuthRemoveCommand(env), newAuthCanCommand(env))
+	var path string
+	c := newGroupCommand("auth", "Manage who may use the cluster", newAuthAddCommand(env, &path), newAuthListCommand(env, &path), newAuthRemoveCommand(env, &path), newAuthCanCommand(env, &path))
 	c.Long = `Manage who may use the cluster.
 
 The file has the programs and people that may use the cluster (principals), the hashes
@@ -35,8 +35,9 @@ only for the principal that has acquired the lease.
 The file also has a secret by which nodes recognize each other. Keep it private.
 Changes keep its owner, group, mode and comments, so you can make them as root.`
 	for _, sub := range c.Commands() {
-		sub.PreRunE = func(cmd *cobra.Command, _ []string) error {
-			if path := cmd.Flag("auth-file").Value.String(); path == stream.Stdio || path == "" {
+		sub.Flags().StringVar(&path, "auth-file", "auth.yaml", "the file with principals and permissions")
+		sub.PreRunE = func(*cobra.Command, []string) error {
+			if path == stream.Stdio || path == "" {
 				return exit.UsageError(errors.New("--auth-file must name a file, not a stream; a file named - is ./-"))
 			}
 			return nil
@@ -51,13 +52,7 @@ func (e *environment) warnAbout(p *access.Policy) {
 	}
 }
 
-// authFileFlag is for commands that work on the file.
-func authFileFlag(f *pflag.FlagSet, path *string) {
-	f.StringVar(path, "auth-file", "auth.yaml", "the file with principals and permissions")
-}
-
-func newAuthAddCommand(env *environment) *cobra.Command {
-	var path string
+func newAuthAddCommand(env *environment, path *string) *cobra.Command {
 	one := &access.Principal{}
 	c := &cobra.Command{
 		Use: "add NAME", Short: "Add a principal, and print its token", Args: arguments(1, "NAME"),
@@ -71,7 +66,7 @@ With --certificate it needs no token, but a client certificate with that common 
 				token = "fp_" + rand.Text()
 				one.TokenHash = access.Hash(token)
 			}
-			err := access.Edit(path, func(p *access.Policy) error { p.Principals[args[0]] = one; return nil })
+			err := access.Edit(*path, func(p *access.Policy) error { p.Principals[args[0]] = one; return nil })
 			if err != nil {
 				return err
 			}
@@ -79,7 +74,7 @@ With --certificate it needs no token, but a client certificate with that common 
 			if env.output == outputJSON {
 				return env.printJSON(map[string]string{"name": args[0], "token": token})
 			}
-			fmt.Fprintf(env.stderr, "Added %s to %s.\n", args[0], path)
+			fmt.Fprintf(env.stderr, "Added %s to %s.\n", args[0], *path)
 			if token == "" {
 				return nil
 			}
@@ -90,7 +85,6 @@ With --certificate it needs no token, but a client certificate with that common 
 		},
 	}
 	f := c.Flags()
-	authFileFlag(f, &path)
 	f.StringArrayVar(&one.Read, "read", nil, "may read leases and keys that begin with this; you can repeat the flag, as the next three")
 	f.StringArrayVar(&one.Acquire, "acquire", nil, "may acquire leases that begin with this")
 	f.StringArrayVar(&one.Write, "write", nil, "may write keys that begin with this")
@@ -100,19 +94,24 @@ With --certificate it needs no token, but a client certificate with that common 
 	return c
 }
 
-func newAuthListCommand(env *environment) *cobra.Command {
-	var path string
-	c := &cobra.Command{
+func newAuthListCommand(env *environment, path *string) *cobra.Command {
+	return &cobra.Command{
 		Use: "list", Short: "List principals and their permissions", Args: arguments(0),
 		RunE: func(*cobra.Command, []string) error {
-			p, err := access.Load(path)
+			p, err := access.Load(*path)
 			if err != nil {
 				return err
 			}
 			env.warnAbout(p)
+			documents := []map[string]any{}                                       // without the token hashes
+			list := func(s []string) []string { return append([]string{}, s...) } // never null
 			rows := [][]string{{"NAME", "WITH", "READ", "ACQUIRE", "WRITE", "WATCH", "ADMIN"}}
 			for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
 				one := p.Principals[name]
+				documents = append(documents, map[string]any{
+					"name": name, "certificate": one.Certificate, "admin": one.Admin,
+					"read": list(one.Read), "acquire": list(one.Acquire), "write": list(one.Write), "watch": list(one.Watch),
+				})
 				with, admin := "token", "-"
 				if one.Certificate != "" {
 					with = "certificate " + one.Certificate
@@ -122,46 +121,25 @@ func newAuthListCommand(env *environment) *cobra.Command {
 				}
 				rows = append(rows, []string{name, with, prefixes(one.Read), prefixes(one.Acquire), prefixes(one.Write), prefixes(one.Watch), admin})
 			}
-			return env.table(map[string]any{"principals": principalDocuments(p)}, rows...)
+			return env.table(map[string]any{"principals": documents}, rows...)
 		},
 	}
-	authFileFlag(c.Flags(), &path)
-	return c
-}
-
-// principalDocuments lists the principals without their token hashes.
-func principalDocuments(p *access.Policy) []map[string]any {
-	all := []map[string]any{}
-	list := func(s []string) []string { return append([]string{}, s...) } // never null
-	for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
-		one := p.Principals[name]
-		all = append(all, map[string]any{
-			"name": name, "certificate": one.Certificate, "admin": one.Admin,
-			"read": list(one.Read), "acquire": list(one.Acquire), "write": list(one.Write), "watch": list(one.Watch),
-		})
-	}
-	return all
 }
 
 func prefixes(list []string) string {
 	if len(list) == 0 {
 		return "-"
 	}
-	var out []string
-	for _, prefix := range list {
-		out = append(out, prefix+"*")
-	}
-	return strings.Join(out, " ")
+	return strings.Join(list, "* ") + "*"
 }
 
-func newAuthRemoveCommand(env *environment) *cobra.Command {
-	var path string
-	c := &cobra.Command{
+func newAuthRemoveCommand(env *environment, path *string) *cobra.Command {
+	return &cobra.Command{
 		Use: "remove NAME", Short: "Remove a principal", Args: arguments(1, "NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			err := access.Edit(path, func(p *access.Policy) error {
+			err := access.Edit(*path, func(p *access.Policy) error {
 				if p.Principals[args[0]] == nil {
-					return fmt.Errorf("%s has no principal %q", path, args[0])
+					return fmt.Errorf("%s has no principal %q", *path, args[0])
 				}
 				delete(p.Principals, args[0])
 				return nil
@@ -172,13 +150,10 @@ func newAuthRemoveCommand(env *environment) *cobra.Command {
 			return env.printf(map[string]any{"name": args[0], "removed": true}, "removed %s\n", args[0])
 		},
 	}
-	authFileFlag(c.Flags(), &path)
-	return c
 }
 
-func newAuthCanCommand(env *environment) *cobra.Command {
-	var path string
-	c := &cobra.Command{
+func newAuthCanCommand(env *environment, path *string) *cobra.Command {
+	return &cobra.Command{
 		Use: "can NAME ACTION [PREFIX]", Short: "Say whether a principal may do something", Args: arguments(2, "NAME", "ACTION", "PREFIX"),
 		Long: `Say whether a principal may do something: exit code 0 if it may, and 1 if not.
 
@@ -186,22 +161,19 @@ func newAuthCanCommand(env *environment) *cobra.Command {
 
 The actions are read, acquire, write, watch and admin.`,
 		RunE: func(_ *cobra.Command, args []string) error {
-			p, err := access.Load(path)
+			p, err := access.Load(*path)
 			if err != nil {
 				return err
 			}
 			env.warnAbout(p)
-			action, prefix := access.Action(args[1]), ""
+			action, prefix := access.Action(args[1]), strings.Join(args[2:], "")
 			if !slices.Contains(access.Actions(), action) {
 				return exit.UsageError(fmt.Errorf("%q is none of %v", args[1], access.Actions()))
-			}
-			if len(args) > 2 {
-				prefix = args[2]
 			}
 			allowed := p.Allows(args[0], action, prefix)
 			switch {
 			case p.Principals[args[0]] == nil:
-				return fmt.Errorf("%s has no principal %q", path, args[0])
+				return fmt.Errorf("%s has no principal %q", *path, args[0])
 			case env.output == outputJSON:
 				err = env.printJSON(map[string]bool{"allowed": allowed})
 			case allowed:
@@ -213,6 +185,4 @@ The actions are read, acquire, write, watch and admin.`,
 			return err
 		},
 	}
-	authFileFlag(c.Flags(), &path)
-	return c
 }

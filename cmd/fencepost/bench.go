@@ -88,7 +88,7 @@ func printCells(env *environment, cells []bench.Cell) error {
 // leaderURL asks the cluster, so that no answer is measured through a forwarding
 // follower.
 func leaderURL(ctx context.Context, env *environment) (string, error) {
-	c, ctx, done, err := env.connect(ctx)
+	c, ctx, done, err := env.connect(ctx, 0)
 	if err != nil {
 		return "", err
 	}

@@ -40,12 +40,11 @@ The last table shows each limit for the node where it is fullest.`,
 			if err != nil {
 				return err
 			}
-			gone := ""
 			if s.Removed {
-				s, gone = env.stillMembers(ctx, s)
-			}
-			if gone != "" && env.output != outputJSON {
-				fmt.Fprintln(env.stdout, gone)
+				var gone string
+				if s, gone = env.stillMembers(ctx, s); gone != "" && env.output != outputJSON {
+					fmt.Fprintln(env.stdout, gone)
+				}
 			}
 			_, quorum := status.Health(s)
 			switch {
@@ -104,7 +103,7 @@ func newTransferCommand(env *environment) *cobra.Command {
 
 Without a name, the healthy voter with the newest log gets it. A node that is stopped
 with SIGTERM hands over by itself.`,
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			if len(args) == 1 {
 				if to = args[0]; to == "" {
 					env.warn("NAME is empty, and counts as left out")
@@ -112,17 +111,12 @@ with SIGTERM hands over by itself.`,
 			} else if to != "" {
 				fmt.Fprintln(env.stderr, "--to is deprecated: give the node's name as an argument")
 			}
-			c, ctx, done, err := env.connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer done()
 			leader, err := c.Transfer(ctx, to)
 			if err != nil {
 				return err
 			}
 			return env.printf(wire.Transferred{Leader: leader}, "%s leads\n", leader)
-		},
+		}),
 	}
 	// Not MarkDeprecated: cobra would print its warning to stdout, in front of the JSON.
 	c.Flags().StringVar(&to, "to", "", "deprecated: the same as NAME")
@@ -191,10 +185,11 @@ func introduce(ctx context.Context, env *environment, url string) (*wire.JoinReq
 	if env.authToken != "" {
 		req.Header.Set("Authorization", "Bearer "+env.authToken)
 	}
-	asking, err := env.httpClient()
+	conf, err := env.clientTLS()
 	if err != nil {
 		return nil, err
 	}
+	asking := http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf, DisableKeepAlives: true}}
 	resp, err := asking.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("the node to join does not answer: %w", err)

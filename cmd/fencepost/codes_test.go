@@ -92,7 +92,7 @@ func TestP10_EveryCodeHasItsErrorAndExitCode(t *testing.T) {
 					outcome == "refused" && (!errors.As(err, &refusal) || refusal.Code != code) {
 					t.Errorf("%s: got %v, want %s", code, err, outcome)
 				}
-				if got, ofLock := exit.Code(err), exit.Code(lock.NotAcquired(err)); got != want || ofLock != lockExit {
+				if got, ofLock := exit.Code(err), exit.Code(lock.NotStarted("not acquired", err)); got != want || ofLock != lockExit {
 					t.Errorf("%s: exit code %d and %d of lock, want %d and %d", code, got, ofLock, want, lockExit)
 				}
 			}

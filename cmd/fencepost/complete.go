@@ -106,15 +106,12 @@ func (e *environment) completion(list lister) cobra.CompletionFunc {
 			return nil, nothing
 		}
 		e.timeout = min(e.timeout, completionTimeout)
-		c, ctx, done, err := e.connect(cmd.Context())
+		c, ctx, done, err := e.connect(cmd.Context(), 0)
 		if err != nil {
 			return nil, nothing
 		}
 		defer done()
-		names, err := list(ctx, c, begun)
-		if err != nil {
-			return nil, nothing
-		}
+		names, _ := list(ctx, c, begun) // none after an error
 		return names, nothing
 	}
 }

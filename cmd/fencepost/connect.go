@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net/http"
 	"path/filepath"
 	"strings"
 	"time"
@@ -19,14 +18,6 @@ import (
 	"fencepost/cmd/fencepost/internal/lock"
 )
 
-// defaultEndpoints are the nodes that 'make run' and 'make cluster' start.
-func defaultEndpoints() (urls []string) {
-	for i := range 3 {
-		urls = append(urls, fmt.Sprintf("http://127.0.0.1:%d", devHTTPPort+i))
-	}
-	return urls
-}
-
 // defaultTimeout is the default of --timeout.
 const defaultTimeout = 10 * time.Second
 
@@ -37,7 +28,7 @@ const connectTimeout = 500 * time.Millisecond
 // connected makes a command of a function that needs the client of this run.
 func (e *environment) connected(do func(ctx context.Context, c *client.Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		c, ctx, done, err := e.connect(cmd.Context())
+		c, ctx, done, err := e.connect(cmd.Context(), 0)
 		if err != nil {
 			return err
 		}
@@ -46,27 +37,17 @@ func (e *environment) connected(do func(ctx context.Context, c *client.Client, a
 	}
 }
 
-// connect makes the client of this run, and bounds the run by --timeout. The
+// connect makes the client of this run, and bounds the run by --timeout and a wait. The
 // caller calls done.
-func (e *environment) connect(ctx context.Context) (c *client.Client, bounded context.Context, done func(), err error) {
-	return e.connectFor(ctx, 0)
-}
-
-// connectFor is connect for a run that may also wait for so long.
-func (e *environment) connectFor(ctx context.Context, wait time.Duration) (c *client.Client, bounded context.Context, done func(), err error) {
-	if c, err = e.client(e.untilConnected()...); err != nil {
+func (e *environment) connect(ctx context.Context, wait time.Duration) (c *client.Client, bounded context.Context, done func(), err error) {
+	if c, err = e.client(client.WithConnectTimeout(e.patience)); err != nil {
 		return nil, nil, nil, err
+	}
+	if e.key != "" {
+		ctx = client.WithIdempotencyKey(ctx, e.key)
 	}
 	bounded, cancel := lock.WaitBound(ctx, wait, e.timeout)
 	return c, bounded, func() { cancel(); c.Close() }, nil
-}
-
-// untilConnected ends what a person waits for where no node listens.
-func (e *environment) untilConnected() []client.Option {
-	if e.patient {
-		return []client.Option{client.WithConnectTimeout(e.timeout)}
-	}
-	return []client.Option{client.WithConnectTimeout(connectTimeout)}
 }
 
 // client makes the client of this run. The caller closes it.
@@ -113,15 +94,6 @@ func (e *environment) clientOptions() ([]client.Option, error) {
 		opts = append(opts, client.WithBearerToken(e.authToken))
 	}
 	return opts, nil
-}
-
-// httpClient is for what the client package does not do.
-func (e *environment) httpClient() (*http.Client, error) {
-	conf, err := e.clientTLS()
-	if err != nil || conf == nil {
-		return http.DefaultClient, err
-	}
-	return &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf}}, nil
 }
 
 // checkAuthToken refuses a token that can't be sent, and says why without printing it.

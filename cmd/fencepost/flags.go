@@ -1,14 +1,12 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/lock"
 	"fencepost/cmd/fencepost/internal/options"
@@ -46,13 +44,6 @@ func needToken(token uint64) error {
 	return nil
 }
 
-func keyFlag(c *cobra.Command, key *string) {
-	c.Flags().StringVar(key, exit.KeyFlag, "", "repeats an earlier request safely: it is applied only once, and you get its outcome (default: a random key)")
-}
-
-func withKey(ctx context.Context, key string) context.Context {
-	if key == "" {
-		return ctx
-	}
-	return client.WithIdempotencyKey(ctx, key)
+func keyFlag(c *cobra.Command, env *environment) {
+	c.Flags().StringVar(&env.key, exit.KeyFlag, "", "repeats an earlier request safely: it is applied only once, and you get its outcome (default: a random key)")
 }

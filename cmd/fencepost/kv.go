@@ -35,18 +35,17 @@ type writing struct {
 	lease    string
 	version  uint64
 	absent   bool
-	key      string
 	flagsSet func(name string) bool
 }
 
-func (w *writing) flags(c *cobra.Command) {
+func (w *writing) flags(c *cobra.Command, env *environment) {
 	f := c.Flags()
 	tokenFlag(f, &w.token)
 	f.StringVar(&w.guard, "guard", string(client.Latest), "latest: refuse the write once somebody else has got the lease; held: as soon as the lease has ended")
 	f.StringVar(&w.lease, "lease", "", "refuse the write if the token belongs to another lease than this")
 	options.Number(f, &w.version, "if-version", 0, wire.MaxNumber, "only if the key has this version (0: does not exist)")
 	f.BoolVar(&w.absent, "if-absent", false, "only if the key does not exist")
-	keyFlag(c, &w.key)
+	keyFlag(c, env)
 	w.flagsSet = f.Changed
 }
 
@@ -86,17 +85,17 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 			if err != nil {
 				return err
 			}
-			return w.run(cmd, env, func(ctx context.Context, c *client.Client, write client.Write) (any, [][]string, error) {
+			return w.connected(env, func(ctx context.Context, c *client.Client, key string, write client.Write) error {
 				write.ContentType, write.Open = contentType, open
-				r, err := c.Put(ctx, args[0], value, write)
+				r, err := c.Put(ctx, key, value, write)
 				if err != nil {
-					return nil, nil, err
+					return err
 				}
-				return r, [][]string{{"KEY", "VERSION", "WATERMARK"}, {r.Key, number(r.Version), number(r.Watermark)}}, nil
-			})
+				return env.table(r, []string{"KEY", "VERSION", "WATERMARK"}, []string{r.Key, number(r.Version), number(r.Watermark)})
+			})(cmd, args)
 		},
 	}
-	w.flags(c)
+	w.flags(c, env)
 	c.Flags().StringVar(&file, "file", "", "read the value from this file; - is standard input")
 	c.Flags().StringVar(&contentType, "content-type", "application/octet-stream", "stored with the value")
 	c.Flags().BoolVar(&open, "open", false, "a new key belongs to no lease: any lease can change it")
@@ -118,23 +117,15 @@ func (e *environment) value(ctx context.Context, args []string, file string) ([]
 	return b, nil
 }
 
-// run makes the one call of a command that writes, as its flags say, and prints
-// what came of it: a document, or a table.
-func (w *writing) run(cmd *cobra.Command, env *environment, call func(context.Context, *client.Client, client.Write) (any, [][]string, error)) error {
-	write, err := w.write()
-	if err != nil {
-		return err
-	}
-	c, ctx, done, err := env.connect(withKey(cmd.Context(), w.key))
-	if err != nil {
-		return err
-	}
-	defer done()
-	document, rows, err := call(ctx, c, write)
-	if err != nil {
-		return err
-	}
-	return env.table(document, rows...)
+// connected is that of environment, for a command that writes as its flags say.
+func (w *writing) connected(env *environment, do func(ctx context.Context, c *client.Client, key string, write client.Write) error) func(*cobra.Command, []string) error {
+	return env.connected(func(ctx context.Context, c *client.Client, args []string) error {
+		write, err := w.write()
+		if err != nil {
+			return err
+		}
+		return do(ctx, c, args[0], write)
+	})
 }
 
 func newDeleteCommand(env *environment) *cobra.Command {
@@ -142,17 +133,15 @@ func newDeleteCommand(env *environment) *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete KEY --token N", SuggestFor: []string{"del", "rm", "remove"}, Short: "Delete a key", Args: arguments(1, "KEY"),
 		Long: "Delete a key. A token that was too old to change it is still refused after that.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return w.run(cmd, env, func(ctx context.Context, c *client.Client, write client.Write) (any, [][]string, error) {
-				r, err := c.Delete(ctx, args[0], write)
-				if err != nil {
-					return nil, nil, err
-				}
-				return r, [][]string{{"KEY", "DELETED", "WATERMARK"}, {r.Key, yesNo(r.Deleted), number(r.Watermark)}}, nil
-			})
-		},
+		RunE: w.connected(env, func(ctx context.Context, c *client.Client, key string, write client.Write) error {
+			r, err := c.Delete(ctx, key, write)
+			if err != nil {
+				return err
+			}
+			return env.table(r, []string{"KEY", "DELETED", "WATERMARK"}, []string{r.Key, yesNo(r.Deleted), number(r.Watermark)})
+		}),
 	}
-	w.flags(c)
+	w.flags(c, env)
 	return c
 }
 
@@ -160,20 +149,18 @@ func newFenceCommand(env *environment) *cobra.Command {
 	var w writing
 	c := &cobra.Command{
 		Use: "fence KEY --token N", Short: "Refuse older tokens on a key from now on, without changing its value", Args: arguments(1, "KEY"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return w.run(cmd, env, func(ctx context.Context, c *client.Client, write client.Write) (any, [][]string, error) {
-				r, err := c.Fence(ctx, args[0], write)
-				if err != nil {
-					return nil, nil, err
-				}
-				if r.Watermark == 0 {
-					fmt.Fprintf(env.stderr, "The key %s does not exist, so nothing was fenced.\n", args[0])
-				}
-				return r, [][]string{{"KEY", "WATERMARK"}, {r.Key, number(r.Watermark)}}, nil
-			})
-		},
+		RunE: w.connected(env, func(ctx context.Context, c *client.Client, key string, write client.Write) error {
+			r, err := c.Fence(ctx, key, write)
+			if err != nil {
+				return err
+			}
+			if r.Watermark == 0 {
+				fmt.Fprintf(env.stderr, "The key %s does not exist, so nothing was fenced.\n", key)
+			}
+			return env.table(r, []string{"KEY", "WATERMARK"}, []string{r.Key, number(r.Watermark)})
+		}),
 	}
-	w.flags(c)
+	w.flags(c, env)
 	return c
 }
 
@@ -217,41 +204,103 @@ func newKeyListCommand(env *environment) *cobra.Command {
 	var values bool
 	c := &cobra.Command{
 		Use: "list [PREFIX]", Short: "List keys", Args: arguments(0, "PREFIX"),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			if values && env.output != outputJSON {
 				return exit.UsageError(errors.New("--values needs -o json: values may be any bytes"))
 			}
-			p := client.Page{Prefix: strings.Join(args, ""), Limit: pageSize} // of at most one
-			c, ctx, done, err := env.connect(cmd.Context())
+			keys, err := allPages("keys", args, func(p client.Page) ([]*client.Key, string, error) { return c.List(ctx, p, values) })
 			if err != nil {
 				return err
 			}
-			defer done()
 			documents := []keyDocument{}
 			rows := [][]string{{"KEY", "VERSION", "TOKEN", "WATERMARK", "LEASE", "CONTENT TYPE"}}
-			for more := true; more; more = p.After != "" {
-				keys, next, err := c.List(ctx, p, values)
-				if err != nil {
-					return err
+			for _, k := range keys {
+				d := keyDocument{k.Key, nil, k.Version, k.Token, k.Watermark, k.ContentType, k.Lease}
+				if values {
+					d.Value = &k.Value
 				}
-				if next != "" && next <= p.After {
-					return fmt.Errorf("list keys: page after %q goes back to %q", p.After, next)
-				}
-				p.After = next
-				for _, k := range keys {
-					d := keyDocument{k.Key, nil, k.Version, k.Token, k.Watermark, k.ContentType, k.Lease}
-					if values {
-						d.Value = &k.Value
-					}
-					documents = append(documents, d)
-					rows = append(rows, []string{k.Key, number(k.Version), number(k.Token), number(k.Watermark), leaseOrOpen(k.Lease), k.ContentType})
-				}
+				documents = append(documents, d)
+				rows = append(rows, []string{k.Key, number(k.Version), number(k.Token), number(k.Watermark), leaseOrOpen(k.Lease), k.ContentType})
 			}
 			return env.table(map[string]any{"keys": documents}, rows...)
-		},
+		}),
 	}
 	c.Flags().BoolVar(&values, "values", false, "print values, too (with -o json)")
 	return c
 }
 
 func leaseOrOpen(lease string) string { return cmp.Or(lease, "(open)") }
+
+// moving is the flags of kv move.
+type moving struct {
+	token, toToken uint64
+	from, to       string
+	open, force    bool
+}
+
+func newMoveCommand(env *environment) *cobra.Command {
+	var m moving
+	c := &cobra.Command{
+		Use:   "move KEY {--to LEASE | --open} --token N",
+		Short: "Give a key to another lease, or open it to all",
+		Long: `Give a key to another lease, or open it to all.
+
+A key belongs to the lease that created it, and only that lease can change it. To move a
+key, you need the tokens of both leases (--token and --to-token), and both must be held. If the second is refused as stale, release its lease and acquire it again,
+then move.
+
+--open needs --token alone. --force needs --to-token alone; it is for operators.`,
+		Args: arguments(1, "KEY"),
+		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
+			if err := m.check(); err != nil {
+				return exit.UsageError(err)
+			}
+			if err := m.run(ctx, c, args[0]); err != nil {
+				return err
+			}
+			return env.table(map[string]string{"key": args[0], "lease": m.to}, []string{"KEY", "LEASE"}, []string{args[0], leaseOrOpen(m.to)})
+		}),
+	}
+	f := c.Flags()
+	f.StringVar(&m.to, "to", "", "the lease that gets the key")
+	f.StringVar(&m.from, "from", "", "the lease that has the key (default: the one that the key names)")
+	tokenFlag(f, &m.token)
+	options.Number(f, &m.toToken, "to-token", 1, wire.MaxNumber, "token of the lease that gets the key")
+	f.BoolVar(&m.open, "open", false, "any lease can change the key from now on")
+	f.BoolVar(&m.force, "force", false, "move the key without a token of the lease that has it")
+	keyFlag(c, env)
+	return c
+}
+
+func (m *moving) check() error {
+	switch {
+	case m.open == (m.to != ""):
+		return errors.New("give either --to or --open")
+	case m.open && m.force:
+		return errors.New("--open needs a token of the lease that has the key; to open it by force, move it to a lease of yours with --force first")
+	case !m.open && m.toToken == 0:
+		return errors.New("--to-token is missing: acquire " + display.Quoted(m.to) + " to get one")
+	case m.force == (m.token != 0):
+		return errors.New("give either --token (of the lease that has the key) or --force")
+	}
+	return nil
+}
+
+func (m *moving) run(ctx context.Context, c *client.Client, key string) error {
+	to := client.LeaseToken{Lease: m.to, Token: m.toToken}
+	if m.force {
+		return c.ForceMove(ctx, key, to)
+	}
+	if m.from == "" {
+		k, err := c.Get(ctx, key)
+		if err != nil || k.Lease == "" && m.open { // it is open already
+			return err
+		}
+		m.from = k.Lease
+	}
+	from := client.LeaseToken{Lease: m.from, Token: m.token}
+	if m.open {
+		return c.Open(ctx, key, from)
+	}
+	return c.Move(ctx, key, from, to)
+}

@@ -25,7 +25,6 @@ const defaultTTL = 10 * time.Second
 const cancelBound = 2 * time.Second
 
 func newAcquireCommand(env *environment) *cobra.Command {
-	var key string
 	want := lock.Claim{TTL: defaultTTL}
 	var metadata map[string]string
 	c := &cobra.Command{
@@ -40,7 +39,7 @@ With -o token, only the token is printed:
 		Args:        arguments(1, "NAME"),
 		Annotations: map[string]string{outputsKey: outputToken},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, ctx, done, err := env.connectFor(withKey(cmd.Context(), key), want.Wait)
+			c, ctx, done, err := env.connect(cmd.Context(), want.Wait)
 			if err != nil {
 				return err
 			}
@@ -49,7 +48,7 @@ With -o token, only the token is printed:
 			told := lock.TellWaiting(ctx, env.stderr, c, args[0], want.Wait)
 			g, err := c.Grant(ctx, args[0], append(want.Options(), client.Metadata(metadata))...)
 			told()
-			if err != nil && key == "" && cmd.Context().Err() != nil {
+			if err != nil && env.key == "" && cmd.Context().Err() != nil {
 				return gaveUp(cmd.Context(), c, args[0], err)
 			}
 			if err != nil {
@@ -67,7 +66,7 @@ With -o token, only the token is printed:
 	claimFlags(c.Flags(), &want)
 	c.Flags().StringVar(&want.Holder, "holder", "", "who holds the lease, for others to see (default user@host)")
 	c.Flags().StringToStringVar(&metadata, "metadata", nil, "k=v, shown with the lease; you can repeat the flag")
-	keyFlag(c, &key)
+	keyFlag(c, env)
 	return c
 }
 
@@ -90,21 +89,16 @@ func newRenewCommand(env *environment) *cobra.Command {
 	var ttl time.Duration
 	c := &cobra.Command{
 		Use: "renew NAME --token N", Short: "Renew a lease that you hold", Args: arguments(1, "NAME"),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			if err := needToken(token); err != nil {
 				return err
 			}
-			c, ctx, done, err := env.connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer done()
 			r, err := c.Renew(ctx, args[0], token, ttl)
 			if err != nil {
 				return err
 			}
 			return env.table(r.Renewed, []string{"NAME", "TOKEN", "EXPIRES IN"}, []string{r.Name, number(r.Token), display.Millis(r.ExpiresInMS)})
-		},
+		}),
 	}
 	ttlFlag(c.Flags(), &ttl, "new TTL; it never shortens the time that is left (default: the TTL it had)")
 	tokenFlag(c.Flags(), &token)
@@ -113,18 +107,12 @@ func newRenewCommand(env *environment) *cobra.Command {
 
 func newReleaseCommand(env *environment) *cobra.Command {
 	var token uint64
-	var key string
 	c := &cobra.Command{
 		Use: "release NAME --token N", SuggestFor: []string{"unlock", "revoke"}, Short: "Release a lease", Args: arguments(1, "NAME"),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			if err := needToken(token); err != nil {
 				return err
 			}
-			c, ctx, done, err := env.connect(withKey(cmd.Context(), key))
-			if err != nil {
-				return err
-			}
-			defer done()
 			released, err := c.Release(ctx, args[0], token)
 			switch {
 			case err != nil:
@@ -138,10 +126,10 @@ func newReleaseCommand(env *environment) *cobra.Command {
 				return fmt.Errorf("token %d does not hold lease %s, so nothing was released", token, args[0])
 			}
 			return err
-		},
+		}),
 	}
 	tokenFlag(c.Flags(), &token)
-	keyFlag(c, &key)
+	keyFlag(c, env)
 	return c
 }
 
@@ -149,13 +137,18 @@ func newLeasesCommand(env *environment) *cobra.Command {
 	return &cobra.Command{
 		Use: "leases [PREFIX | NAME]", Short: "List leases: who holds them, and which ended recently", Args: arguments(0, "PREFIX"),
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
-			p := client.Page{Prefix: strings.Join(args, "")} // of at most one
-			all, err := allLeases(ctx, c, p)
+			all, err := allPages("leases", args, func(p client.Page) ([]wire.Lease, string, error) {
+				page, err := c.ListLeases(ctx, p)
+				if err != nil {
+					return nil, "", err
+				}
+				return page.Leases, page.Next, nil
+			})
 			if err != nil {
 				return err
 			}
 			if len(all) == 0 {
-				fmt.Fprintf(env.stderr, "No lease on record begins with %q.\n", p.Prefix)
+				fmt.Fprintf(env.stderr, "No lease on record begins with %q.\n", strings.Join(args, ""))
 			}
 			return env.table(map[string]any{"leases": all}, leaseRows(all)...)
 		}),
@@ -187,22 +180,18 @@ func leaseRows(leases []wire.Lease) [][]string {
 // pageSize is the most that the API gives at a time.
 const pageSize = 1000
 
-func allLeases(ctx context.Context, c *client.Client, p client.Page) ([]wire.Lease, error) {
-	all := []wire.Lease{} // not nil: JSON has a list, too, where there is none
-	p.Limit = pageSize
-	for {
-		page, err := c.ListLeases(ctx, p)
-		if err != nil {
-			return nil, err
+// allPages lists what begins with the argument of a command, if it has one.
+func allPages[T any](what string, args []string, list func(client.Page) (items []T, next string, err error)) ([]T, error) {
+	all := []T{} // not nil: JSON has a list, too, where there is none
+	for p := (client.Page{Prefix: strings.Join(args, ""), Limit: pageSize}); ; {
+		items, next, err := list(p)
+		if all = append(all, items...); err != nil || next == "" {
+			return all, err
 		}
-		all = append(all, page.Leases...)
-		if page.Next == "" {
-			return all, nil
+		if next <= p.After {
+			return nil, fmt.Errorf("list %s: page after %q goes back to %q", what, p.After, next)
 		}
-		if page.Next <= p.After {
-			return nil, fmt.Errorf("list leases: page after %q goes back to %q", p.After, page.Next)
-		}
-		p.After = page.Next
+		p.After = next
 	}
 }
 

@@ -30,12 +30,13 @@ type environment struct {
 	output    string
 	timeout   time.Duration
 	config    string
+	key       string // --idempotency-key, of the commands that have it
 	sources   options.Sources
 	system    string // as runtime.GOOS, if it is not that
 
-	patient bool // --timeout was given: try for so long, though no node listens
-	logJSON bool // warnings are part of a log in JSON
-	started bool // the command line was understood, and the command runs
+	patience time.Duration // for how long a command tries, though no node listens
+	logJSON  bool          // warnings are part of a log in JSON
+	started  bool          // the command line was understood, and the command runs
 }
 
 // run executes one command line and returns the process's exit code; the table
@@ -46,6 +47,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 }
 
 func (e *environment) run(ctx context.Context, args []string) int {
+	e.patience = connectTimeout
 	root := newRootCommand(e)
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
@@ -89,7 +91,9 @@ environment overrides the file:
 			if err := checkOutput(env, cmd); err != nil {
 				return err
 			}
-			env.patient = cmd.Flags().Changed("timeout")
+			if cmd.Flags().Changed("timeout") {
+				env.patience = env.timeout
+			}
 			env.started = true
 			return nil
 		},
@@ -109,7 +113,8 @@ environment overrides the file:
 		return exit.UsageError(err)
 	})
 	f := root.PersistentFlags()
-	f.StringSliceVar(&env.endpoints, "endpoints", defaultEndpoints(), "the nodes, separated by commas: host:port, or a URL")
+	endpoints := []string{"http://127.0.0.1:7001", "http://127.0.0.1:7002", "http://127.0.0.1:7003"} // of 'make run' and 'make cluster'
+	f.StringSliceVar(&env.endpoints, "endpoints", endpoints, "the nodes, separated by commas: host:port, or a URL")
 	f.StringVar(&env.authToken, "auth-token", "", "your token, if the cluster has permissions; to keep it out of the process list, set FENCEPOST_AUTH_TOKEN or use --config")
 	f.StringVar(&env.tls.CA, "tls-ca", "", "PEM file with the CA certificates that the nodes' certificates are checked against (default: the system's)")
 	f.StringVar(&env.tls.Cert, "tls-cert", "", "PEM file with your client certificate, if the nodes require one")
@@ -118,12 +123,8 @@ environment overrides the file:
 	options.Duration(f, &env.timeout, "timeout", time.Millisecond, options.MaxSpan, "how long to retry. Without this flag, a command (but not lock) fails at once if no node is running")
 	f.StringVar(&env.config, "config", "", "YAML file with flags; - is standard input")
 
-	root.AddGroup(
-		&cobra.Group{ID: groupUse, Title: "Leases and keys:"},
-		&cobra.Group{ID: groupRun, Title: "Running a cluster:"},
-	)
-	add(root, groupUse, newLockCommand(env), newAcquireCommand(env), newRenewCommand(env), newReleaseCommand(env), newLeasesCommand(env), newKVCommand(env), newWatchCommand(env), newGuardCommand(env))
-	add(root, groupRun, newServerCommand(env), newDevCommand(env), newClusterCommand(env), newSnapshotCommand(env), newBenchCommand(env), newDemoCommand(env), newRecoverCommand(env), newAuthCommand(env), newDebugCommand(env))
+	add(root, "Leases and keys:", newLockCommand(env), newAcquireCommand(env), newRenewCommand(env), newReleaseCommand(env), newLeasesCommand(env), newKVCommand(env), newWatchCommand(env), newGuardCommand(env))
+	add(root, "Running a cluster:", newServerCommand(env), newDevCommand(env), newClusterCommand(env), newSnapshotCommand(env), newBenchCommand(env), newDemoCommand(env), newRecoverCommand(env), newAuthCommand(env), newDebugCommand(env))
 	root.AddCommand(newVersionCommand(env), &cobra.Command{Use: "exit-codes", Short: "What the exit codes mean", Long: exit.Help})
 	options.AcceptSpellings(root)
 	addCompletions(env, root)
@@ -151,14 +152,10 @@ func longName(none *pflag.NotExistError) string {
 	return name
 }
 
-const (
-	groupUse = "use"
-	groupRun = "run"
-)
-
-func add(root *cobra.Command, group string, commands ...*cobra.Command) {
+func add(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
 	for _, c := range commands {
-		c.GroupID = group
+		c.GroupID = title
 		root.AddCommand(c)
 	}
 }

@@ -51,7 +51,7 @@ func backupInfoOf(file string, b *fsm.Backup) backupInfo {
 	}
 }
 
-func (i *backupInfo) print(env *environment, what string) error {
+func (i backupInfo) print(env *environment, what string) error {
 	return env.printf(i, "%s: %s, complete and undamaged\ncluster %s at index %d, taken %s, format %d\n%d keys, %s of data, newest token %d\n",
 		i.File, what, i.ClusterID, i.Index, i.Taken, i.Format, i.Keys, display.Bytes(i.DataBytes), i.NewestToken)
 }
@@ -97,8 +97,7 @@ func newSnapshotInspectCommand(env *environment) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			info := backupInfoOf(args[0], b)
-			return info.print(env, "a backup")
+			return backupInfoOf(args[0], b).print(env, "a backup")
 		},
 	}
 }
@@ -124,7 +123,6 @@ before anything is sent, which takes room for one copy of it in TMPDIR:
 
 func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 	var o client.RestoreOptions
-	var key string
 	var yes bool
 	c := &cobra.Command{
 		Use: "restore FILE", Short: "Replace all keys of the running cluster with those of a backup", Args: arguments(1, "FILE"),
@@ -144,12 +142,12 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 			if !yes && !restoreConfirmed(cmd.Context(), env, backupInfoOf(args[0], b.Backup)) {
 				return errors.New("not restored, and nothing was changed: the answer was not yes")
 			}
-			c, ctx, done, err := env.connectFor(cmd.Context(), time.Duration(1+b.Bytes/slowestBytes)*time.Second)
+			c, ctx, done, err := env.connect(cmd.Context(), time.Duration(1+b.Bytes/slowestBytes)*time.Second)
 			if err != nil {
 				return err
 			}
 			defer done()
-			r, err := b.Restore(withKey(ctx, key), c, o, env.stderr)
+			r, err := b.Restore(ctx, c, o, env.stderr)
 			if err != nil {
 				return err
 			}
@@ -162,7 +160,7 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 	f.BoolVar(&o.Force, "force", false, "restore it even if it is another cluster's backup")
 	options.Number(f, &o.Above, "above", 0, wire.MaxNumber, "make all new tokens greater than this: the greatest that a system outside has seen")
 	f.BoolVar(&o.ConfirmJump, "confirm-jump", false, "allow a jump that uses up more than half of all tokens, because of --above or the leader's clock")
-	f.StringVar(&key, exit.KeyFlag, "", "repeats an earlier restore safely, to learn its outcome")
+	f.StringVar(&env.key, exit.KeyFlag, "", "repeats an earlier restore safely, to learn its outcome")
 	return c
 }
 

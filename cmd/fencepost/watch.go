@@ -33,12 +33,11 @@ The first column is when it happened, by the clock of the node that led then.`,
 			for i, kind := range w.Kinds {
 				if w.Kinds[i] = wire.CanonicalWatchKind(kind); w.Kinds[i] != kind {
 					fmt.Fprintf(env.stderr, "--kind %s is deprecated: use --kind %s\n", kind, w.Kinds[i])
+				} else if kind != wire.WatchLease && kind != wire.WatchKV && kind != wire.WatchRefused {
+					return exit.UsageError(fmt.Errorf("--kind %q is none of lease, kv, refused", kind))
 				}
 			}
-			if err := checkWatch(w); err != nil {
-				return err
-			}
-			c, err := env.client(env.untilConnected()...)
+			c, err := env.client(client.WithConnectTimeout(env.patience))
 			if err != nil {
 				return err
 			}
@@ -65,15 +64,6 @@ The first column is when it happened, by the clock of the node that led then.`,
 	options.Number(f, &w.From, "from", 0, wire.MaxNumber, "first index to see (default: from now on)")
 	f.BoolVar(&w.Renewals, "renewals", false, "also show renewals (there are many)")
 	return c
-}
-
-func checkWatch(w client.Watch) error {
-	for _, k := range w.Kinds {
-		if k != wire.WatchLease && k != wire.WatchKV && k != wire.WatchRefused {
-			return exit.UsageError(fmt.Errorf("--kind %q is none of lease, kv, refused", k))
-		}
-	}
-	return nil
 }
 
 func printEvent(env *environment, e *client.Event) error {

@@ -91,17 +91,21 @@ func (e Files) download(ctx context.Context, c *client.Client, to io.Writer, ifC
 	p := newProgress(e.Stderr, "received", 0)
 	defer p.stop()
 	// The timer stops while we write: a slow reader of the pipe is not a silent node.
-	whole, err := checkAndCopy(ctx, p.reader(b, func() { stalled.Stop() }), to, func() { stalled.Reset(e.Timeout) })
+	whole, err := checkAndCopy(ctx, io.TeeReader(b, p), func(piece []byte) (int, error) {
+		stalled.Stop()
+		defer stalled.Reset(e.Timeout)
+		return to.Write(piece)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("the backup by %s at index %d is incomplete, and %s: %w", b.Node, b.Index, ifCut, err)
 	}
 	return whole, nil
 }
 
-// checkAndCopy reads a backup to its end, and calls wrote after each piece that it has copied.
-func checkAndCopy(ctx context.Context, from io.Reader, to io.Writer, wrote func()) (*fsm.Backup, error) {
+// checkAndCopy reads a backup to its end, and writes each piece.
+func checkAndCopy(ctx context.Context, from io.Reader, write func([]byte) (int, error)) (*fsm.Backup, error) {
 	return stream.Interruptible(ctx, func() (*fsm.Backup, error) {
-		w := &observedWriter{to: to, wrote: wrote}
+		w := &observedWriter{write: write}
 		b, err := fsm.ReadBackup(io.TeeReader(from, w), nil)
 		if w.err != nil { // ReadBackup would call that damage
 			return nil, w.err
@@ -112,15 +116,13 @@ func checkAndCopy(ctx context.Context, from io.Reader, to io.Writer, wrote func(
 
 // observedWriter remembers its first error.
 type observedWriter struct {
-	to    io.Writer
-	wrote func()
+	write func([]byte) (int, error)
 	err   error
 }
 
 func (w *observedWriter) Write(b []byte) (n int, err error) {
 	if w.err == nil {
-		n, w.err = w.to.Write(b)
-		w.wrote()
+		n, w.err = w.write(b)
 	}
 	return n, w.err
 }
@@ -132,7 +134,7 @@ func (e Files) checkBackup(ctx context.Context, path string, in io.Reader, spool
 	}
 	_, size := asRegularFile(in)
 	p := newProgress(e.Stderr, "checked", size)
-	b, err := checkAndCopy(ctx, p.reader(in, func() {}), spool, func() {})
+	b, err := checkAndCopy(ctx, io.TeeReader(in, p), spool.Write)
 	p.stop()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", stream.InputName(path), err)
@@ -217,6 +219,6 @@ func (b *Checked) Restore(ctx context.Context, c *client.Client, o client.Restor
 	defer p.stop()
 	return c.Restore(ctx, b.Bytes, func() (io.ReadCloser, error) {
 		p.done.Store(0)
-		return io.NopCloser(p.reader(io.NewSectionReader(b.file, 0, b.Bytes), func() {})), nil
+		return io.NopCloser(io.TeeReader(io.NewSectionReader(b.file, 0, b.Bytes), p)), nil
 	}, o)
 }

@@ -25,13 +25,11 @@ func newProgress(to io.Writer, verb string, of int64) *progress {
 	p := &progress{quit: make(chan struct{}), over: make(chan struct{})}
 	go func() {
 		defer close(p.over)
-		t := time.NewTicker(progressEvery)
-		defer t.Stop()
-		for {
+		for tick := time.Tick(progressEvery); ; {
 			select {
 			case <-p.quit:
 				return
-			case <-t.C:
+			case <-tick:
 			}
 			done := p.done.Load()
 			switch {
@@ -53,20 +51,8 @@ func (p *progress) stop() {
 	<-p.over
 }
 
-// reader counts what is read, and calls more each time.
-func (p *progress) reader(r io.Reader, more func()) io.Reader { return &counted{p, r, more} }
-
-type counted struct {
-	p    *progress
-	r    io.Reader
-	more func()
-}
-
-func (c *counted) Read(b []byte) (int, error) {
-	n, err := c.r.Read(b)
-	if n > 0 {
-		c.p.done.Add(int64(n))
-		c.more()
-	}
-	return n, err
+// Write counts.
+func (p *progress) Write(b []byte) (int, error) {
+	p.done.Add(int64(len(b)))
+	return len(b), nil
 }

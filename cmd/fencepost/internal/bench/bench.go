@@ -3,11 +3,13 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
 	"fmt"
 	"io"
+	"net/url"
 	"slices"
 	"strconv"
 	"sync"
@@ -42,8 +44,12 @@ type Cell struct {
 // Run measures all cells, and hands them to report before it cleans up. It writes notes for
 // people to log. It fails if no operation of some cell succeeded.
 func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) error) error {
+	leader, err := url.Parse(cfg.Leader)
+	if err != nil {
+		return err
+	}
 	run := "bench/" + rand.Text()[:8]
-	setup := benchSetup{base: cfg.Leader, tls: cfg.TLS, bearer: cfg.AuthToken, duration: cfg.Duration, names: run + "/held"}
+	setup := benchSetup{base: leader, tls: cfg.TLS, bearer: cfg.AuthToken, duration: cfg.Duration, names: run + "/held"}
 	if cfg.Held > 0 {
 		end, err := holdBeside(ctx, log, setup, cfg.Held)
 		defer end()
@@ -85,35 +91,35 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 }
 
 type benchSetup struct {
-	base, bearer string
-	tls          *tls.Config // nil: the default
-	work         string
-	clients      int
-	duration     time.Duration
-	names        string // prefix of the leases and keys of this cell
+	base     *url.URL
+	bearer   string
+	tls      *tls.Config // nil: the default
+	work     string
+	clients  int
+	duration time.Duration
+	names    string // prefix of the leases and keys of this cell
 }
 
 // measure runs one cell. What a client has measured is its own until it is done.
 func measure(ctx context.Context, s benchSetup) Cell {
 	done := make([]benchTally, s.clients)
-	cells := make([]*benchClient, s.clients)
 	var ready, finished sync.WaitGroup
 	start := make(chan struct{})
 	var begin time.Time // written before start is closed
 	for i := range s.clients {
-		cells[i] = newBenchClient(s, i)
+		c := newBenchClient(s, i)
 		ready.Add(1)
 		finished.Go(func() {
-			defer cells[i].close()
-			err := cells[i].prepare(ctx)
-			defer func() { done[i].left = cells[i].cleanUp(ctx) }()
+			defer c.close()
+			err := c.prepare(ctx)
+			defer func() { done[i].left = c.cleanUp(ctx) }()
 			ready.Done()
 			if err != nil {
 				done[i].fail(err)
 				return
 			}
 			<-start
-			cells[i].loop(ctx, begin, s.duration, &done[i])
+			c.loop(ctx, begin, s.duration, &done[i])
 		})
 	}
 	ready.Wait()
@@ -133,9 +139,7 @@ type benchTally struct {
 
 func (t *benchTally) fail(err error) {
 	t.errors++
-	if t.first == nil {
-		t.first = err
-	}
+	t.first = cmp.Or(t.first, err)
 }
 
 func summarize(s benchSetup, tallies []benchTally) Cell {
@@ -144,9 +148,7 @@ func summarize(s benchSetup, tallies []benchTally) Cell {
 	for _, t := range tallies {
 		all = append(all, t.micros...)
 		cell.Errors += t.errors
-		if cell.left == nil {
-			cell.left = t.left
-		}
+		cell.left = cmp.Or(cell.left, t.left)
 		if t.first != nil && cell.Error == "" {
 			cell.Error = t.first.Error()
 		}

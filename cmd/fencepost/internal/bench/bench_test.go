@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -165,8 +166,8 @@ func TestBench(t *testing.T) {
 func TestBenchWatchBesideStoppedReaders(t *testing.T) {
 	t.Parallel()
 	n := new(benchNode)
-	url := startBenchNode(t, n)
-	cells, log, err := run(t, Config{Leader: url, Duration: 600 * time.Millisecond, Clients: []int{3}, Works: []string{workWatch}, StoppedReaders: 4})
+	leader := startBenchNode(t, n)
+	cells, log, err := run(t, Config{Leader: leader, Duration: 600 * time.Millisecond, Clients: []int{3}, Works: []string{workWatch}, StoppedReaders: 4})
 	if err != nil || len(cells) != 1 {
 		t.Fatalf("%v: %+v %s", err, cells, log)
 	}
@@ -182,8 +183,8 @@ func TestBenchWatchBesideStoppedReaders(t *testing.T) {
 func TestP7_BenchSeesEarlyExpiry(t *testing.T) {
 	t.Parallel()
 	n := new(benchNode)
-	url := startBenchNode(t, n)
-	cells, log, err := run(t, Config{Leader: url, Duration: time.Second, Clients: []int{2}, Works: []string{workExpiry}})
+	leader := startBenchNode(t, n)
+	cells, log, err := run(t, Config{Leader: leader, Duration: time.Second, Clients: []int{2}, Works: []string{workExpiry}})
 	if err != nil || len(cells) != 1 {
 		t.Fatalf("%v: %+v %s", err, cells, log)
 	}
@@ -191,9 +192,9 @@ func TestP7_BenchSeesEarlyExpiry(t *testing.T) {
 		t.Errorf("leases that end on time: %+v", c)
 	}
 	early := &benchNode{early: benchWatched / 2}
-	url = startBenchNode(t, early)
+	startBenchNode(t, early)
 	synctest.Test(t, func(t *testing.T) { // in real time, a busy machine would look too late
-		c := newBenchClient(benchSetup{base: url, work: workExpiry, names: "bench/" + workExpiry}, 0)
+		c := newBenchClient(benchSetup{base: new(url.URL), work: workExpiry, names: "bench/" + workExpiry}, 0)
 		c.http.Transport = early
 		if err := c.prepare(t.Context()); err != nil {
 			t.Fatal(err)
@@ -215,9 +216,9 @@ func (n *benchNode) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func TestBenchWithoutSuccessFails(t *testing.T) {
 	t.Parallel()
-	url := startBenchNode(t, &benchNode{refuse: true})
+	leader := startBenchNode(t, &benchNode{refuse: true})
 	for _, work := range Works() {
-		cells, log, err := run(t, Config{Leader: url, Duration: 150 * time.Millisecond, Clients: []int{2}, Works: []string{work}})
+		cells, log, err := run(t, Config{Leader: leader, Duration: 150 * time.Millisecond, Clients: []int{2}, Works: []string{work}})
 		if err == nil || !strings.Contains(log, "503") || len(cells) != 1 || cells[0].Work != work {
 			t.Errorf("%s: %v: %+v %s", work, err, cells, log)
 		}

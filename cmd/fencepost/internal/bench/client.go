@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -41,14 +42,12 @@ type benchClient struct {
 	acquire  *benchRequest
 	release  *benchRequest
 	again    *benchRequest // the request of all works but acquire-release
-	remove   *benchRequest // of the key that the work writes; nil: none
 	partner  *benchClient  // of a hand-off: who gets the lease
 	measured time.Duration // by the last expiry or hand-off
 	index    string        // Fencepost-Index of the last answer
 	events   *bufio.Reader // of a watch
 	endWatch func()
 	scratch  bytes.Buffer
-	releases []byte
 }
 
 // benchRequest is a request that is sent many times, one at a time.
@@ -78,18 +77,18 @@ func (c *benchClient) close() {
 	}
 }
 
-func (c *benchClient) request(ctx context.Context, method, path string, body []byte) (*benchRequest, error) {
-	r := &benchRequest{body: body}
-	r.read.Reset(body)
-	req, err := http.NewRequestWithContext(ctx, method, c.setup.base+path, &r.read)
-	if err != nil {
-		return nil, err
+func (s benchSetup) request(ctx context.Context, method, path string, body []byte) *benchRequest {
+	to := *s.base
+	to.Path, to.RawQuery, _ = strings.Cut(path, "?")
+	req := &http.Request{Method: method, URL: &to, Header: http.Header{}}
+	if s.bearer != "" {
+		req.Header.Set("Authorization", "Bearer "+s.bearer)
 	}
-	if c.setup.bearer != "" {
-		req.Header.Set("Authorization", "Bearer "+c.setup.bearer)
-	}
-	r.http = req
-	return r, nil
+	return &benchRequest{http: req.WithContext(ctx), body: body}
+}
+
+func (s benchSetup) acquire(ctx context.Context, lease string, ttlMS int64) *benchRequest {
+	return s.request(ctx, "POST", lease+"/acquire", fmt.Appendf(nil, `{"holder":"bench","ttl_ms":%d}`, ttlMS))
 }
 
 // prepare builds the requests, and makes what the work works on.
@@ -97,18 +96,15 @@ func (c *benchClient) prepare(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, benchCallBound)
 	defer cancel()
 	lease, key := "/v1/leases/"+c.name, "/v1/kv/"+c.name
-	var err error
-	if c.acquire, err = c.request(ctx, "POST", lease+"/acquire", fmt.Appendf(nil, `{"holder":"bench","ttl_ms":%d}`, benchTTLMS)); err != nil {
-		return err
-	}
-	if c.release, err = c.request(ctx, "POST", lease+"/release", nil); err != nil {
-		return err
-	}
+	c.acquire = c.setup.acquire(ctx, lease, benchTTLMS)
+	c.release = c.setup.request(ctx, "POST", lease+"/release", nil)
 	switch c.setup.work {
 	case workAcquireRelease:
 		return nil
 	case workExpiry:
-		return c.prepareExpiry(ctx, lease)
+		c.acquire = c.setup.acquire(ctx, lease, benchLeased.Milliseconds())
+		c.again = c.setup.request(ctx, "GET", lease, nil)
+		return nil
 	case workHandOff:
 		return c.prepareHandOff(ctx, lease)
 	}
@@ -116,32 +112,22 @@ func (c *benchClient) prepare(ctx context.Context) error {
 	if err := c.take(); err != nil {
 		return err
 	}
-	write, err := c.request(ctx, "PUT", key, bytes.Repeat([]byte("v"), benchValueBytes))
-	if err != nil {
-		return err
-	}
+	write := c.setup.request(ctx, "PUT", key, bytes.Repeat([]byte("v"), benchValueBytes))
 	write.http.Header.Set("Fencing-Token", string(c.token))
-	if c.setup.work != "renew" {
-		if c.remove, err = c.request(ctx, "DELETE", key, nil); err != nil {
-			return err
-		}
-	}
 	switch c.setup.work {
 	case "renew":
-		c.again, err = c.request(ctx, "POST", lease+"/renew", fmt.Appendf(nil, `{"token":%s}`, c.token))
+		c.again = c.setup.request(ctx, "POST", lease+"/renew", fmt.Appendf(nil, `{"token":%s}`, c.token))
 	case "write":
 		c.again = write
 	case workWatch:
 		c.again = write
-		err = c.prepareWatch(ctx)
+		return c.prepareWatch(ctx)
 	case "read":
 		write.http = write.http.WithContext(bounded)
-		if err := c.send(write); err != nil {
-			return err
-		}
-		c.again, err = c.request(ctx, "GET", key, nil)
+		c.again = c.setup.request(ctx, "GET", key, nil)
+		return c.send(write)
 	}
-	return err
+	return nil
 }
 
 // cleanUp gives the lease back and deletes what the work has written. It goes on when ctx
@@ -155,15 +141,14 @@ func (c *benchClient) cleanUp(ctx context.Context) error {
 		return nil
 	}
 	c.release.http, c.acquire.http = c.release.http.WithContext(ctx), c.acquire.http.WithContext(ctx)
-	if err := c.giveBack(); err != nil || c.remove == nil {
+	wrote := slices.Contains([]string{"write", "read", workWatch}, c.setup.work)
+	if err := c.giveBack(); err != nil || !wrote {
 		return err
 	}
 	if err := c.take(); err != nil {
 		return err
 	}
-	c.remove.http = c.remove.http.WithContext(ctx)
-	c.remove.http.Header.Set("Fencing-Token", string(c.token))
-	return errors.Join(c.send(c.remove), c.giveBack())
+	return errors.Join(c.guarded(ctx, "DELETE", "/v1/kv/"+c.name, string(c.token)), c.giveBack())
 }
 
 // loop works until the duration is over; the first part is not counted. However slow an
@@ -194,24 +179,15 @@ func (c *benchClient) loop(ctx context.Context, begin time.Time, duration time.D
 			return // it was not answered within the time that is counted
 		case err != nil:
 			t.fail(err)
-			if ctx.Err() != nil {
+			select { // a client whose calls fail at once must not eat the CPU that it is there to measure
+			case <-ctx.Done():
 				return
+			case now = <-time.After(benchBackOff):
 			}
-			pauseAfterFailure(ctx)
-			now = time.Now()
 		case start.After(count):
 			t.micros = append(t.micros, uint32(min(took.Microseconds(), 1<<32-1)))
 		}
 		start = now
-	}
-}
-
-// pauseAfterFailure keeps a client whose calls fail at once from eating the CPU
-// that it is there to measure.
-func pauseAfterFailure(ctx context.Context) {
-	select {
-	case <-time.After(benchBackOff):
-	case <-ctx.Done():
 	}
 }
 
@@ -241,8 +217,7 @@ func (c *benchClient) operation() error {
 }
 
 func (c *benchClient) giveBack() error {
-	c.release.body = append(append(append(c.releases[:0], `{"token":`...), c.token...), '}')
-	c.releases = c.release.body
+	c.release.body = append(append(append(c.release.body[:0], `{"token":`...), c.token...), '}')
 	return c.send(c.release)
 }
 

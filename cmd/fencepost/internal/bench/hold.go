@@ -39,35 +39,25 @@ func (c *benchClient) heldPath(kind string, i int) string {
 }
 
 func (c *benchClient) holdOne(ctx context.Context, i int) (token string, err error) {
-	body := fmt.Appendf(nil, `{"holder":"bench","ttl_ms":%d}`, benchHeldTTLMS)
-	if c.acquire, err = c.request(ctx, "POST", c.heldPath("leases", i)+"/acquire", body); err != nil {
-		return "", err
-	}
+	c.acquire = c.setup.acquire(ctx, c.heldPath("leases", i), benchHeldTTLMS)
 	if err := c.take(); err != nil {
 		return "", err
 	}
-	return string(c.token), c.guarded(ctx, "PUT", i, string(c.token))
+	return string(c.token), c.guarded(ctx, "PUT", c.heldPath("kv", i), string(c.token))
 }
 
 func (c *benchClient) letGo(ctx context.Context, i int, token string) error {
 	if token == "" {
 		return nil
 	}
-	if err := c.guarded(ctx, "DELETE", i, token); err != nil {
+	if err := c.guarded(ctx, "DELETE", c.heldPath("kv", i), token); err != nil {
 		return err
 	}
-	release, err := c.request(ctx, "POST", c.heldPath("leases", i)+"/release", []byte(`{"token":`+token+`}`))
-	if err != nil {
-		return err
-	}
-	return c.send(release)
+	return c.send(c.setup.request(ctx, "POST", c.heldPath("leases", i)+"/release", []byte(`{"token":`+token+`}`)))
 }
 
-func (c *benchClient) guarded(ctx context.Context, method string, i int, token string) error {
-	r, err := c.request(ctx, method, c.heldPath("kv", i), nil)
-	if err != nil {
-		return err
-	}
+func (c *benchClient) guarded(ctx context.Context, method, path, token string) error {
+	r := c.setup.request(ctx, method, path, nil)
 	r.http.Header.Set("Fencing-Token", token)
 	return c.send(r)
 }
@@ -78,11 +68,7 @@ func leaderMemory(ctx context.Context, s benchSetup) (bytesUsed float64, err err
 	defer c.close()
 	ctx, cancel := context.WithTimeout(ctx, benchCallBound)
 	defer cancel()
-	r, err := c.request(ctx, "GET", "/metrics", nil)
-	if err != nil {
-		return 0, err
-	}
-	if err := c.send(r); err != nil {
+	if err := c.send(c.setup.request(ctx, "GET", "/metrics", nil)); err != nil {
 		return 0, err
 	}
 	_, value, _ := bytes.Cut(c.scratch.Bytes(), []byte("\nprocess_resident_memory_bytes "))

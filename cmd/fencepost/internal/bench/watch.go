@@ -29,14 +29,7 @@ func (c *benchClient) prepareWatch(ctx context.Context) error {
 }
 
 func openWatch(ctx context.Context, h *http.Client, s benchSetup, query string) (*http.Response, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, s.base+"/v1/watch"+query, nil)
-	if err != nil {
-		return nil, err
-	}
-	if s.bearer != "" {
-		r.Header.Set("Authorization", "Bearer "+s.bearer)
-	}
-	resp, err := h.Do(r)
+	resp, err := h.Do(s.request(ctx, http.MethodGet, "/v1/watch"+query, nil).http)
 	if err == nil && resp.StatusCode != http.StatusOK {
 		resp.Body.Close()
 		err = fmt.Errorf("GET /v1/watch: %s", resp.Status)

@@ -21,6 +21,7 @@ type cast struct {
 	program string
 	dir     string
 	servers []*node
+	urls    []string // of the servers
 	started []*child
 }
 
@@ -32,7 +33,7 @@ type child struct {
 
 type node struct {
 	*child
-	name, url, log string
+	name, log string
 }
 
 func newCast() (*cast, error) {
@@ -93,19 +94,18 @@ func (p *child) kill() {
 const demoServers = 3
 
 func (c *cast) startServers(ctx context.Context) error {
-	var addresses, peers []string // for HTTP and Raft in turn
-	for range 2 * demoServers {
+	var addresses []string // for HTTP and Raft in turn
+	for i := range 2 * demoServers {
 		address, err := reserveAddress()
 		if err != nil {
 			return fmt.Errorf("find free ports: %w", err)
 		}
-		addresses = append(addresses, address)
+		if addresses = append(addresses, address); i%2 == 0 {
+			c.urls = append(c.urls, "http://"+address)
+		}
 	}
 	for i := range demoServers {
-		peers = append(peers, "http://"+addresses[2*i])
-	}
-	for i := range demoServers {
-		s := &node{name: fmt.Sprintf("n%d", i+1), url: peers[i]}
+		s := &node{name: fmt.Sprintf("n%d", i+1)}
 		s.log = filepath.Join(c.dir, s.name+".log")
 		log, err := os.Create(s.log)
 		if err != nil {
@@ -113,7 +113,7 @@ func (c *cast) startServers(ctx context.Context) error {
 		}
 		cmd := exec.Command(c.program, "server", "--name", s.name, "--data-dir", filepath.Join(c.dir, s.name),
 			"--http-addr", addresses[2*i], "--raft-addr", addresses[2*i+1],
-			"--peers", strings.Join(peers, ","), "--expect", fmt.Sprint(demoServers), "--disk-bound", server.TrialDiskBound.String())
+			"--peers", strings.Join(c.urls, ","), "--expect", fmt.Sprint(demoServers), "--disk-bound", server.TrialDiskBound.String())
 		cmd.Stdout, cmd.Stderr = log, log
 		s.child, err = c.start(cmd)
 		log.Close()
@@ -138,24 +138,8 @@ func (c *cast) awaitServers(ctx context.Context) error {
 			}
 		}()
 	}
-	if !server.AwaitReady(ctx, c.urls()) {
+	if !server.AwaitReady(ctx, c.urls) {
 		return context.Cause(ctx)
-	}
-	return nil
-}
-
-func (c *cast) urls() (urls []string) {
-	for _, s := range c.servers {
-		urls = append(urls, s.url)
-	}
-	return urls
-}
-
-func (c *cast) server(name string) *node {
-	for _, s := range c.servers {
-		if s.name == name {
-			return s
-		}
 	}
 	return nil
 }

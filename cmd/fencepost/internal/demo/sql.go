@@ -98,11 +98,7 @@ func (d *demo) sqlStory(ctx context.Context) (err error) {
 		return err
 	}
 	d.step("A is stopped (SIGSTOP) just before its next transaction: a long pause.")
-	w, err := d.cast.startWorker("B")
-	if err != nil {
-		return err
-	}
-	second, err := w.takeOver(ctx)
+	w, second, err := d.cast.takeOver(ctx)
 	if err != nil {
 		return err
 	}

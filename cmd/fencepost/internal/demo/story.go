@@ -3,6 +3,7 @@ package demo
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"fencepost/client"
@@ -17,7 +18,7 @@ func (d *demo) story(ctx context.Context) error {
 	if err := d.cast.startServers(ctx); err != nil {
 		return err
 	}
-	c, err := client.New(d.cast.urls())
+	c, err := client.New(d.cast.urls)
 	if err != nil {
 		return err
 	}
@@ -93,10 +94,7 @@ func (d *demo) stopAAndEnterB(ctx context.Context, a *worker, first tenure) (b *
 	}
 	stopped := time.Now()
 	d.step("A makes sure that it holds the lease (it does), and is about to write again.\nHere A is stopped (SIGSTOP): a long pause, a starved container, a suspended\nmachine.")
-	if b, err = d.cast.startWorker("B"); err != nil {
-		return nil, got, err
-	}
-	if got, err = b.takeOver(ctx); err != nil {
+	if b, got, err = d.cast.takeOver(ctx); err != nil {
 		return nil, got, err
 	}
 	granted := time.Now()
@@ -198,8 +196,8 @@ func (d *demo) wakeA(ctx context.Context, c *client.Client, a, b *worker, second
 func (d *demo) leader(ctx context.Context, c *client.Client, not string) (*node, error) {
 	for {
 		if s, err := c.Cluster(ctx); err == nil && s.Leader != "" && s.Leader != not {
-			if l := d.cast.server(s.Leader); l != nil {
-				return l, nil
+			if i := slices.IndexFunc(d.cast.servers, func(n *node) bool { return n.name == s.Leader }); i >= 0 {
+				return d.cast.servers[i], nil
 			}
 		}
 		select {

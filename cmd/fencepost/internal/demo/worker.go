@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/stream"
 )
 
 // What a worker can be told to do.
@@ -125,67 +126,45 @@ func (w *working) acquire(ctx context.Context, ttl time.Duration) (*client.Lease
 type worker struct {
 	*child
 	name    string
-	in      io.Writer
-	replies chan reply
-	errs    *strings.Builder // valid when it has exited
+	orders  *json.Encoder
+	replies *json.Decoder
+	errs    strings.Builder // valid when it has exited
 
 	keepsLease bool // the story needs its lease to last
 }
 
 func (c *cast) startWorker(name string) (*worker, error) {
-	w := &worker{name: name, replies: make(chan reply), errs: new(strings.Builder)}
-	cmd := exec.Command(c.program, "demo", "worker", name, "--endpoints", strings.Join(c.urls(), ","))
-	cmd.Stderr = w.errs
+	w := &worker{name: name}
+	cmd := exec.Command(c.program, "demo", "worker", name, "--endpoints", strings.Join(c.urls, ","))
+	cmd.Stderr = &w.errs
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
-	out, outEnd := io.Pipe()
-	cmd.Stdout = outEnd
-	if w.child, err = c.start(cmd); err != nil {
+	out, err := cmd.StdoutPipe()
+	if err != nil {
 		return nil, err
 	}
-	w.in = in
-	go func() {
-		<-w.exited
-		outEnd.Close()
-	}()
-	go func() {
-		for d := json.NewDecoder(out); ; {
-			var r reply
-			if d.Decode(&r) != nil {
-				out.Close() // what it says from now on has nobody to hear it
-				return
-			}
-			select {
-			case w.replies <- r:
-			case <-w.exited:
-			}
-		}
-	}()
-	return w, nil
+	w.orders, w.replies = json.NewEncoder(in), json.NewDecoder(out)
+	w.child, err = c.start(cmd)
+	return w, err
 }
 
 func (w *worker) send(o order) error {
-	b, err := json.Marshal(o)
-	if err != nil {
-		return err
-	}
-	if _, err := w.in.Write(append(b, '\n')); err != nil {
+	if err := w.orders.Encode(o); err != nil {
 		return fmt.Errorf("tell %s to %s: %w", w.name, o.Do, err)
 	}
 	return nil
 }
 
 func (w *worker) receive(ctx context.Context) (reply, error) {
-	select {
-	case r := <-w.replies:
-		return r, nil
-	case <-w.exited:
-		return reply{}, fmt.Errorf("%s has ended by itself: %s", w.name, w.errs)
-	case <-ctx.Done():
-		return reply{}, context.Cause(ctx)
-	}
+	return stream.Interruptible(ctx, func() (r reply, err error) {
+		if w.replies.Decode(&r) != nil {
+			<-w.exited
+			err = fmt.Errorf("%s has ended by itself: %s", w.name, &w.errs)
+		}
+		return r, err
+	})
 }
 
 // wakeWith wakes a stopped worker, which finds this order waiting.
@@ -199,10 +178,13 @@ func (w *worker) wakeWith(ctx context.Context, o order) (reply, error) {
 	return w.receive(ctx)
 }
 
-// takeOver waits for the lease, and keeps it to the end of the story.
-func (w *worker) takeOver(ctx context.Context) (reply, error) {
-	w.keepsLease = true
-	return w.must(ctx, order{Do: doAcquire, TTL: demoLongTTL})
+// takeOver starts B, which waits for the lease, and keeps it to the end of the story.
+func (c *cast) takeOver(ctx context.Context) (b *worker, got reply, err error) {
+	if b, err = c.startWorker("B"); err == nil {
+		b.keepsLease = true
+		got, err = b.must(ctx, order{Do: doAcquire, TTL: demoLongTTL})
+	}
+	return b, got, err
 }
 
 // must is an order that has to be carried out.

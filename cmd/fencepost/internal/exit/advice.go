@@ -34,13 +34,13 @@ func Explain(w io.Writer, cmd *cobra.Command, err error) {
 
 // Advice says what to do about an error, or nothing.
 func Advice(cmd *cobra.Command, err error) string {
-	var m *mistakenError
+	var s *statusError
 	var out *client.OutcomeError
 	var e *client.Error
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return "Another program uses this port. Stop it, or choose another port: see '" + cmd.CommandPath() + " --help'."
-	case errors.As(err, &m):
+	case errors.As(err, &s) && s.mistake:
 		return fmt.Sprintf("See '%s --help'.", cmd.CommandPath())
 	case errors.As(err, &out) && out.Unknown:
 		return adviceOnUnknown(cmd, out.Key)

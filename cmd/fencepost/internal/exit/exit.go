@@ -35,26 +35,20 @@ A server exits with 70 if its disk hangs or fails, or if it cannot apply an entr
 its log. 'fencepost lock' exits with the code of its command, or with 75, 76 or 77: see
 its help.`
 
-// A mistakenError is a mistake in the command line, environment or file.
-type mistakenError struct{ err error }
-
-func (e *mistakenError) Error() string { return e.err.Error() }
-func (e *mistakenError) Unwrap() error { return e.err }
-
-// UsageError marks an error as the caller's mistake: exit code 2.
+// UsageError marks an error as the caller's mistake in the command line, environment or file.
 func UsageError(err error) error {
-	var m *mistakenError
-	if err == nil || errors.As(err, &m) {
-		return err
+	if err == nil {
+		return nil
 	}
-	return &mistakenError{err}
+	return &statusError{Usage, err, true}
 }
 
 // A statusError is an exit code of its own. Without an error there is nothing to
 // say.
 type statusError struct {
-	code int
-	err  error
+	code    int
+	err     error
+	mistake bool // of the caller
 }
 
 func (e *statusError) Error() string {
@@ -67,11 +61,10 @@ func (e *statusError) Error() string {
 func (e *statusError) Unwrap() error { return e.err }
 
 // With gives an error an exit code of its own. If err is nil, the command ends without a message.
-func With(code int, err error) error { return &statusError{code, err} }
+func With(code int, err error) error { return &statusError{code, err, false} }
 
 // Code is the exit code for the error of a command.
 func Code(err error) int {
-	var m *mistakenError
 	var s *statusError
 	var e *client.Error
 	switch {
@@ -79,7 +72,7 @@ func Code(err error) int {
 		return Done
 	case errors.As(err, &s):
 		return s.code
-	case errors.As(err, &m), errors.As(err, &e) && e.Code == wire.CodeInvalidRequest:
+	case errors.As(err, &e) && e.Code == wire.CodeInvalidRequest:
 		return Usage
 	case errors.Is(err, client.ErrUnknown):
 		return Unknown

@@ -62,7 +62,9 @@ func startGroup(path string, argv, env []string) (*group, error) {
 		return nil, err
 	}
 	ignoreReservedSignals()
-	g.terminal.serve(g.id)
+	if g.terminal != nil {
+		g.terminal.job = g.id
+	}
 	return g, nil
 }
 

@@ -37,20 +37,14 @@ type holding struct {
 	group          *group
 	signals        <-chan os.Signal
 	killAfter, ask time.Duration
-	stderr         io.Writer // may block: use tell
+	messages       *logwriter.Writer // for tell
 
-	messages      *logwriter.Writer
 	polls, waited int  // of the terminal; of these, in a row with the command waiting for it
 	refused       bool // a signal could not be sent
 }
 
 // tell says something without waiting for the reader. A full pipe or Ctrl-S must not delay a KILL.
-func (h *holding) tell(format string, args ...any) {
-	if h.messages == nil {
-		h.messages = logwriter.New(backgroundWriter{h.stderr}, false)
-	}
-	say(h.messages, format, args...)
-}
+func (h *holding) tell(format string, args ...any) { say(h.messages, format, args...) }
 
 // backgroundWriter may write to a terminal that the command has.
 type backgroundWriter struct{ io.Writer }
@@ -198,11 +192,7 @@ func (h *holding) settle() {
 // finish ends what the command has left behind; exited says that no signal ended it. An error: some of it
 // may still be there, and so the lease must not be released.
 func (h *holding) finish(exited bool) error {
-	defer func() {
-		if h.messages != nil {
-			h.messages.Flush()
-		}
-	}()
+	defer h.messages.Flush()
 	if h.group.empty() {
 		return nil
 	}

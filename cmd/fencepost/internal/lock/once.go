@@ -53,13 +53,8 @@ func (k *lock) check(ctx context.Context, c *client.Client, turn *client.OnceTur
 
 // notRun tells why the command is not started: an error, or else the run that counts.
 func (k *lock) notRun(run client.OnceRun, err error) error {
-	switch {
-	case exit.Code(err) == exit.Usage:
-		return exit.UsageError(err)
-	case errors.Is(err, client.ErrUnknown): // not wrapped: repeating this command would not find out
-		return exit.With(ExitNotAcquired, fmt.Errorf("the command was not started: %v", err))
-	case err != nil:
-		return exit.With(ExitNotAcquired, fmt.Errorf("the command was not started: %w", err))
+	if err != nil {
+		return NotStarted("the command was not started", err)
 	}
 	verb := "already ran"
 	if run.State != "done" {

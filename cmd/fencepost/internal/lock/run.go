@@ -17,7 +17,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/exit"
-	"fencepost/httpapi/wire"
+	"fencepost/cmd/fencepost/internal/logwriter"
 )
 
 const (
@@ -73,27 +73,25 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 	}()
 	var ended os.Signal
 	began, told := time.Now(), TellWaiting(bounded, k.Stderr, c, k.Name, k.Wait)
-	for {
+	for waiting := true; waiting; {
 		select {
 		case s := <-k.signals:
-			switch s {
-			case syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT:
+			if s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGHUP || s == syscall.SIGQUIT {
 				ended = s
 				cancel()
 			}
-			continue
 		case <-done:
+			waiting = false
 		}
-		break
 	}
 	if ended == nil && ctx.Err() == nil {
 		if told() && err == nil {
 			say(k.Stderr, "got lease %s with token %d after %s", k.Name, l.Token(), time.Since(began).Round(time.Second))
 		}
 		if errors.Is(err, client.ErrHeld) {
-			return nil, exit.With(k.ConflictCode, NotAcquired(err))
+			return nil, exit.With(k.ConflictCode, NotStarted("not acquired", err))
 		}
-		return l, NotAcquired(err)
+		return l, NotStarted("not acquired", err)
 	}
 	told()
 	if l != nil {
@@ -105,19 +103,16 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 	return nil, exit.With(ExitNotAcquired, fmt.Errorf("lease %s not acquired: %s while waiting for it", k.Name, ended))
 }
 
-// NotAcquired gives the error of an acquire the exit code of a run.
-func NotAcquired(err error) error {
-	var refused *client.Error
+// NotStarted gives an error that keeps the command from starting its exit code, and a prefix.
+func NotStarted(prefix string, err error) error {
 	switch {
-	case err == nil:
-		return nil
-	case errors.As(err, &refused) && refused.Code == wire.CodeInvalidRequest:
+	case err == nil, exit.Code(err) == exit.Usage:
 		return exit.UsageError(err)
 	case errors.Is(err, client.ErrUnknown):
 		// Not wrapped: nobody needs to find out, the client gives back what it got.
-		return exit.With(ExitNotAcquired, fmt.Errorf("not acquired: %v", err))
+		return exit.With(ExitNotAcquired, fmt.Errorf("%s: %v", prefix, err))
 	}
-	return exit.With(ExitNotAcquired, fmt.Errorf("not acquired: %w", err))
+	return exit.With(ExitNotAcquired, fmt.Errorf("%s: %w", prefix, err))
 }
 
 // hold runs the command under the lease, and releases it when nothing of the
@@ -132,7 +127,8 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 		k.release(l, releaseBound)
 		return cannotRun(err)
 	}
-	h := &holding{lease: l, group: g, signals: k.signals, killAfter: k.KillAfter, ask: min(k.KillAfter, k.TTL/LossParts), stderr: k.Stderr}
+	h := &holding{lease: l, group: g, signals: k.signals, killAfter: k.KillAfter, ask: min(k.KillAfter, k.TTL/LossParts)}
+	h.messages = logwriter.New(backgroundWriter{k.Stderr}, false)
 	status, lost := h.run()
 	left := h.finish(status.Exited() && lost == nil)
 	g.terminal.takeBack(status)

@@ -65,13 +65,6 @@ func isPipe(f *os.File) bool {
 	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
 }
 
-// serve names the command's group.
-func (t *terminal) serve(job int) {
-	if t != nil {
-		t.job = job
-	}
-}
-
 // stopped handles the signal with which job control has stopped a group. t must not be nil.
 func (t *terminal) stopped(group int, s syscall.Signal) {
 	if s == syscall.SIGTSTP {

@@ -118,10 +118,10 @@ func serveNode(ctx context.Context, listen string, cfg cluster.Config, opts http
 		}
 		return err
 	}
-	server, handler := serverOf(node, cfg, opts, raftMetrics)
+	server, handler, accepting := serverOf(l, node, cfg, opts, raftMetrics)
 	defer handler.Close()
 	served := make(chan error, 1)
-	go func() { served <- serve(l, server, cfg) }()
+	go func() { served <- server.Serve(accepting) }()
 	log.Info("serving", "http", cfg.HTTPAddr, "raft", cfg.RaftAddr, "data", cfg.DataDir, "version", cfg.Version)
 	select {
 	case err = <-served:
@@ -140,24 +140,18 @@ func serveNode(ctx context.Context, listen string, cfg cluster.Config, opts http
 }
 
 // serverOf is the API of a node, and what serves it.
-func serverOf(node *cluster.Node, cfg cluster.Config, opts httpapi.Options, raftMetrics prometheus.Gatherer) (*http.Server, *httpapi.Handler) {
+func serverOf(l net.Listener, node *cluster.Node, cfg cluster.Config, opts httpapi.Options, raftMetrics prometheus.Gatherer) (*http.Server, *httpapi.Handler, net.Listener) {
 	opts.Logger, opts.Version, opts.TLS, opts.Address = cfg.Logger.Named("http"), cfg.Version, cfg.HTTPTLS, cfg.HTTPAddr
 	opts.Peers = node
 	opts.Gatherer = prometheus.Gatherers{node.Metrics(), raftMetrics}
 	handler := httpapi.New(node, opts)
 	server := httpapi.NewServer(handler)
+	l = httpapi.Yielding(l)
 	if cfg.HTTPTLS != nil {
+		l = tls.NewListener(l, cfg.HTTPTLS.ServerConfig())
 		server.ErrorLog = cfg.HTTPTLS.ErrorLog(server.ErrorLog)
 		count := server.ConnState
 		server.ConnState = func(c net.Conn, s http.ConnState) { count(c, s); cfg.HTTPTLS.Idle(c, s) }
 	}
-	return server, handler
-}
-
-func serve(l net.Listener, server *http.Server, cfg cluster.Config) error {
-	l = httpapi.Yielding(l)
-	if cfg.HTTPTLS != nil {
-		l = tls.NewListener(l, cfg.HTTPTLS.ServerConfig())
-	}
-	return server.Serve(l)
+	return server, handler, l
 }

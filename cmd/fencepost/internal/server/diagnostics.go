@@ -1,0 +1,53 @@
+package server
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	_ "net/http/pprof" // into http.DefaultServeMux, which serves nothing else
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	metrics "github.com/hashicorp/go-metrics/compat"
+	sink "github.com/hashicorp/go-metrics/compat/prometheus"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"fencepost/cmd/fencepost/internal/exit"
+)
+
+// processMetrics are what is measured once for a process: Go's and the kernel's view of it,
+// under their usual names, and what Raft measures, which goes to a global sink. That must go
+// through the compat packages: only those reach the libraries whichever build tags are set.
+func processMetrics(log hclog.Logger) prometheus.Gatherer {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	s, err := sink.NewPrometheusSinkFrom(sink.PrometheusOpts{Registerer: registry})
+	if err == nil {
+		c := metrics.DefaultConfig("fencepost")
+		c.EnableHostname, c.EnableRuntimeMetrics = false, false
+		// A sample for every single entry, on every node, costs more than it tells.
+		c.BlockedPrefixes = []string{"fencepost.raft.fsm.apply"}
+		_, err = metrics.NewGlobal(c, s)
+	}
+	if err != nil {
+		log.Warn("Raft's own metrics are not served", "error", err)
+	}
+	return registry
+}
+
+// serveProfiles lets 'go tool pprof' look into the process, from this machine only: profiles show
+// what others do.
+func serveProfiles(address string) (stop func(), err error) {
+	if !isLoopback(address) {
+		return nil, exit.UsageError(fmt.Errorf("--pprof-addr %s can be reached from other machines: use 127.0.0.1", address))
+	}
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("listen for profiles: %w", err)
+	}
+	s := &http.Server{ReadHeaderTimeout: 10 * time.Second}
+	served := make(chan error, 1)
+	go func() { served <- s.Serve(l) }()
+	return func() { s.Close(); <-served }, nil
+}

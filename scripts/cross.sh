@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Compiles and vets the product for the systems that no test runs on. It runs nothing.
+#
+#   cross.sh [OS/ARCH...]   by default darwin/arm64 and windows/amd64
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+go=${GO:-go}
+product=(./client/... ./cluster/... ./cmd/... ./fsm/... ./guard/... ./httpapi/...)
+(($#)) || set -- darwin/arm64 windows/amd64
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+# The tests need Linux, and vet has no flag that leaves them out. An overlay hides them.
+hidden=$(find "${product[@]%/...}" -name '*_test.go' | sed 's/.*/"&": ""/' | paste -sd, -)
+echo "{\"Replace\": {$hidden}}" >"$work/overlay.json"
+
+for platform; do
+  target=(env CGO_ENABLED=0 "GOOS=${platform%/*}" "GOARCH=${platform#*/}" "$go")
+  "${target[@]}" build -ldflags=-w -o "$work/fencepost" ./cmd/fencepost
+  "${target[@]}" vet -overlay "$work/overlay.json" "${product[@]}"
+  echo "ok  $platform"
+done
