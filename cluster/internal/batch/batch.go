@@ -20,19 +20,8 @@ import (
 // wanted the processor at once, Raft's heartbeats would wait behind them.
 const wokenAtOnce = 32
 
-const (
-	// patienceLimit is the longest that an entry waits for more requests to join it.
-	patienceLimit = 10 * time.Millisecond
-	// minCrowd is the least number of clients for which a wait is extended: see timedOut.
-	minCrowd = 16
-)
-
 // A Batcher collects commands of one kind while an entry of theirs is in flight, and puts them
-// into the next one together. An idle cluster commits a lone command at once.
-//
-// Most clients send their next request when they have an answer. So an entry waits for a moment
-// until as many requests have come as the last entry answered. Otherwise half of the clients would
-// always wait while the entry of the other half is in flight.
+// into the next one together. Nothing else delays a command: with no entry in flight, it is proposed at once.
 type Batcher struct {
 	class    gate.Class // of the entries
 	gate     *gate.Gate
@@ -42,14 +31,10 @@ type Batcher struct {
 	join func(waiting []*Proposal) (*fsmpb.Command, int)
 	wake chan struct{} // buffer of one: it may be time for the next entry
 
-	mu        sync.Mutex    // guards what follows
-	waiting   []*Proposal   // by rank
-	inFlight  int           // entries
-	more      bool          // the last entry had no room for all that waited, so the next one may begin at once
-	answered  int           // proposals since nothing was in flight, less those that came since: their clients may come back
-	enough    int           // the next entry begins when so many wait,
-	patience  *time.Timer   // or when this timer fires
-	extension time.Duration // extra time that this wait may get when the timer fires
+	mu       sync.Mutex  // guards what follows
+	waiting  []*Proposal // by rank
+	inFlight int         // entries
+	more     bool        // the last entry had no room for all that waited, so the next one may begin at once
 }
 
 // A Proposal is a command that can share its entry.
@@ -75,9 +60,7 @@ type HandOver func(c *fsmpb.Command, ended func(Verdict))
 
 // New makes a Batcher, which does its work while Run runs. join is JoinWrites or JoinRenewals.
 func New(of gate.Class, join func([]*Proposal) (*fsmpb.Command, int), g *gate.Gate, handOver HandOver, bytes *atomic.Int64) *Batcher {
-	s := &Batcher{class: of, join: join, gate: g, handOver: handOver, bytes: bytes, wake: make(chan struct{}, 1)}
-	s.patience = time.AfterFunc(0, s.timedOut)
-	return s
+	return &Batcher{class: of, join: join, gate: g, handOver: handOver, bytes: bytes, wake: make(chan struct{}, 1)}
 }
 
 // Propose has a command wait for its entry. Its verdict comes through Done, unless it is withdrawn.
@@ -100,11 +83,7 @@ func (s *Batcher) add(p *Proposal) (now bool) {
 		return 1
 	})
 	s.waiting = slices.Insert(s.waiting, at, p)
-	if s.inFlight > 0 {
-		s.answered = max(0, s.answered-1) // it is probably one of those
-		return false
-	}
-	return len(s.waiting) >= s.enough
+	return s.inFlight == 0
 }
 
 // take removes what the next entry carries, and makes its command; nothing if no entry may begin. more: something is left.
@@ -115,7 +94,6 @@ func (s *Batcher) take() (taken []*Proposal, c *fsmpb.Command, more bool) {
 		s.more = false
 		return nil, nil, false
 	}
-	s.patience.Stop()
 	s.inFlight++
 	c, n := s.join(s.waiting)
 	taken = s.waiting[:n:n]
@@ -128,40 +106,15 @@ func (s *Batcher) take() (taken []*Proposal, c *fsmpb.Command, more bool) {
 }
 
 // mayBegin says the same as due. The caller has the lock.
-func (s *Batcher) mayBegin() bool { return s.more || s.inFlight == 0 && len(s.waiting) >= s.enough }
+func (s *Batcher) mayBegin() bool { return s.more || s.inFlight == 0 }
 
-// ended says that an entry with so many proposals is over, and how long it took.
-func (s *Batcher) ended(count int, took time.Duration) {
+// ended says that an entry is over.
+func (s *Batcher) ended() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.answered += count
-	if s.inFlight--; s.inFlight == 0 {
-		wait := min(2*took, patienceLimit)
-		s.patience.Reset(wait)
-		s.extension = 0
-		if s.enough >= minCrowd { // still the value of the last wait, or 0 if that timed out
-			s.extension = min(wait, patienceLimit-wait)
-		}
-		s.enough, s.answered = min(len(s.waiting)+s.answered, maxSharedOps), 0
-		if len(s.waiting) >= s.enough {
-			await.Signal(s.wake)
-		}
+	if s.inFlight--; s.inFlight == 0 && len(s.waiting) > 0 {
+		await.Signal(s.wake)
 	}
-}
-
-// timedOut ends the wait for more requests. But if a crowd came in time for the last entry and most of it is
-// missing now, the wait is extended once. Answering a crowd can take longer than a commit, and
-// the entry would begin just as the first requests arrive. A few stragglers get no extension.
-func (s *Batcher) timedOut() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.extension > 0 && len(s.waiting) < s.enough/2 {
-		s.patience.Reset(s.extension)
-		s.extension = 0
-		return
-	}
-	s.enough = 0
-	await.Signal(s.wake)
 }
 
 // due says whether it is time for the next entry.
@@ -220,14 +173,13 @@ func (s *Batcher) proposeNext(err error) (more bool) {
 		}
 		return false
 	case err != nil:
-		s.ended(len(taken), 0)
+		s.ended()
 		s.answer(taken, Verdict{Err: err})
 		return more
 	}
-	began := time.Now()
 	hand := func() {
 		s.handOver(c, func(v Verdict) {
-			s.ended(len(taken), time.Since(began))
+			s.ended()
 			s.answer(taken, v)
 		})
 	}
