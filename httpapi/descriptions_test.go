@@ -200,6 +200,12 @@ func descriptions() []described {
 			problems: []wire.Code{wire.CodeCompacted},
 		},
 		{
+			operation: route(http.MethodGet, wire.StreamPath),
+			id:        "stream", tag: "Stream", summary: "Open a stream of operations",
+			description: "With Connection: Upgrade and Upgrade: fencepost/1, the leader answers 101. Then the client sends StreamRequest documents, and gets StreamAnswer documents in any order, one in each line. " +
+				"Every operation is also a plain request.",
+		},
+		{
 			operation: route(http.MethodGet, "/v1/cluster"),
 			id:        "cluster", tag: "Cluster", summary: "Status of the cluster",
 			description: "As the leader sees it; without a leader, or with consistency=stale, as the node asked does. " +

@@ -34,6 +34,7 @@
 //	terraform   Terraform's protocol, on top of service
 //	admission   who runs when, and how many bytes each may take
 //	forward     passing a request to the leader
+//	multiplex   many operations on one connection, for stream.go
 //	document    reading and writing JSON
 //	problem     refusals as errors
 //	connection  how many connections are kept

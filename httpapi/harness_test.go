@@ -45,6 +45,8 @@ type memory struct {
 	ready      error
 	live       error
 
+	permissionsFile string
+
 	nowMS atomic.Uint64
 	state *fsm.State // for a look when no request is under way
 

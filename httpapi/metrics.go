@@ -16,6 +16,7 @@ type metrics struct {
 	registry *prometheus.Registry
 	seconds  *prometheus.HistogramVec
 	unknown  prometheus.Counter
+	streamed prometheus.Counter
 }
 
 func newMetrics(version string) *metrics {
@@ -28,12 +29,15 @@ func newMetrics(version string) *metrics {
 		unknown: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "fencepost_outcomes_unknown_total", Help: "Mutations that this node had to answer with 504.",
 		}),
+		streamed: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "fencepost_stream_operations_total", Help: "Operations that came on streams. fencepost_http_request_seconds counts them like plain requests.",
+		}),
 	}
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "fencepost_build_info", Help: "Always 1; the version is the label.", ConstLabels: prometheus.Labels{"version": version},
 	})
 	build.Set(1)
-	m.registry.MustRegister(m.seconds, m.unknown, build)
+	m.registry.MustRegister(m.seconds, m.unknown, m.streamed, build)
 	return m
 }
 

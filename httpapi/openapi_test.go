@@ -102,6 +102,7 @@ var headers = []struct{ name, statuses, schema, description string }{
 	{"Fencepost-Cluster", "", anyText, "Id of the cluster, if known."},
 	{"Fencepost-Lag-Ms", "200", anyNumber, "Of a stale read: time since the node last heard from the leader."},
 	{"X-Request-Id", "", anyText, "The client's, if it had up to 64 safe characters, else made."},
+	{"Fencepost-Clock-Ms", "101", anyNumber, "The cluster clock."},
 	{"Location", "307", anyText, "The same path and query at the leader."},
 	{"Retry-After", "429 503", anyNumber, "In seconds."},
 	{"Idempotency-Key", "504", anyText, "Key to repeat the request with: the client's, or one that the server made, which can be used for at least 30 s more. Absent for renewals and joins, which may be repeated freely."},
@@ -180,6 +181,8 @@ func (d *description) document() []byte {
 	}
 	d.schema(reflect.TypeFor[wire.Event]())
 	d.schema(reflect.TypeFor[wire.Compacted]())
+	d.schema(reflect.TypeFor[wire.StreamRequest]())
+	d.schema(reflect.TypeFor[wire.StreamAnswer]())
 	all, answered := object{}, object{}
 	for _, p := range parameters {
 		all[p.name] = object{"name": p.name, "in": p.in, "required": p.in == "path", "description": p.description, "schema": json.RawMessage(p.schema)}
@@ -220,7 +223,7 @@ func (d *description) operation(o described) object {
 	if o.request != nil {
 		made["requestBody"] = object{"required": o.id != "transfer", "content": d.content(o.request)}
 	}
-	if o.answer == nil {
+	if o.answer == nil && o.id != "stream" {
 		made["responses"] = object{"307": object{"description": "To /ui/.", "headers": headersOf("307")}}
 		return made
 	}
@@ -232,6 +235,10 @@ func (d *description) operation(o described) object {
 	codes := append([]wire.Code{wire.CodeInvalidRequest, wire.CodeUnauthenticated, wire.CodeForbidden, wire.CodeInternal, wire.CodeNoLeader, wire.CodeShuttingDown, wire.CodeOverloaded, wire.CodeNotReady, wire.CodeTooManyRequests}, o.problems...)
 	if o.method != http.MethodGet {
 		codes = append(codes, wire.CodeTooLarge, wire.CodeOutcomeUnknown)
+	}
+	if o.id == "stream" {
+		delete(responses, "200")
+		responses["101"] = object{"description": "The stream is open.", "headers": headersOf("101")}
 	}
 	if o.id == "getKey" {
 		responses["304"] = object{"description": "The key has a version that If-None-Match lists.", "headers": headersOf("304")}
@@ -281,6 +288,9 @@ func headersOf(status string) object {
 
 // content is that of an example, or of a media type.
 func (d *description) content(example any) object {
+	if example == nil {
+		return nil
+	}
 	if media, ok := example.(string); ok {
 		return object{media: object{}}
 	}

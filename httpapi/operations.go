@@ -5,6 +5,7 @@ import (
 
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/admission"
+	"fencepost/httpapi/wire"
 )
 
 // operation is a call of the API: where it is, and what answers it. descriptions_test.go has what
@@ -17,6 +18,7 @@ type operation struct {
 	class  admission.Class
 	body   func(*exchange) error // receives it; nil only for a GET
 	run    func(*exchange) error
+	stream string // its name on a stream; "": it is not offered there
 
 	moves, streamed bool // see forward.Request
 }
@@ -31,37 +33,39 @@ const (
 
 // handlers decode a request, call an operation, and encode its result.
 type handlers struct {
-	leases  leases
-	keys    keys
-	states  states
-	members members
-	watches watches
-	backups backups
-	health  health
-	pages   pages
+	leases     leases
+	keys       keys
+	states     states
+	members    members
+	watches    watches
+	backups    backups
+	health     health
+	pages      pages
+	openStream func(*exchange) error
 }
 
 // operations is every call of the API.
 func operations(h handlers) []operation {
 	return []operation{
-		{method: http.MethodPost, path: "/v1/leases/{name}/acquire", need: may(access.Acquire), class: admission.Common, body: jsonBody, run: h.leases.acquire},
+		{method: http.MethodPost, path: "/v1/leases/{name}/acquire", need: may(access.Acquire), class: admission.Common, body: jsonBody, run: h.leases.acquire, stream: wire.StreamOpAcquire},
 		{method: http.MethodPost, path: "/v1/leases/{name}/renew", need: may(access.Acquire), class: admission.Renewal, body: jsonBody, run: h.leases.renew},
-		{method: http.MethodPost, path: "/v1/leases/{name}/release", need: releasing, class: admission.Ending, body: jsonBody, run: h.leases.release},
+		{method: http.MethodPost, path: "/v1/leases/{name}/release", need: releasing, class: admission.Ending, body: jsonBody, run: h.leases.release, stream: wire.StreamOpRelease},
 		{method: http.MethodPost, path: "/v1/leases/{name}/cancel", need: releasing, class: admission.Ending, body: jsonBody, run: h.leases.cancel},
-		{method: http.MethodGet, path: "/v1/leases/{name}", query: readQuery, need: may(access.Read), class: admission.Common, run: h.leases.get},
+		{method: http.MethodGet, path: "/v1/leases/{name}", query: readQuery, need: may(access.Read), class: admission.Common, run: h.leases.get, stream: wire.StreamOpGetLease},
 		{method: http.MethodGet, path: "/v1/leases", query: listQuery, need: may(access.Read), class: admission.Heavy, run: h.leases.list},
 		{method: http.MethodPost, path: "/v1/renew", need: each, class: admission.Batch, body: batchBody, run: h.leases.renewMany},
-		{method: http.MethodGet, path: "/v1/kv/{key}", query: readQuery, need: may(access.Read), class: admission.Keys, run: h.keys.get},
-		{method: http.MethodPut, path: "/v1/kv/{key}", need: may(access.Write), class: admission.Keys, body: valueBody, run: h.keys.put},
-		{method: http.MethodDelete, path: "/v1/kv/{key}", need: may(access.Write), class: admission.Keys, body: fenceOnly, run: h.keys.remove},
-		{method: http.MethodPost, path: "/v1/kv/{key}/fence", need: may(access.Write), class: admission.Keys, body: fenceOnly, run: h.keys.raise},
+		{method: http.MethodGet, path: "/v1/kv/{key}", query: readQuery, need: may(access.Read), class: admission.Keys, run: h.keys.get, stream: wire.StreamOpGet},
+		{method: http.MethodPut, path: "/v1/kv/{key}", need: may(access.Write), class: admission.Keys, body: valueBody, run: h.keys.put, stream: wire.StreamOpPut},
+		{method: http.MethodDelete, path: "/v1/kv/{key}", need: may(access.Write), class: admission.Keys, body: fenceOnly, run: h.keys.remove, stream: wire.StreamOpDelete},
+		{method: http.MethodPost, path: "/v1/kv/{key}/fence", need: may(access.Write), class: admission.Keys, body: fenceOnly, run: h.keys.raise, stream: wire.StreamOpFence},
 		{method: http.MethodGet, path: "/v1/kv", query: listQuery + "values ", need: may(access.Read), class: admission.Heavy, run: h.keys.list},
-		{method: http.MethodPost, path: "/v1/txn", need: each, class: admission.Keys, body: batchBody, run: h.keys.txn},
+		{method: http.MethodPost, path: "/v1/txn", need: each, class: admission.Keys, body: batchBody, run: h.keys.txn, stream: wire.StreamOpTxn},
 		{method: http.MethodGet, path: terraformPath + "{name}", query: terraformQuery + "back ", need: may(access.Read), class: admission.Common, run: h.states.get},
 		{method: http.MethodPost, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Write), class: admission.Common, body: stateBody, run: h.states.put},
 		{method: methodLock, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Acquire), class: admission.Common, body: lockBody, run: h.states.lock},
 		{method: methodUnlock, path: terraformPath + "{name}", query: terraformQuery, need: releasing, class: admission.Common, body: lockBody, run: h.states.unlock},
 		{method: http.MethodGet, path: "/v1/watch", query: " prefix kind from renewals follow ", need: may(access.Watch), class: admission.Common, run: h.watches.watch},
+		{method: http.MethodGet, path: wire.StreamPath, need: each, class: admission.Common, run: h.openStream},
 		{method: http.MethodGet, path: "/v1/cluster", query: readQuery, need: known, class: admission.Common, run: h.members.status},
 		{method: http.MethodPost, path: "/v1/cluster/members", need: nodes, class: admission.Unqueued, body: jsonBody, run: h.members.join},
 		{method: http.MethodDelete, path: "/v1/cluster/members/{name}", query: " force ", need: admin, class: admission.Unqueued, body: noBody, moves: true, run: h.members.remove},

@@ -52,6 +52,7 @@ func newGuardedHandler(t testing.TB, log hclog.Logger) (*memory, *Handler) {
 		t.Fatal(err)
 	}
 	node := newMemory("n1")
+	node.permissionsFile = path
 	node.onRemove = func(string, bool) error { return cluster.ErrUnknownMember }
 	node.onTransfer = func(string) (string, error) { return "n1", nil }
 	h := New(node, Options{Version: "test", Access: source, Logger: log})
@@ -86,6 +87,7 @@ func TestEveryRouteHasItsPermission(t *testing.T) {
 		{"GET /metrics", "", " reader worker watcher ops all a node "},
 		{"GET /v1/whoami", "", " reader worker watcher ops all a node "},
 		{"GET /v1/cluster", "", " reader worker watcher ops all a node "},
+		{"GET /v1/stream", "", " reader worker watcher ops all a node "},
 		{"GET /v1/leases/jobs/a", "", " reader worker all a node "},
 		{"GET /v1/leases/else", "", " all a node "},
 		{"GET /v1/leases?prefix=jobs/", "", " reader worker all a node "},
@@ -123,7 +125,7 @@ func TestEveryRouteHasItsPermission(t *testing.T) {
 		{"HEAD /v1/snapshot", "", " ops all a node "},
 		{"POST /v1/snapshot/restore", "x", " ops all a node "},
 	}
-	covered := map[string]bool{}
+	covered, streamed := map[string]bool{}, map[string]bool{}
 	for _, row := range rows {
 		method, target, _ := strings.Cut(row.call, " ")
 		path, _, _ := strings.Cut(target, "?")
@@ -140,13 +142,22 @@ func TestEveryRouteHasItsPermission(t *testing.T) {
 			default:
 				headers = append(headers, "Authorization", bearer(who))
 			}
-			got := a.do(method, target, row.body, headers...)
-			want := strings.Contains(row.may, " "+who+" ")
-			refused := got.status == http.StatusUnauthorized || got.status == http.StatusForbidden
-			if refused == want || refused && (got.status == http.StatusUnauthorized) != (who == nobody) {
-				t.Errorf("%s by %s: got %d %s; allowed: %t", row.call, who, got.status, got.raw, want)
+			ways := map[string]int{"plain": a.do(method, target, row.body, headers...).status}
+			if line, ok := a.asLine(method, target, row.body, headers...); ok && who != node {
+				streamed[line.Op] = true
+				ways["on a stream"] = a.statusOnStream(line, headers...)
+			}
+			for way, status := range ways {
+				want := strings.Contains(row.may, " "+who+" ")
+				refused := status == http.StatusUnauthorized || status == http.StatusForbidden
+				if refused == want || refused && (status == http.StatusUnauthorized) != (who == nobody) {
+					t.Errorf("%s by %s, %s: got %d; allowed: %t", row.call, who, way, status, want)
+				}
 			}
 		}
+	}
+	if len(streamed) != len(a.handler.router.streamed) {
+		t.Errorf("of the operations of a stream, only these have a row: %v", streamed)
 	}
 	for path, item := range a.spec.doc.Paths.Map() {
 		for method := range item.Operations() {

@@ -112,6 +112,9 @@ func (p apiPage) constantTable(column, prefix string) {
 func (p apiPage) call(o described) {
 	p.Text("### `" + o.method + " " + o.path + "`")
 	p.Text(strings.TrimSpace(strings.Replace(o.summary+". ", "?.", "?", 1) + o.description))
+	if o.id == "stream" {
+		p.Text("See [Streams](stream.md), " + p.link(wire.StreamRequest{}) + " and " + p.link(wire.StreamAnswer{}) + ".")
+	}
 	p.Code("console", exampleOf(o).transcript())
 	var facts, names, codes []string
 	for _, use := range p.parametersOf(o) {

@@ -47,6 +47,8 @@ func exampleOf(o described) callExample {
 	case "watch":
 		e.target += "?prefix=jobs/&from=41&follow=false"
 		e.curlFlags = " -N"
+	case "stream":
+		e.headers = []string{"Connection", "Upgrade", "Upgrade", wire.StreamProtocol}
 	case "backup":
 		e.curlFlags = " -fo " + exampleFile[1:]
 	case "restore":
@@ -89,6 +91,9 @@ func TestReferenceExamplesSucceed(t *testing.T) {
 	spec := loadSpec(t)
 	setup := []string{"acquire", "putKey", "lockState", "putState"}
 	for _, o := range descriptions() {
+		if o.id == "stream" {
+			continue // it needs a connection: see stream_test.go
+		}
 		t.Run(o.id, func(t *testing.T) {
 			a := newAPIOf(t, spec)
 			a.node.onRemove = func(string, bool) error { return nil }

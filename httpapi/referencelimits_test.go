@@ -12,6 +12,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/httpapi/internal/admission"
+	"fencepost/httpapi/internal/multiplex"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/internal/terraform"
 	"fencepost/httpapi/wire"
@@ -100,6 +101,9 @@ func listNodeLimits(p *testdocs.Page, c cluster.Config) {
 	p.Row("idle connection", showTime(idleBound))
 	p.Row("a watcher that reads nothing", showTime(watchWriteBound))
 	p.Row("in-flight bytes of large requests, and of large responses", showBytes(admission.TransferBytes)+" each")
+	p.Row("a [stream](stream.md)'s request line, and result of a read", showBytes(wire.MaxStreamLine)+", "+showBytes(wire.MaxStreamRead))
+	p.Row("operations in flight on a stream, and on all", showCount(multiplex.ConnUnits)+", "+showCount(multiplex.NodeUnits)+"; each "+showBytes(multiplex.UnitBytes)+" of a line counts as one more")
+	p.Row("a stream that reads nothing, or sends nothing", showTime(multiplex.WriteBound)+", "+showTime(multiplex.IdleBound))
 	p.Row("in-flight bytes in Raft", showBytes(c.MaxInFlightBytes))
 	p.Row("concurrent uploads of backups", showCount(admission.Uploads))
 }

@@ -25,6 +25,7 @@ type route struct {
 // and redirect: names must stay as they came.
 type router struct {
 	mux      *mux.Router
+	streamed map[string]*route // by the name on a stream
 	unrouted *route
 }
 
@@ -40,7 +41,7 @@ func (p *place) ServeHTTP(http.ResponseWriter, *http.Request) {}
 
 // newRouter registers every path. It panics if an operation lacks a part, so that no node starts with it.
 func newRouter(m *metrics, all []operation) *router {
-	r, places := mux.NewRouter(), map[string]*place{}
+	r, places, streamed := mux.NewRouter(), map[string]*place{}, map[string]*route{}
 	for _, o := range all {
 		if o.need == nil || o.class == 0 || o.run == nil || o.body == nil && o.method != http.MethodGet {
 			panic(o.method + " " + o.path + " needs a permission, an admission class, a handler and, unless it is a GET, a kind of body")
@@ -55,8 +56,11 @@ func newRouter(m *metrics, all []operation) *router {
 			}).Handler(places[path])
 		}
 		places[path].routes[o.method+verb] = &route{operation: o, seconds: m.seconds}
+		if o.stream != "" {
+			streamed[o.stream] = places[path].routes[o.method+verb]
+		}
 	}
-	return &router{r, &route{operation: operation{path: "none"}, seconds: m.seconds}}
+	return &router{r, streamed, &route{operation: operation{path: "none"}, seconds: m.seconds}}
 }
 
 // allowed is the Allow header of a place.

@@ -62,6 +62,8 @@ type Renewed struct {
 type CancelRequest struct {
 	// The place in the queue to give up, in place of the acquire's Idempotency-Key.
 	Ticket uint64 `json:"ticket,omitzero" jsonschema:"minimum=1"`
+	// With the key: nothing is cancelled if the acquire has been received more often than this. So a retry keeps its lease.
+	Attempt uint64 `json:"attempt,omitzero" jsonschema:"minimum=1"`
 }
 
 // Cancelled is the answer to a cancel.

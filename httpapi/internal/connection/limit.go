@@ -26,16 +26,17 @@ const (
 type Pool struct {
 	limit int
 
-	mu      sync.Mutex // guards what follows
-	open    int
-	of      map[string]int             // how many each host has open
-	waiting *list.List                 // of net.Conn without a request that is being served, oldest first
-	at      map[net.Conn]*list.Element // of all that are open; nil: a request is being served
+	mu       sync.Mutex // guards what follows
+	open     int
+	of       map[string]int             // how many each host has open
+	waiting  *list.List                 // of net.Conn without a request that is being served, oldest first
+	at       map[net.Conn]*list.Element // of all that are open; nil: a request is being served
+	hijacked map[net.Conn]bool          // net/http does not tell when these close
 }
 
 // NewPool allows so many connections.
 func NewPool(limit int) *Pool {
-	return &Pool{limit: limit, of: map[string]int{}, waiting: list.New(), at: make(map[net.Conn]*list.Element)}
+	return &Pool{limit: limit, of: map[string]int{}, hijacked: map[net.Conn]bool{}, waiting: list.New(), at: make(map[net.Conn]*list.Element)}
 }
 
 // SystemLimit is what the system allows.
@@ -62,18 +63,27 @@ func (c *Pool) Changed(conn net.Conn, state http.ConnState) {
 		if c.open++; c.open > c.limit {
 			dispensable = c.dispensable()
 		}
-	case http.StateClosed, http.StateHijacked:
-		c.open--
-		if c.of[host]--; c.of[host] == 0 {
-			delete(c.of, host)
-		}
-		c.busy(conn)
-		delete(c.at, conn)
+	case http.StateHijacked:
+		c.hijacked[conn] = true // it counts until its request has been served
+	case http.StateClosed:
+		c.forget(conn)
 	}
 	c.mu.Unlock()
 	if dispensable != nil {
 		dispensable.Close() // its own goroutine tells of that
 	}
+}
+
+// forget takes a connection off the books. The caller has the lock.
+func (c *Pool) forget(conn net.Conn) {
+	host := certs.HostOf(conn.RemoteAddr().String())
+	c.open--
+	if c.of[host]--; c.of[host] == 0 {
+		delete(c.of, host)
+	}
+	c.busy(conn)
+	delete(c.at, conn)
+	delete(c.hijacked, conn)
 }
 
 // dispensable is the oldest connection without a request, of the host that has most of all. The
@@ -108,7 +118,9 @@ func (c *Pool) Serving(conn net.Conn) (done func()) {
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if e, open := c.at[conn]; open && e == nil {
+		if c.hijacked[conn] {
+			c.forget(conn)
+		} else if e, open := c.at[conn]; open && e == nil {
 			c.at[conn] = c.waiting.PushBack(conn)
 		}
 	}

@@ -22,7 +22,8 @@ type renewal struct {
 
 type Cancel struct {
 	wire.CancelRequest
-	Ticket *uint64 `json:"ticket"`
+	Ticket  *uint64 `json:"ticket"`
+	Attempt *uint64 `json:"attempt"`
 }
 
 type Transfer struct {

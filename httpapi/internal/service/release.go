@@ -70,6 +70,8 @@ func (s *Service) Cancel(ctx context.Context, c *Caller, q Cancel) (r Result[*wi
 		return r, err
 	}
 	switch {
+	case q.Cancel.Attempt != nil && (q.Ticket != nil || *q.Cancel.Attempt == 0):
+		return r, problem.Invalid("attempt", "must be 1 or more, and goes with the Idempotency-Key, not with a ticket")
 	case q.Ticket != nil:
 		return s.cancelTicket(ctx, c, q)
 	case q.Key.text == "":
@@ -77,7 +79,7 @@ func (s *Service) Cancel(ctx context.Context, c *Caller, q Cancel) (r Result[*wi
 	case !q.AtLeader:
 		return r, &NotLeaderError{}
 	}
-	reply, err := s.node.Cancel(ctx, q.Received, &fsmpb.Cancel{Name: q.Name, Principal: c.Principal, Request: acquireDigest(q.Name).Request(q.Key)})
+	reply, err := s.node.Cancel(ctx, q.Received, &fsmpb.Cancel{Name: q.Name, Principal: c.Principal, Attempt: orZero(q.Cancel.Attempt), Request: acquireDigest(q.Name).Request(q.Key)})
 	r.Index, r.Value = reply.Index, &wire.Cancelled{Cancelled: reply.Outcome.GetCancelled()}
 	return r, asked{c, q.Name, q.Key}.verdict(reply, err)
 }

@@ -1,0 +1,169 @@
+package multiplex
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"runtime"
+	"sync"
+	"time"
+)
+
+// keptBytes is the largest buffer for answers that a connection keeps.
+const keptBytes = 64 << 10
+
+// conn is one connection. Its goroutine reads. The worker that has an answer writes, unless
+// another one is writing: that one takes the answer along.
+type conn struct {
+	server *Server
+	socket net.Conn
+	ctx    context.Context // of its operations
+	cancel context.CancelCauseFunc
+
+	mu       sync.Mutex // guards what follows
+	freed    sync.Cond  // units has fallen
+	units    int64      // in flight
+	running  int        // operations without an answer
+	out      []byte     // answers that wait for the socket,
+	outUnits int64      // and their part of units
+	writing  bool
+
+	// Of whoever is writing:
+	spare      []byte
+	writeUntil time.Time
+}
+
+func newConn(s *Server, socket net.Conn) *conn {
+	c := &conn{server: s, socket: socket}
+	c.freed.L = &c.mu
+	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+	return c
+}
+
+func (c *conn) serve(lines *bufio.Reader, p Protocol) error {
+	defer c.cancel(nil)
+	defer context.AfterFunc(c.server.life, func() {
+		c.cancel(ErrClosed)
+		_ = c.socket.SetReadDeadline(time.Now())
+		time.AfterFunc(lingerBound, func() { c.socket.Close() }) // also ends a write that is stuck
+	})()
+	why, gone := c.read(lines, p)
+	if gone {
+		c.cancel(why)
+	}
+	c.mu.Lock()
+	for c.units > 0 {
+		c.freed.Wait()
+	}
+	c.mu.Unlock()
+	if cause := context.Cause(c.ctx); gone || errors.Is(cause, ErrNotReading) {
+		return cause
+	}
+	// A close with unread input resets the connection, and the peer might lose what it has not read yet.
+	c.write(p.Farewell(why))
+	if half, ok := c.socket.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+		_ = c.socket.SetReadDeadline(time.Now().Add(lingerBound))
+		_, _ = io.Copy(io.Discard, c.socket)
+	}
+	return why
+}
+
+// read starts an operation for each line, and returns why it has stopped. gone: nobody can be told.
+func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, gone bool) {
+	var until time.Time
+	for {
+		if now := time.Now(); until.Sub(now) < IdleBound { // to set a deadline takes time
+			until = now.Add(IdleBound + time.Second)
+			_ = c.socket.SetReadDeadline(until)
+		}
+		var line []byte
+		err := context.Cause(c.ctx) // only now: the deadline of Close may just have been moved
+		if err == nil {
+			line, err = lines.ReadSlice('\n')
+		}
+		switch {
+		case err == nil:
+		case errors.Is(context.Cause(c.ctx), ErrClosed):
+			return ErrClosed, false
+		case errors.Is(err, bufio.ErrBufferFull):
+			return ErrLineTooLong, false
+		case errors.Is(err, os.ErrDeadlineExceeded):
+			return ErrIdle, false
+		default:
+			return err, true
+		}
+		units := int64(1 + len(line)/UnitBytes)
+		c.awaitRoom(units)
+		run, err := p.Accept(line)
+		if err != nil {
+			return err, false
+		}
+		c.mu.Lock()
+		c.running++
+		c.count(units)
+		c.mu.Unlock()
+		c.server.start(job{c, run, units})
+	}
+}
+
+func (c *conn) awaitRoom(units int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.units > 0 && (c.units+units > ConnUnits || c.server.units.Load()+units > NodeUnits) {
+		c.freed.Wait()
+	}
+}
+
+// count adds to what is in flight. The caller has the lock.
+func (c *conn) count(units int64) {
+	c.units += units
+	c.server.units.Add(units)
+}
+
+// answer sends the answer of an operation, or leaves it to whoever is writing.
+func (c *conn) answer(line []byte, units int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.running--
+	c.out, c.outUnits = append(c.out, line...), c.outUnits+units
+	if c.writing {
+		return
+	}
+	c.writing = true
+	if c.running > 0 { // let those join that the same entry has answered
+		c.mu.Unlock()
+		runtime.Gosched()
+		c.mu.Lock()
+	}
+	for c.outUnits > 0 {
+		b, units := c.out, c.outUnits
+		c.out, c.outUnits, c.spare = c.spare[:0], 0, nil
+		c.mu.Unlock()
+		if c.write(b); cap(b) <= keptBytes {
+			c.spare = b
+		}
+		c.mu.Lock()
+		c.count(-units)
+		c.freed.Signal()
+	}
+	c.writing = false
+}
+
+// write ends the connection if it fails.
+func (c *conn) write(b []byte) {
+	if now := time.Now(); c.writeUntil.Sub(now) < WriteBound {
+		c.writeUntil = now.Add(WriteBound + time.Second)
+		_ = c.socket.SetWriteDeadline(c.writeUntil)
+	}
+	_, err := c.socket.Write(b)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		err = ErrNotReading
+	}
+	if err != nil {
+		c.cancel(err)
+		c.socket.Close()
+	}
+}

@@ -1,0 +1,123 @@
+package multiplex
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// echo answers each line with itself, once proceed is closed.
+type echo struct {
+	accepted atomic.Int64
+	proceed  chan struct{}
+}
+
+func (e *echo) Accept(line []byte) (Operation, error) {
+	e.accepted.Add(1)
+	line = bytes.Clone(line)
+	return func(ctx context.Context, b []byte) []byte {
+		select {
+		case <-e.proceed:
+		case <-ctx.Done():
+		}
+		return append(b, line...)
+	}, nil
+}
+
+func (*echo) Farewell(why error) []byte { return []byte(why.Error() + "\n") }
+
+// connect sends so many lines on a new connection, as fast as they are read.
+func connect(s *Server, e *echo, lines, size int) (peer net.Conn, ended <-chan error) {
+	peer, socket := net.Pipe()
+	why := make(chan error, 1)
+	go func() { why <- s.Serve(socket, socket, 4*UnitBytes, e) }()
+	go func() {
+		for i := range lines {
+			if _, err := fmt.Fprintf(peer, "%0*d\n", size-1, i); err != nil {
+				return
+			}
+		}
+	}()
+	synctest.Wait()
+	return peer, why
+}
+
+func TestP15_OperationsAndBytesInFlightAreBounded(t *testing.T) {
+	for size, want := range map[int]int64{10: ConnUnits, 3 * UnitBytes: ConnUnits / 4} {
+		synctest.Test(t, func(t *testing.T) {
+			s, e := NewServer(), &echo{proceed: make(chan struct{})}
+			defer s.Close()
+			peer, _ := connect(s, e, 2*ConnUnits, size)
+			defer peer.Close()
+			close(e.proceed)
+			if synctest.Wait(); e.accepted.Load() != want { // they have ended, but nobody has read their answers
+				t.Errorf("lines of %d bytes: %d are in flight, want %d", size, e.accepted.Load(), want)
+			}
+			seen := map[string]bool{}
+			for lines := bufio.NewScanner(peer); len(seen) < 2*ConnUnits && lines.Scan(); {
+				seen[lines.Text()] = true
+			}
+			if synctest.Wait(); len(seen) != 2*ConnUnits || s.units.Load() != 0 {
+				t.Errorf("%d different answers, and %d units are left", len(seen), s.units.Load())
+			}
+		})
+	}
+}
+
+func TestP15_GreedyConnectionsKeepNobodyOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, greedy, honest := NewServer(), &echo{}, &echo{proceed: make(chan struct{})}
+		defer s.Close()
+		const count = NodeUnits/ConnUnits + 4
+		for range count {
+			peer, _ := connect(s, greedy, ConnUnits, 3*UnitBytes)
+			defer peer.Close()
+		}
+		if got := s.units.Load(); got < NodeUnits || got > NodeUnits+4*4 {
+			t.Errorf("%d units are in flight", got)
+		}
+		close(honest.proceed)
+		peer, _ := connect(s, honest, 3, 2)
+		defer peer.Close()
+		got := make([]byte, 6)
+		if _, err := io.ReadFull(peer, got); err != nil || string(got) != "0\n1\n2\n" {
+			t.Errorf("got %q, %v", got, err)
+		}
+	})
+}
+
+func TestP15_APeerThatDoesNotReadIsCutOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, e := NewServer(), &echo{proceed: make(chan struct{})}
+		defer s.Close()
+		close(e.proceed)
+		began := time.Now()
+		_, ended := connect(s, e, 2*ConnUnits, 10)
+		if why, took := <-ended, time.Since(began); !errors.Is(why, ErrNotReading) || took < WriteBound || took > WriteBound+time.Second || s.units.Load() != 0 {
+			t.Errorf("ended with %v after %s, and %d units are left", why, took, s.units.Load())
+		}
+	})
+}
+
+func TestCloseAnswersWhatWasAcceptedAndWaitsForNoPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewServer()
+		reads, _ := connect(s, &echo{}, 1, 2)
+		connect(s, &echo{}, 1, 2)
+		got := make(chan []byte, 1)
+		go func() { all, _ := io.ReadAll(reads); got <- all }()
+		began := time.Now()
+		s.Close()
+		if all := string(<-got); all != "0\nserver closed\n" || time.Since(began) > lingerBound {
+			t.Errorf("got %q after %s", all, time.Since(began))
+		}
+	})
+}

@@ -1,0 +1,185 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"runtime/debug"
+	"strconv"
+	"time"
+
+	"fencepost/httpapi/internal/admission"
+	"fencepost/httpapi/internal/document"
+	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/internal/service"
+	"fencepost/httpapi/wire"
+)
+
+// streamedOperation is one line of a stream on its way to its answer. It has the admission class, limits
+// and metrics of the plain request.
+type streamedOperation struct {
+	wire.StreamRequest
+	stream   *operationStream
+	caller   service.Caller
+	received time.Time
+	index    uint64 // that the answer reflects
+}
+
+func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
+	s, h := o.stream, o.stream.h
+	route := cmp.Or(h.router.streamed[o.Op], h.router.unrouted)
+	ticket := admission.Ticket{Control: h.admission, Client: s.client}
+	defer ticket.End()
+	status, read := http.StatusOK, route.method == http.MethodGet
+	result, err := o.run(ctx, route, &ticket)
+	if err == nil {
+		if b = s.appendAnswer(b, o.ID, o.index, `,"result":`, result); read && len(b) > wire.MaxStreamRead {
+			b, err = b[:0], problem.TooLarge("result", wire.MaxStreamRead)
+		}
+	}
+	if err != nil {
+		p := h.problemOf(err, !read, false, s.id, route.path)
+		if status = p.Status; status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
+			ticket.Pause(ctx)
+		}
+		b = s.appendAnswer(b, o.ID, o.index, `,"problem":`, p)
+	}
+	h.metrics.streamed.Inc()
+	route.observe(route.method, status, time.Since(o.received))
+	return b
+}
+
+// run admits the operation, and calls it. What one that panics had proposed may be applied, which 500 does not deny.
+func (o *streamedOperation) run(ctx context.Context, route *route, ticket *admission.Ticket) (result any, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+	}()
+	h := o.stream.h
+	if err := cmp.Or(ticket.WithinRate(route.class, h.limits.ClientRate), o.checkFields(route)); err != nil {
+		return nil, err
+	}
+	a := service.Attempt{Received: o.received, AtLeader: true}
+	if route.method != http.MethodGet {
+		if a.Key, err = service.ParseKey(o.IdempotencyKey); err != nil {
+			return nil, err
+		}
+	}
+	if err := ticket.Enter(ctx, route.class, len(o.Body)+len(o.Value), nil, func() { o.Body, o.Value = nil, nil }); err != nil {
+		return nil, err
+	}
+	o.caller.Method, o.caller.Path = o.Op, o.Name
+	return o.call(ctx, h, a)
+}
+
+// checkFields refuses a field that the operation would ignore: it may ask for a check.
+func (o *streamedOperation) checkFields(route *route) error {
+	if route.stream == "" {
+		return problem.Invalid("op", "is not an operation of a stream: send a plain request")
+	}
+	put := o.Op == wire.StreamOpPut
+	write := put || o.Op == wire.StreamOpDelete || o.Op == wire.StreamOpFence
+	for _, rule := range [...]struct {
+		field string
+		given bool
+	}{
+		{"name", o.Name != "" && o.Op == wire.StreamOpTxn}, {"body", o.Body != nil && (write || route.method == http.MethodGet)},
+		{"token", o.Token != 0 && !write}, {"guard", o.Guard != nil && !write}, {"lease", o.Lease != nil && !write},
+		{"open", o.Open && !write}, {"if_version", o.IfVersion != nil && !write},
+		{"content_type", o.ContentType != "" && !put}, {"value_base64", o.Value != nil && !put},
+	} {
+		if rule.given {
+			return problem.Invalid(rule.field, "does not apply to "+o.Op)
+		}
+	}
+	return nil
+}
+
+func (o *streamedOperation) call(ctx context.Context, h *Handler, a service.Attempt) (any, error) {
+	switch o.Op {
+	case wire.StreamOpAcquire:
+		q := service.Acquire{Attempt: a, Name: o.Name, AcquireRequest: h.limits.AcquireDefaults()}
+		if err := document.Decode(o.Body, &q.AcquireRequest); err != nil {
+			return nil, err
+		}
+		if q.WaitMS > 0 {
+			return nil, problem.Invalid("wait_ms", "must be 0 on a stream: wait with a plain request")
+		}
+		r, err := h.service.Acquire(ctx, &o.caller, q)
+		return o.result(r.Meta, r.Value, err)
+	case wire.StreamOpRelease:
+		q := service.Release{Attempt: a, Name: o.Name, Body: o.Body}
+		if err := document.Decode(o.Body, &q.ReleaseRequest); err != nil {
+			return nil, err
+		}
+		r, err := h.service.Release(ctx, &o.caller, q)
+		return o.result(r.Meta, r.Value, err)
+	case wire.StreamOpTxn:
+		q := service.Txn{Attempt: a, Body: o.Body}
+		if err := document.DecodeTxn(o.Body, &q.Txn, h.streams.arrays); err != nil {
+			return nil, err
+		}
+		r, err := h.service.Txn(ctx, &o.caller, q)
+		return o.result(r.Meta, r.Value, err)
+	case wire.StreamOpGetLease:
+		r, err := h.service.GetLease(ctx, &o.caller, service.Read{Attempt: a, Name: o.Name})
+		return o.result(r.Meta, r.Value, err)
+	case wire.StreamOpGet:
+		r, err := h.service.GetKey(ctx, &o.caller, service.Read{Attempt: a, Name: o.Name})
+		if err == nil && len(r.Value.Value) > wire.MaxStreamRead {
+			err = problem.TooLarge("result", wire.MaxStreamRead)
+		}
+		if err != nil {
+			return o.result(r.Meta, nil, err)
+		}
+		return o.result(r.Meta, keyDocument(r.Value, true), nil)
+	}
+	return o.write(ctx, h, a)
+}
+
+func (o *streamedOperation) write(ctx context.Context, h *Handler, a service.Attempt) (any, error) {
+	fence, err := h.limits.ParseFence(o.fenceHeaders())
+	if err != nil {
+		return nil, err
+	}
+	q := service.KeyWrite{Attempt: a, Name: o.Name, Fence: fence, Value: o.Value, ContentType: o.ContentType}
+	switch o.Op {
+	case wire.StreamOpPut:
+		r, err := h.service.Put(ctx, &o.caller, q)
+		return o.result(r.Meta, r.Value, err)
+	case wire.StreamOpDelete:
+		r, err := h.service.Delete(ctx, &o.caller, q)
+		return o.result(r.Meta, r.Value, err)
+	}
+	r, err := h.service.Fence(ctx, &o.caller, q)
+	return o.result(r.Meta, r.Value, err)
+}
+
+// fenceHeaders are those of the same write as a plain request, so that a retry is recognized either way.
+func (o *streamedOperation) fenceHeaders() (h service.FenceHeaders) {
+	if o.Token != 0 {
+		h.Token = []string{strconv.FormatUint(o.Token, 10)}
+	}
+	if o.Guard != nil {
+		h.Guard = []string{*o.Guard}
+	}
+	if o.Lease != nil {
+		h.Lease = []string{*o.Lease}
+	}
+	if o.Open {
+		h.Open = []string{"true"}
+	}
+	if o.IfVersion != nil && *o.IfVersion == 0 {
+		h.IfNoneMatch = []string{"*"}
+	} else if o.IfVersion != nil {
+		h.IfMatch = []string{entityTag(*o.IfVersion)}
+	}
+	return h
+}
+
+func (o *streamedOperation) result(m service.Meta, value any, err error) (any, error) {
+	o.index = cmp.Or(m.Index, o.index)
+	return value, err
+}
