@@ -132,7 +132,7 @@ func (c *Client) asked(name string, opts []AcquireOption) (acquisition, error) {
 // call is the request for a lease. While it waits, each attempt asks for what is
 // left of the wait.
 func (a acquisition) call(name string) (*call, error) {
-	q, err := jsonCall("acquire "+name, leasePath(name)+"/acquire", a.AcquireRequest)
+	q, err := shortCall(wire.StreamOpAcquire, "acquire "+name, name, a.AcquireRequest)
 	if err != nil {
 		return nil, err
 	}

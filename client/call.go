@@ -44,6 +44,10 @@ type call struct {
 	waiting func(left time.Duration) ([]byte, error)
 	poll    bool // the wait goes on after this attempt
 	queued  bool // an earlier attempt has waited for long
+
+	// Of a short call:
+	op, name string
+	write    Write
 }
 
 // attempt is the body of the next attempt, and how long it may take.
@@ -62,11 +66,11 @@ func (q *call) attempt(began time.Time, bound time.Duration) (body []byte, limit
 
 // answer is a 200.
 type answer struct {
-	header http.Header
-	body   []byte
-	sent   instant // before the attempt left that was answered
-	key    string  // Idempotency-Key that it answers
-	base   string  // of the node that was asked
+	index uint64 // that it reflects; 0: it does not say
+	body  []byte
+	sent  instant // before the attempt left that was answered
+	key   string  // Idempotency-Key that it answers
+	base  string  // of the node that was asked
 }
 
 // verdict is what one attempt says about the call.
@@ -84,7 +88,7 @@ const (
 // do sends the call until it is decided, or the context or its lease ends.
 func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 	q.what = brief(q.what)
-	if l := q.header.Get(wire.HeaderFencingLease); strings.Trim(l, " \t") != l { // HTTP would drop that
+	if l := q.write.Lease; strings.Trim(l, " \t") != l { // HTTP would drop that
 		return nil, fmt.Errorf("%s: %w", q.what, invalid(wire.HeaderFencingLease, "must not begin or end with a space"))
 	}
 	if q.lease != nil {
@@ -267,10 +271,11 @@ func (c *Client) try(ctx context.Context, limit time.Duration, n *endpoint, q *c
 	leader := resp.Header.Get(wire.HeaderLeader)
 	if resp.StatusCode == http.StatusOK {
 		c.nodes.answered(n, leader)
-		return &answer{header: resp.Header, body: got, sent: start, base: n.base}, answered, true, nil
+		index, _ := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
+		return &answer{index: index, body: got, sent: start, base: n.base}, answered, true, nil
 	}
 	e := c.problem(resp, got)
-	if v = judge(e); v == refused {
+	if v = judge(e); v == refused || e.Code == wire.CodeNotFound && q.read {
 		c.nodes.answered(n, leader)
 	} else {
 		c.nodes.failed(n, false, leader)
@@ -325,16 +330,19 @@ func problem(resp *http.Response, body []byte) *Error {
 		return e
 	}
 	var p wire.Problem
-	if json.Unmarshal(body, &p) != nil {
-		return e
+	if json.Unmarshal(body, &p) == nil {
+		e.fill(&p)
 	}
+	return e
+}
+
+func (e *Error) fill(p *wire.Problem) {
 	e.Code, e.Reason, e.Title, e.Detail, e.Field = p.Code, p.Reason, p.Title, p.Detail, p.Field
 	e.Holder, e.Token, e.LastToken = value(p.Holder), p.Token, value(p.LastToken)
 	e.Watermark, e.Version, e.OpIndex = value(p.Watermark), value(p.Version), p.OpIndex
 	e.Oldest, e.Key, e.Lease = p.Oldest, p.Key, p.Lease
 	e.ExpiresIn = time.Duration(value(p.ExpiresInMS)) * time.Millisecond
 	e.QueueLength, e.Grace = value(p.QueueLength), time.Duration(value(p.GraceMS))*time.Millisecond
-	return e
 }
 
 func value[T any](p *T) (v T) {

@@ -46,10 +46,10 @@ func newNode(t *testing.T, answers ...http.HandlerFunc) *node {
 	return n
 }
 
-// withoutDiscovery hides from h the request for the members, which comes only if a test is slow.
+// withoutDiscovery hides from h the requests for the members and for a stream, which depend on how fast a test runs.
 func withoutDiscovery(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if r.RequestURI == "/v1/cluster?consistency=stale" {
+		if r.RequestURI == "/v1/cluster?consistency=stale" || r.RequestURI == wire.StreamPath {
 			http.NotFound(w, r)
 			return
 		}

@@ -112,6 +112,9 @@ func (s *endpoints) told(c *wire.Cluster, urls []string) (meet bool) {
 		m.probe = schedule{}
 	}
 	m.cluster, m.index, m.urls = c.ClusterID, c.Index, urls
+	if !slices.ContainsFunc(urls, func(url string) bool { return s.find(url) == nil }) && len(urls) > 1 {
+		m.ask = schedule{time.Now().Add(discoverEvery), discoverEvery} // nothing is left to find out soon
+	}
 	single := s.all[0].base == s.all[s.n-1].base
 	direct := slices.ContainsFunc(s.all[:s.n], func(n *endpoint) bool { return n.among(urls) })
 	return (single || direct || m.changed) && m.probe.due(time.Now(), maxProbePause)

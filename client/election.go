@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"strconv"
 	"sync"
 
 	"fencepost/httpapi/wire"
@@ -218,8 +217,8 @@ func (o *observer) read(ctx context.Context) (index uint64, err error) {
 	if l.Held {
 		o.now = Leader{Holder: l.Holder, Token: l.Token, Value: l.Metadata[valueKey]}
 	}
-	if index, err = strconv.ParseUint(a.header.Get(wire.HeaderIndex), 10, 64); err != nil {
-		return 0, unreadable(q, a, err)
+	if a.index == 0 {
+		return 0, unreadable(q, a, errors.New("it has no "+wire.HeaderIndex))
 	}
-	return index, nil
+	return a.index, nil
 }

@@ -22,6 +22,8 @@ type endpoint struct {
 	name string       // the host, if the client resolves it
 	http *http.Client // if so: with connections to addr only
 
+	upgrade upgrade
+
 	addr     string        // of name; "": not known yet
 	failedAt time.Time     // since it last answered; zero: not
 	penalty  time.Duration // if it was silent since then: how long it is

@@ -36,7 +36,11 @@ func (w Write) If(version uint64) Write { w.IfVersion = &version; return w }
 // IfAbsent is the write on the condition that the key has no value.
 func (w Write) IfAbsent() Write { return w.If(0) }
 
-func (w Write) call(what, method, path string, value []byte) *call {
+func (w Write) call(op, key string, value []byte) *call {
+	return &call{op: op, what: op + " " + key, name: key, write: w, body: value, lease: w.lease}
+}
+
+func (w Write) header() http.Header {
 	h := make(http.Header)
 	if w.Token != 0 {
 		h.Set(wire.HeaderFencingToken, strconv.FormatUint(w.Token, 10))
@@ -60,7 +64,7 @@ func (w Write) call(what, method, path string, value []byte) *call {
 	if w.ContentType != "" {
 		h.Set("Content-Type", w.ContentType)
 	}
-	return &call{what: what, method: method, path: path, header: h, body: value, lease: w.lease}
+	return h
 }
 
 func keyPath(key string) string { return "/v1/kv/" + escape(key) }
@@ -70,7 +74,7 @@ func keyPath(key string) string { return "/v1/kv/" + escape(key) }
 // (P16). ErrStale: the fence refused the token and nothing was written (P4).
 func (c *Client) Put(ctx context.Context, key string, value []byte, w Write) (*wire.Put, error) {
 	r := new(wire.Put)
-	if _, err := c.into(ctx, w.call("put "+key, http.MethodPut, keyPath(key), value), r); err != nil {
+	if _, err := c.into(ctx, w.call(wire.StreamOpPut, key, value), r); err != nil {
 		return nil, err
 	}
 	return r, nil
@@ -79,7 +83,7 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, w Write) (*w
 // Delete removes a value; the watermark stays (P5).
 func (c *Client) Delete(ctx context.Context, key string, w Write) (*wire.Deleted, error) {
 	r := new(wire.Deleted)
-	if _, err := c.into(ctx, w.call("delete "+key, http.MethodDelete, keyPath(key), nil), r); err != nil {
+	if _, err := c.into(ctx, w.call(wire.StreamOpDelete, key, nil), r); err != nil {
 		return nil, err
 	}
 	return r, nil
@@ -89,7 +93,7 @@ func (c *Client) Delete(ctx context.Context, key string, w Write) (*wire.Deleted
 // are refused from then on.
 func (c *Client) Fence(ctx context.Context, key string, w Write) (*wire.Fenced, error) {
 	r := new(wire.Fenced)
-	if _, err := c.into(ctx, w.call("fence "+key, http.MethodPost, keyPath(key)+"/fence", nil), r); err != nil {
+	if _, err := c.into(ctx, w.call(wire.StreamOpFence, key, nil), r); err != nil {
 		return nil, err
 	}
 	return r, nil
@@ -109,7 +113,7 @@ type Key struct {
 // Get reads a key, linearizably. ErrNotFound; the Error then carries the
 // watermark, if one is kept.
 func (c *Client) Get(ctx context.Context, key string) (*Key, error) {
-	q := readCall("get "+key, keyPath(key))
+	q := &call{op: wire.StreamOpGet, what: "get " + key, name: key, read: true}
 	r := new(wire.Key)
 	a, err := c.into(ctx, q, r)
 	if err != nil {
@@ -148,7 +152,7 @@ func (c *Client) Txn(ctx context.Context, t wire.TxnRequest) (*wire.Txn, error) 
 }
 
 func (c *Client) txn(ctx context.Context, t wire.TxnRequest, l *Lease) (*wire.Txn, error) {
-	q, err := jsonCall("transaction", "/v1/txn", t)
+	q, err := shortCall(wire.StreamOpTxn, "transaction", "", t)
 	if err != nil {
 		return nil, err
 	}

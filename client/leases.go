@@ -117,7 +117,11 @@ func (c *Client) RenewMany(ctx context.Context, leases []wire.Renewal) (results 
 // False: it had nothing any more. The key must not be used for another acquire,
 // nor its lease believed in.
 func (c *Client) Cancel(ctx context.Context, name, key string) (cancelled bool, err error) {
-	q, err := jsonCall("cancel "+name, leasePath(name)+"/cancel", struct{}{})
+	return c.cancel(ctx, name, key, wire.CancelRequest{})
+}
+
+func (c *Client) cancel(ctx context.Context, name, key string, body wire.CancelRequest) (cancelled bool, err error) {
+	q, err := jsonCall("cancel "+name, leasePath(name)+"/cancel", body)
 	if err != nil {
 		return false, err
 	}
@@ -129,7 +133,7 @@ func (c *Client) Cancel(ctx context.Context, name, key string) (cancelled bool, 
 // Release gives a lease back. False: the token held nothing any more, which is
 // no error.
 func (c *Client) Release(ctx context.Context, name string, token uint64) (released bool, err error) {
-	q, err := jsonCall("release "+name, leasePath(name)+"/release", wire.ReleaseRequest{Token: token})
+	q, err := shortCall(wire.StreamOpRelease, "release "+name, name, wire.ReleaseRequest{Token: token})
 	if err != nil {
 		return false, err
 	}
@@ -141,7 +145,7 @@ func (c *Client) Release(ctx context.Context, name string, token uint64) (releas
 // GetLease tells about a lease on record, by a linearizable read; ErrNotFound.
 func (c *Client) GetLease(ctx context.Context, name string) (*wire.Lease, error) {
 	l := new(wire.Lease)
-	if _, err := c.into(ctx, readCall("get lease "+name, leasePath(name)), l); err != nil {
+	if _, err := c.into(ctx, &call{op: wire.StreamOpGetLease, what: "get lease " + name, name: name, read: true}, l); err != nil {
 		return nil, err
 	}
 	return l, nil

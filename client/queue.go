@@ -29,11 +29,16 @@ type tried struct {
 	err     error
 }
 
-// stand is Client.try, but if the wait is longer than one attempt, it sends overlapping
+// stand is Client.try, but a short call may go on a stream. And if the wait is longer than one attempt, it sends overlapping
 // attempts until one is decided, or none is open. A grant may come on either of two
 // attempts; it is the same lease, and its time counts from the attempt that brought it (P7).
 func (c *Client) stand(ctx context.Context, limit time.Duration, n *endpoint, q *call, body []byte, o *OutcomeError, began time.Time) (*answer, verdict, bool, error) {
-	if !q.poll {
+	if o.Attempts == 1 && !c.foreign && q.fitsStream(o.Key) { // a retry does without whatever has failed
+		if t, taken := c.tryStream(ctx, n, q, o.Key); taken {
+			return t.answer, t.verdict, t.sent, t.err
+		}
+	}
+	if q.makePlain(); !q.poll {
 		return c.try(ctx, limit, n, q, body, o.Key)
 	}
 	var running sync.WaitGroup

@@ -96,7 +96,7 @@ func (c *Client) closeIdleConnections() {
 
 func closeIdle(nodes []*endpoint) {
 	for _, n := range nodes {
-		if n.http != nil {
+		if n.upgrade.retire(); n.http != nil {
 			n.http.CloseIdleConnections()
 		}
 	}
