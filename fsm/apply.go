@@ -73,7 +73,7 @@ func (s *State) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, []E
 	if index <= s.index {
 		return nil, nil, fmt.Errorf("apply entry %d: entry %d has been applied already", index, s.index)
 	}
-	s.index = index
+	s.index, s.openLanes = index, c.OpenLanes
 	s.events = s.events[:0]
 	if c.Term == term && c.NowMs <= maxClockMS {
 		s.clockMS = max(s.clockMS, c.NowMs)
@@ -86,6 +86,8 @@ func (s *State) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, []E
 		o = s.renew(op.Renew)
 	case *fsmpb.Command_Release:
 		o = s.release(op.Release)
+	case *fsmpb.Command_Releases:
+		o = s.releases(op.Releases)
 	case *fsmpb.Command_Cancel:
 		o = s.cancel(op.Cancel)
 	case *fsmpb.Command_Advance:

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/wire"
 )
 
 // benchmarkLeases is how many other leases are held meanwhile.
@@ -103,5 +104,38 @@ func BenchmarkApplyWrites(b *testing.B) {
 		if o := mustApply(b, s, now, &fsmpb.Command{Op: &fsmpb.Command_Writes{Writes: c}}); o.Writes[15].Code != fsmpb.Code_CODE_OK {
 			b.Fatal(o)
 		}
+	}
+}
+
+// BenchmarkApplyKeyedWrites is 16 puts of a Go client in one entry, at 16,000 a second, with and without lanes.
+// Records are removed as they expire.
+func BenchmarkApplyKeyedWrites(b *testing.B) {
+	for _, open := range []bool{false, true} {
+		b.Run(fmt.Sprint("lanes=", open), func(b *testing.B) {
+			s, tokens := benchmarkState(b)
+			var lanes [256]wire.Lane
+			now, digest := uint64(0), make([]byte, 16)
+			b.ReportAllocs()
+			for b.Loop() {
+				now++
+				c := &fsmpb.Writes{}
+				for i := range uint64(16) {
+					w := writeOf(tokens[i], putOf(fmt.Sprint("key/", (now*16+i)%256), "value")).GetWrite()
+					w.Request = &fsmpb.Request{Path: "PUT /v1/kv/key", Digest: digest, UntilMs: now + KeepServerMadeMS}
+					if open {
+						w.Request.Key = lanes[(now*16+i)%256].NextKey(w.Request.UntilMs)
+					} else {
+						w.Request.Key = wire.NewExpiringKey(w.Request.UntilMs)
+					}
+					c.Writes = append(c.Writes, w)
+				}
+				if o := mustApply(b, s, now, &fsmpb.Command{OpenLanes: open, Op: &fsmpb.Command_Writes{Writes: c}}); o.Writes[15].Code != fsmpb.Code_CODE_OK {
+					b.Fatal(o)
+				}
+				if s.RemovesMany() {
+					mustApply(b, s, now, advanceOf())
+				}
+			}
+		})
 	}
 }

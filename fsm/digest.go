@@ -92,6 +92,9 @@ func requestDigest(r *fsmpb.RequestRecord) uint64 {
 	h := hashing().str("request", r.Principal, r.Request.Path, r.Request.Key, string(r.Request.Digest)).
 		u64(r.Request.UntilMs, r.Attempt, r.GoneMs).outcome(r.Outcome)
 	h = append(h, r.Asked...)
+	if r.Sequence != 0 || r.KeepUntilMs != 0 { // a record of format 1 keeps its digest
+		h = h.u64(r.Sequence, r.KeepUntilMs)
+	}
 	all := xxhash.New()
 	for _, o := range r.Outcome.Writes {
 		all.Write(h)

@@ -101,7 +101,7 @@ func fullRecords() []*fsmpb.Record {
 		}}},
 		{Record: &fsmpb.Record_Request{Request: &fsmpb.RequestRecord{
 			Principal: "p", Request: &fsmpb.Request{Key: "k", Path: "p", Digest: []byte("d"), UntilMs: 9},
-			Attempt: 1, Outcome: outcome, GoneMs: 40, Asked: []byte("a"),
+			Attempt: 1, Outcome: outcome, GoneMs: 40, Asked: []byte("a"), Sequence: 3, KeepUntilMs: 20,
 		}}},
 		{Record: &fsmpb.Record_Staging{Staging: &fsmpb.StagingRecord{Id: "s", BackupIndex: 99, TtlMs: 41, DeadlineMs: 42}}},
 		{Record: &fsmpb.Record_Staged{Staged: &fsmpb.KeyRecord{
@@ -148,9 +148,11 @@ func uncountedFields() map[string]bool {
 	return map[string]bool{
 		"header.version": true, // of the format, not of the state
 		"header.totals":  true, // counts for people: they decide nothing, and a later version may count more
-		// Outcomes of renewals, of cancels and of malformed requests are never remembered.
+		// Outcomes of renewals, of entries of releases, of cancels and of malformed requests are never remembered.
 		"request.outcome.field":               true,
 		"request.outcome.renewals":            true,
+		"request.outcome.releases":            true,
+		"request.outcome.writes[0].releases":  true,
 		"request.outcome.cancelled":           true,
 		"request.outcome.writes[0].field":     true,
 		"request.outcome.writes[0].renewals":  true,

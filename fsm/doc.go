@@ -36,6 +36,7 @@
 //	floor.go     what holds the floor down
 //	write.go     guarded writes: the fence
 //	request.go   requests that are applied once (P11)
+//	lane.go      requests that follow each other, and share one record
 //	shortkey.go  how requests are told apart
 //	entrykeys.go writes of one entry, remembered together
 //	restore.go   the contents of a backup, in the place of one's own

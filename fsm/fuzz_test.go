@@ -33,6 +33,9 @@ func someCommands() []*fsmpb.Command {
 		{Op: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Name: "a/b", Principal: "p", Request: request, Attempt: 1}}},
 		{Op: &fsmpb.Command_Renew{Renew: &fsmpb.Renew{Renewals: []*fsmpb.Renewal{{Name: "a/b", Token: 1, TtlMs: 9}, {}}}}},
 		{Op: &fsmpb.Command_Writes{Writes: &fsmpb.Writes{Writes: []*fsmpb.Write{write.GetWrite(), writeOf(1, putOf("l", "v")).GetWrite()}}}},
+		{OpenLanes: true, Op: &fsmpb.Command_Releases{Releases: &fsmpb.Releases{Releases: []*fsmpb.Release{
+			release.GetRelease(), {Name: "c", Token: 2, Request: &fsmpb.Request{Key: keyInLane("a", 1), Path: "p"}},
+		}}}},
 		{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: &fsmpb.Node{Name: "n", Id: "i"}, ClusterId: "c"}}},
 		{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: "n", Id: "i"}}},
 	}
@@ -67,7 +70,7 @@ func TestP14_DecodeRefusesTheUnknown(t *testing.T) {
 			t.Errorf("decoded %v, error %v, want %v", d, err, c)
 		}
 	}
-	later := protowire.AppendBytes(protowire.AppendTag(nil, 23, protowire.BytesType), nil)
+	later := protowire.AppendBytes(protowire.AppendTag(nil, 1000, protowire.BytesType), nil)
 	if c, err := Decode(later); err == nil {
 		t.Errorf("a command of a later version was decoded as %v", c)
 	}

@@ -21,6 +21,7 @@ type generator struct {
 	deadlines   []uint64         // when leases, graces and waits were or will be over, about
 	past        []*fsmpb.Command // with a request key
 	acquires    []*fsmpb.Acquire // of those
+	sequence    uint64           // about the latest in any lane
 	restore     restorer
 }
 
@@ -45,7 +46,7 @@ func (g *generator) next(t *rapid.T) *fsmpb.Command {
 		g.term++
 	}
 	c := g.operation(t)
-	c.NowMs, c.Term = g.nowMS, g.term
+	c.NowMs, c.Term, c.OpenLanes = g.nowMS, g.term, !oneIn(t, 4, "as in format 1")
 	if oneIn(t, 12, "foreign term") {
 		c.Term += pick(t, "by", ^uint64(0), 1)
 		c.NowMs += 3_600_000
@@ -79,6 +80,9 @@ func (g *generator) learn(t *rapid.T, c *fsmpb.Command, o *fsmpb.Outcome, events
 			g.past = append(g.past, &fsmpb.Command{NowMs: c.NowMs, Term: c.Term, Op: &fsmpb.Command_Write{Write: w}})
 		}
 	}
+	for _, r := range c.GetReleases().GetReleases() {
+		g.past = append(g.past, &fsmpb.Command{Op: &fsmpb.Command_Release{Release: r}})
+	}
 	if c.GetAcquire().GetRequest() != nil || c.GetRelease().GetRequest() != nil || c.GetWrite().GetRequest() != nil {
 		g.past = append(g.past, c)
 	}
@@ -98,7 +102,7 @@ func sharedWrites(c *fsmpb.Command) []*fsmpb.Write {
 
 func (g *generator) operation(t *rapid.T) *fsmpb.Command {
 	kinds := []string{
-		"acquire", "acquire", "acquire", "acquire", "acquire", "write", "write", "write", "write", "writes", "writes", "renew", "release", "release",
+		"acquire", "acquire", "acquire", "acquire", "acquire", "write", "write", "write", "write", "writes", "writes", "renew", "release", "release", "releases",
 		"cancel", "cancel", "advance", "advance", "advance", "tick", "node", "repeat", "repeat", "garbage", "restore", "restore", "restore",
 	}
 	switch kind := pick(t, "kind", kinds...); {
@@ -112,6 +116,12 @@ func (g *generator) operation(t *rapid.T) *fsmpb.Command {
 		return &fsmpb.Command{Op: &fsmpb.Command_Renew{Renew: g.renew(t)}}
 	case kind == "release":
 		return &fsmpb.Command{Op: &fsmpb.Command_Release{Release: g.release(t)}}
+	case kind == "releases":
+		c := &fsmpb.Releases{}
+		for range rapid.IntRange(0, 3).Draw(t, "releases") {
+			c.Releases = append(c.Releases, g.release(t))
+		}
+		return &fsmpb.Command{Op: &fsmpb.Command_Releases{Releases: c}}
 	case kind == "cancel":
 		return &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: g.cancel(t)}}
 	case kind == "advance":
@@ -156,10 +166,20 @@ func (g *generator) request(t *rapid.T, path string, asked proto.Message) *fsmpb
 	}
 	digest, _ := proto.MarshalOptions{Deterministic: true}.Marshal(asked)
 	r := &fsmpb.Request{Key: pick(t, "key", "k1", "k2", "k3", "k4", "k5", "k6", ""), Path: path, Digest: append(digest, 1)} // none is empty
+	if rapid.Bool().Draw(t, "in a lane") {
+		r.Key = g.laneKey(t)
+	}
 	if oneIn(t, 4, "server made") {
 		r.UntilMs = g.nowMS + pick[uint64](t, "until", 0, 1000, 60_000, KeepRequestMS, KeepRequestMS+10_000)
 	}
 	return r
+}
+
+// laneKey is mostly the next of its lane; or one that was used, or has been passed.
+func (g *generator) laneKey(t *rapid.T) string {
+	g.sequence++
+	back := min(pick[uint64](t, "back", 0, 0, 0, 0, 1, 2, 3), g.sequence)
+	return keyInLane(pick(t, "lane", "a", "a", "b"), g.sequence-back)
 }
 
 func (g *generator) ttl(t *rapid.T) uint64 {
@@ -200,6 +220,9 @@ func (g *generator) acquire(t *rapid.T) *fsmpb.Acquire {
 func (g *generator) cancel(t *rapid.T) *fsmpb.Cancel {
 	c := &fsmpb.Cancel{Name: g.name(t), Principal: g.principal(t), Attempt: pick[uint64](t, "attempt", 0, 0, 1, 2, 3)}
 	c.Request = &fsmpb.Request{Key: pick(t, "key", "k1", "k2", "k3", "k4", "k5", "k6"), Path: "acquire/" + c.Name}
+	if oneIn(t, 3, "in a lane") {
+		c.Request.Key = g.laneKey(t)
+	}
 	if n := len(g.acquires); n > 0 && !oneIn(t, 6, "any key") {
 		a := pick(t, "which", g.acquires[max(0, n-6):]...)
 		c.Name, c.Principal = a.Name, a.Principal

@@ -218,7 +218,7 @@ func (s *State) leave(w *Waiter, why fsmpb.Reason) *fsmpb.Outcome {
 	case fsmpb.Reason_REASON_RESTORED:
 		o.Reason = why
 	}
-	s.decide(w.requestKey(), o, s.clockMS+KeepRequestMS)
+	s.decide(w.Acquire.Principal, w.Acquire.Request, o, s.clockMS+KeepRequestMS)
 	s.queueEvent(EventDequeued, w, why, o)
 	return o
 }
@@ -262,7 +262,7 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 	switch {
 	case r == nil && c.Attempt != 0:
 		return o // the leader's own, of what is forgotten
-	case r == nil && !s.usable(c.Request):
+	case r == nil && (!s.usable(c.Request) || s.laneOf(c.Principal, c.Request).passed()):
 		return keyExpired() // what it has, if it has anything, cannot be found by it
 	case r == nil:
 		// It has overtaken its acquire, which will find this.
@@ -289,7 +289,7 @@ func (s *State) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 		granted := r.Outcome.Token == r.Outcome.Index // the outcome of a write or a release can name a live token, too
 		if h := s.canWrite(l, r.Outcome.Token); h != nil && granted && s.retire(l, h) {
 			done := &fsmpb.Outcome{Code: fsmpb.Code_CODE_CANCELLED, Name: c.Name, Token: h.Token}
-			s.decide(requestKey(c.Principal, c.Request), done, s.clockMS+KeepRequestMS)
+			s.decide(c.Principal, c.Request, done, s.clockMS+KeepRequestMS)
 			o.Cancelled = true
 		}
 	}

@@ -235,7 +235,7 @@ func compareWithModel(t rapid.TB, s *State, m *model.Machine) {
 	compareQueues(t, s, m)
 	for id, want := range m.Requests {
 		r := s.request(id.Principal, &fsmpb.Request{Path: id.Path, Key: id.Key})
-		if r == nil || r.GoneMs != want.GoneMS || r.Attempt != want.Attempt || !proto.Equal(r.Outcome, kept(want.Outcome)) {
+		if r == nil || r.GoneMs != want.GoneMS || r.Attempt != want.Attempt || (r.Sequence != 0) != want.InLane() || !proto.Equal(r.Outcome, kept(want.Outcome)) {
 			t.Fatalf("request %v: got %+v, want %+v", id, r, want)
 		}
 	}

@@ -13,23 +13,37 @@ import (
 
 // request is a remembered mutation. There can be millions of them, and few are asked for again, so each is one text: when
 // it leaves, the hash of its record, the length of its key, the key, and an fsmpb.RequestRecord. That lacks what the key tells
-// (principal, path and the client's key), and gone_ms.
+// (principal, path and the client's key), and gone_ms. The key of a lane's record tells none of these, and its
+// sequence number comes first.
 type request string
 
 const requestHeader = 8 + 8 + 4 // bytes before the key
 
-func newRequest(key shortKey, r *fsmpb.RequestRecord) request {
-	part := &fsmpb.RequestRecord{
-		Request: &fsmpb.Request{Digest: r.Request.Digest, UntilMs: r.Request.UntilMs}, Attempt: r.Attempt, Outcome: r.Outcome, Asked: r.Asked,
+// sequenceTag begins the field sequence of an fsmpb.RequestRecord.
+const sequenceTag = 7<<3 | byte(protowire.VarintType)
+
+// requestEncoder has the memory that encoding a request needs, to use it again.
+type requestEncoder struct {
+	part fsmpb.RequestRecord
+	id   fsmpb.Request
+	buf  [1024]byte
+}
+
+func (e *requestEncoder) encode(key shortKey, r *fsmpb.RequestRecord) request {
+	e.part = fsmpb.RequestRecord{Attempt: r.Attempt, Outcome: r.Outcome, Asked: r.Asked, KeepUntilMs: r.KeepUntilMs}
+	if r.Sequence != 0 || unusual(r.Request.Key, r.Request.Path, r.Principal) {
+		e.part.Request, e.part.Principal = r.Request, r.Principal
+	} else {
+		e.id = fsmpb.Request{Digest: r.Request.Digest, UntilMs: r.Request.UntilMs}
+		e.part.Request = &e.id
 	}
-	if unusual(r.Request.Key, r.Request.Path, r.Principal) {
-		part.Request, part.Principal = r.Request, r.Principal
+	b := binary.LittleEndian.AppendUint64(e.buf[:0], r.GoneMs)
+	b = binary.LittleEndian.AppendUint64(b, requestDigest(r))
+	b = append(binary.LittleEndian.AppendUint32(b, uint32(len(key))), key...)
+	if r.Sequence != 0 {
+		b = protowire.AppendVarint(append(b, sequenceTag), r.Sequence)
 	}
-	b := make([]byte, requestHeader, 512)
-	binary.LittleEndian.PutUint64(b, r.GoneMs)
-	binary.LittleEndian.PutUint64(b[8:], requestDigest(r))
-	binary.LittleEndian.PutUint32(b[16:], uint32(len(key)))
-	b, err := proto.MarshalOptions{}.MarshalAppend(append(b, key...), part)
+	b, err := proto.MarshalOptions{}.MarshalAppend(b, &e.part)
 	if err != nil {
 		panic(err) // all of it was decoded from the log
 	}
@@ -51,11 +65,21 @@ func (r request) key() shortKey {
 	return key
 }
 
+// sequence is the number of the request in its lane; 0: the record is no lane's.
+func (r request) sequence() uint64 {
+	_, rest := r.parts()
+	if rest[0] != sequenceTag {
+		return 0
+	}
+	n, _ := protowire.ConsumeVarint([]byte(rest[1:min(len(rest), 1+binary.MaxVarintLen64)]))
+	return n
+}
+
 // record is the whole request.
 func (r request) record() *fsmpb.RequestRecord {
 	all := new(fsmpb.RequestRecord)
 	if err := proto.Unmarshal(r.encoded(nil), all); err != nil {
-		panic(err) // newRequest has made it
+		panic(err) // encode has made it
 	}
 	return all
 }
@@ -66,7 +90,7 @@ func (r request) encoded(b []byte) []byte {
 	key, names, _ := strings.Cut(short.long(), "\x00")
 	path, principal, _ := strings.Cut(names, "\x00")
 	// The numbers are those of the fields in fsm.proto.
-	if !unusual(key, path, principal) {
+	if r.sequence() == 0 && !unusual(key, path, principal) {
 		request := appendText(appendText(make([]byte, 0, 256), 1, key), 2, path)
 		b = appendText(appendText(b, 1, principal), 2, string(request))
 	}
@@ -104,7 +128,7 @@ func (s *State) repeated(principal string, id *fsmpb.Request) (o *fsmpb.Outcome,
 	}
 	r := s.request(principal, id)
 	r.Attempt++
-	s.setRequest(requestKey(principal, id), r)
+	s.setRequest(recordKey(r), r)
 	return o, r.Attempt
 }
 
@@ -125,8 +149,9 @@ func (s *State) Decided(principal string, id *fsmpb.Request) *fsmpb.Outcome {
 	if !remembered(id) {
 		return nil
 	}
-	r := s.request(principal, id)
-	if r == nil && id.UntilMs != 0 && id.UntilMs <= s.clockMS {
+	l := s.laneOf(principal, id)
+	r := s.requestWith(l, principal, id)
+	if r == nil && (id.UntilMs != 0 && id.UntilMs <= s.clockMS || l.passed()) {
 		return keyExpired()
 	}
 	if r == nil {
@@ -161,7 +186,7 @@ func (s *State) remember(principal string, id *fsmpb.Request, o *fsmpb.Outcome, 
 	case !live:
 		r.GoneMs = s.clockMS + KeepRequestMS
 	}
-	key = requestKey(principal, id)
+	key = s.enterLane(r)
 	s.setRequest(key, r)
 	return key
 }
@@ -178,20 +203,20 @@ func (s *State) keepServerMade(id *fsmpb.Request) uint64 {
 }
 
 // decide gives a request that waited, or was granted, its outcome. goneMS is as
-// in request; a key that the server made is forgotten sooner.
-func (s *State) decide(key shortKey, o *fsmpb.Outcome, goneMS uint64) *fsmpb.Outcome {
-	was, ok := s.requests.Get(key)
-	if !ok {
-		return o // a key that the server made, of a lease that has outlived it
+// in request; a key that the server made is forgotten sooner. It returns the key of the record; "": none.
+func (s *State) decide(principal string, id *fsmpb.Request, o *fsmpb.Outcome, goneMS uint64) shortKey {
+	r := s.request(principal, id)
+	if r == nil {
+		return "" // a key that the server made, of a lease that has outlived it
 	}
-	r := was.record()
 	o.Index, o.Attempt = s.index, r.Attempt
 	r.Outcome, r.GoneMs = kept(o), goneMS
 	if r.Request.UntilMs != 0 {
 		r.GoneMs = s.keepServerMade(r.Request)
 	}
+	key := recordKey(r)
 	s.setRequest(key, r)
-	return o
+	return key
 }
 
 // finish starts the time of a record that lived as long as the lease with this
@@ -209,19 +234,42 @@ func (s *State) finish(key shortKey, token, goneMS uint64) {
 
 // request is what is remembered of this request; nil: nothing.
 func (s *State) request(principal string, id *fsmpb.Request) *fsmpb.RequestRecord {
+	return s.requestWith(s.laneOf(principal, id), principal, id)
+}
+
+// requestWith is request for a caller that has looked up the lane.
+func (s *State) requestWith(l lane, principal string, id *fsmpb.Request) *fsmpb.RequestRecord {
+	if r := l.record(id); r != nil {
+		return r
+	}
 	if r, ok := s.requests.Get(requestKey(principal, id)); ok {
 		return r.record()
+	}
+	if l.sequence != 0 {
+		return nil // no entry makes such keys
 	}
 	return s.requestInEntry(principal, id)
 }
 
+// recordKey is where a record is kept.
+func recordKey(r *fsmpb.RequestRecord) shortKey {
+	if r.Sequence != 0 {
+		return laneKey(r.Principal, r.Request.Key)
+	}
+	return requestKey(r.Principal, r.Request)
+}
+
 func (s *State) setRequest(key shortKey, record *fsmpb.RequestRecord) {
-	r := newRequest(key, record)
+	if record.GoneMs != 0 {
+		record.GoneMs = max(record.GoneMs, record.KeepUntilMs)
+	}
+	r := s.encoder.encode(key, record)
 	if old, ok := s.requests.Set(r.key(), r); ok {
 		s.unlistRequest(old)
+	} else {
+		s.use(key.principal(), 0, 1)
 	}
 	s.sum += r.hash()
-	s.use(key.principal(), 0, 1)
 	if r.goneMS() != 0 {
 		s.leaving.Set(r)
 	}
@@ -229,12 +277,12 @@ func (s *State) setRequest(key shortKey, record *fsmpb.RequestRecord) {
 
 func (s *State) removeRequest(r request) {
 	s.requests.Delete(r.key())
+	s.use(r.key().principal(), 0, -1)
 	s.unlistRequest(r)
 }
 
 func (s *State) unlistRequest(r request) {
 	s.sum -= r.hash()
-	s.use(r.key().principal(), 0, -1)
 	if r.goneMS() != 0 {
 		s.leaving.Delete(r)
 	}

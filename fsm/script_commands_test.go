@@ -15,6 +15,7 @@ import (
 //	cancel NAME key= [attempt= principal= until=]     of the acquire that had that key
 //	renew NAME token= [ttl= principal=]     or "renew" and lines NAME token= …
 //	release NAME token= [principal= key=]
+//	releases                                and lines NAME token= … that share the entry
 //	put|delete|fence|check KEY token= [value= type= guard=held lease= if-version= principal= key= until=]
 //	txn token= [as above]                   and lines put|delete|fence|check KEY [value= type= if-version=]
 //	writes                                  and lines put|delete|fence|check KEY … that share the entry
@@ -23,6 +24,7 @@ import (
 //	restore-begin ID ttl=, restore-chunk ID, restore-commit ID [above= since= key=]    with all keys of the backup
 //	clock +5s      the leader's reading moves; the next entry carries it; clock -5s moves it back
 //	term 2         Raft's term from here on
+//	lanes on       entries may open lanes from here on; or off
 //	skip 5         Raft uses five indexes for itself
 //	snapshot       goes on with a state restored from a snapshot of this one
 //	show renewed   prints renewed events from here on
@@ -39,6 +41,7 @@ type scriptRun struct {
 	nowMS      uint64
 	term       uint64
 	next       uint64
+	openLanes  bool
 	names      map[string]uint64 // by as=
 	shown      map[EventKind]bool
 	backup     *Backup
@@ -59,7 +62,7 @@ func (r *scriptRun) command(line string, below []string) []string {
 		return lines
 	}
 	c := r.entry(l, below)
-	c.NowMs, c.Term = r.nowMS, r.term
+	c.NowMs, c.Term, c.OpenLanes = r.nowMS, r.term, r.openLanes && NamesLane(c)
 	if l.has("read-term") {
 		c.Term = l.num("read-term")
 	}
@@ -149,6 +152,14 @@ func (r *scriptRun) entry(l *scriptLine, below []string) *fsmpb.Command {
 		return &fsmpb.Command{Op: &fsmpb.Command_Release{Release: &fsmpb.Release{
 			Name: l.name, Token: l.num("token"), Principal: principal, Request: l.request(nil),
 		}}}
+	case "releases":
+		c := &fsmpb.Releases{}
+		for _, b := range below {
+			m := r.parse("release " + b)
+			c.Releases = append(c.Releases, r.entry(m, nil).GetRelease())
+			r.allUsed(m)
+		}
+		return &fsmpb.Command{Op: &fsmpb.Command_Releases{Releases: c}}
 	case "cancel":
 		return &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{
 			Name: l.name, Principal: principal, Request: l.request(nil), Attempt: l.num("attempt"),
@@ -272,6 +283,8 @@ func (r *scriptRun) look(l *scriptLine) (lines []string, ok bool) {
 		r.nowMS += parseMS(l, l.name) // a negative one wraps, and so subtracts
 	case "term":
 		r.term = parseNum(l, l.name)
+	case "lanes":
+		r.openLanes = l.name == "on"
 	case "skip":
 		r.next += parseNum(l, l.name)
 	case "snapshot":

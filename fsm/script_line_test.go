@@ -95,7 +95,7 @@ func (l *scriptLine) request(below []string) *fsmpb.Request {
 		return nil
 	}
 	if l.verb == "cancel" {
-		return &fsmpb.Request{Key: l.arg("key"), Path: "acquire " + l.name, UntilMs: l.ms("until")}
+		return &fsmpb.Request{Key: l.key(), Path: "acquire " + l.name, UntilMs: l.ms("until")}
 	}
 	asked, unasked := []string{}, []string{"key", "until", "principal", "read-term", "as", "wait"}
 	for _, name := range slices.Sorted(maps.Keys(l.args)) {
@@ -105,6 +105,14 @@ func (l *scriptLine) request(below []string) *fsmpb.Request {
 	}
 	asked = append(asked, below...)
 	return &fsmpb.Request{
-		Key: l.arg("key"), Path: l.verb + " " + l.name, Digest: []byte(strings.Join(asked, " ")), UntilMs: l.ms("until"),
+		Key: l.key(), Path: l.verb + " " + l.name, Digest: []byte(strings.Join(asked, " ")), UntilMs: l.ms("until"),
 	}
+}
+
+// key is the Idempotency-Key; a#5 stands for the fifth of lane a.
+func (l *scriptLine) key() string {
+	if lane, sequence, ok := strings.Cut(l.arg("key"), "#"); ok {
+		return keyInLane(lane, parseNum(l, sequence))
+	}
+	return l.arg("key")
 }

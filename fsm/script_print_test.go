@@ -63,6 +63,9 @@ func printOutcome(c *fsmpb.Command, o *fsmpb.Outcome) []string {
 	for _, one := range o.Renewals {
 		lines = append(lines, "  "+outcomeWords(one))
 	}
+	for _, one := range o.Releases {
+		lines = append(lines, "  "+printOutcome(releaseOf("", 0), one)[0])
+	}
 	for _, one := range o.Writes {
 		for _, line := range printOutcome(&fsmpb.Command{}, one) {
 			lines = append(lines, "  "+line)
@@ -241,7 +244,14 @@ func printState(s *State) string {
 func printRequests(s *State) (lines []string) {
 	s.requests.Scan(func(_ shortKey, kept request) bool {
 		p, r := &printer{}, kept.record()
-		p.word(r.Request.Key + ": " + r.Request.Path)
+		key := r.Request.Key
+		if sequence := sequenceOf(key); sequence != 0 {
+			key = fmt.Sprintf("%c#%d", key[0], sequence)
+		}
+		p.word(key + ": " + r.Request.Path)
+		if r.Sequence != 0 {
+			p.word("lane")
+		}
 		p.str("principal", r.Principal)
 		p.num("attempt", r.Attempt)
 		p.str("outcome", codeName(r.Outcome.Code))

@@ -32,7 +32,7 @@ func someLongKeys() []string {
 func TestP14_ShortKeys(t *testing.T) {
 	keys := someLongKeys()
 	kept := func(key string) request {
-		return newRequest(shorten(key), &fsmpb.RequestRecord{Request: &fsmpb.Request{}, Outcome: &fsmpb.Outcome{}})
+		return new(requestEncoder).encode(shorten(key), &fsmpb.RequestRecord{Request: &fsmpb.Request{}, Outcome: &fsmpb.Outcome{}})
 	}
 	for i, a := range keys {
 		if got := shorten(a).long(); got != a {

@@ -219,7 +219,7 @@ func (p *loader) record(rec *fsmpb.Record, first bool) error {
 		if r.Request.Request == nil || r.Request.Outcome == nil {
 			return bad("a request without a key or an outcome")
 		}
-		s.setRequest(requestKey(r.Request.Principal, r.Request.Request), r.Request)
+		s.setRequest(recordKey(r.Request), r.Request)
 	case *fsmpb.Record_Staging:
 		if s.staging != nil {
 			return bad("two staged backups")

@@ -91,8 +91,10 @@ type State struct {
 	keySum     uint64 // of those
 
 	// Of the entry being applied.
-	events  []Event
-	touched []string // names with a queue that it changed
+	events    []Event
+	touched   []string // names with a queue that it changed
+	openLanes bool
+	encoder   *requestEncoder
 }
 
 // New is the state before the first entry.
@@ -115,6 +117,7 @@ func New() *State {
 		uses:       map[string]Use{},
 		principals: new(btree.Set[string]),
 		owners:     owners{},
+		encoder:    new(requestEncoder),
 	}
 }
 

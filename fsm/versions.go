@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"errors"
+	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -11,7 +12,13 @@ import (
 // Understands is the newest command version that this code can apply. Members
 // announce it (fsmpb.Node), and a leader proposes nothing that one of them would
 // have to stop at. How a version is added: docs/internals/log-format.md.
-const Understands = 1
+const Understands = 2
+
+// The versions that brought what a leader can do without, for as long as a member is older.
+const (
+	SinceLanes          = 2 // Command.OpenLanes
+	SinceSharedReleases = 2 // fsmpb.Releases
+)
 
 // ErrUnknown is in the chain of every error about an entry or a snapshot that
 // has what this version does not know: a node that meets one must stop, because
@@ -19,8 +26,16 @@ const Understands = 1
 var ErrUnknown = errors.New("unknown to this version of fencepost")
 
 // since tells in which version a command, field or enum value came, by its full
-// name in the schema. All were there from the first; the names of later ones belong here.
-func since(protoreflect.FullName) uint32 { return 1 }
+// name in the schema.
+func since(name protoreflect.FullName) uint32 {
+	switch strings.TrimPrefix(string(name), "fencepost.fsm.v1.") {
+	case "Command.open_lanes", "RequestRecord.sequence", "RequestRecord.keep_until_ms":
+		return SinceLanes
+	case "Command.releases", "Releases.releases", "Outcome.releases":
+		return SinceSharedReleases
+	}
+	return 1
+}
 
 // Needs is the lowest version that a node must understand to apply the command.
 func Needs(c *fsmpb.Command) uint32 {

@@ -298,7 +298,7 @@ func (x WriteOp_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WriteOp_Kind.Descriptor instead.
 func (WriteOp_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{9, 0}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{10, 0}
 }
 
 // Command is one entry of the replicated log.
@@ -308,6 +308,8 @@ type Command struct {
 	// term in which it was taken. An entry of another term ignores the reading.
 	NowMs uint64 `protobuf:"varint,1,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	Term  uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	// Requests whose keys name a lane may open it (fsm/lane.go). An open lane is used either way.
+	OpenLanes bool `protobuf:"varint,3,opt,name=open_lanes,json=openLanes,proto3" json:"open_lanes,omitempty"`
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Command_Acquire
@@ -323,6 +325,7 @@ type Command struct {
 	//	*Command_RestoreChunk
 	//	*Command_RestoreCommit
 	//	*Command_Writes
+	//	*Command_Releases
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -370,6 +373,13 @@ func (x *Command) GetTerm() uint64 {
 		return x.Term
 	}
 	return 0
+}
+
+func (x *Command) GetOpenLanes() bool {
+	if x != nil {
+		return x.OpenLanes
+	}
+	return false
 }
 
 func (x *Command) GetOp() isCommand_Op {
@@ -496,6 +506,15 @@ func (x *Command) GetWrites() *Writes {
 	return nil
 }
 
+func (x *Command) GetReleases() *Releases {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Releases); ok {
+			return x.Releases
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -552,6 +571,10 @@ type Command_Writes struct {
 	Writes *Writes `protobuf:"bytes,22,opt,name=writes,proto3,oneof"`
 }
 
+type Command_Releases struct {
+	Releases *Releases `protobuf:"bytes,23,opt,name=releases,proto3,oneof"`
+}
+
 func (*Command_Acquire) isCommand_Op() {}
 
 func (*Command_Renew) isCommand_Op() {}
@@ -577,6 +600,8 @@ func (*Command_RestoreChunk) isCommand_Op() {}
 func (*Command_RestoreCommit) isCommand_Op() {}
 
 func (*Command_Writes) isCommand_Op() {}
+
+func (*Command_Releases) isCommand_Op() {}
 
 // Request identifies a mutation that is applied once (P11).
 type Request struct {
@@ -999,6 +1024,52 @@ func (x *Release) GetRequest() *Request {
 	return nil
 }
 
+// Releases share an entry. Each is decided by itself, in this order. None lets a waiter in,
+// because a token is the index of its own entry: an Advance does that.
+type Releases struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Releases      []*Release             `protobuf:"bytes,1,rep,name=releases,proto3" json:"releases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Releases) Reset() {
+	*x = Releases{}
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Releases) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Releases) ProtoMessage() {}
+
+func (x *Releases) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Releases.ProtoReflect.Descriptor instead.
+func (*Releases) Descriptor() ([]byte, []int) {
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Releases) GetReleases() []*Release {
+	if x != nil {
+		return x.Releases
+	}
+	return nil
+}
+
 // Cancel ends a wait, or a grant that nobody picked up.
 type Cancel struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1015,7 +1086,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[7]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1098,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[7]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1111,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{7}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Cancel) GetName() string {
@@ -1081,7 +1152,7 @@ type Advance struct {
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[8]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1093,7 +1164,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[8]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1106,7 +1177,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{8}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{9}
 }
 
 type WriteOp struct {
@@ -1126,7 +1197,7 @@ type WriteOp struct {
 
 func (x *WriteOp) Reset() {
 	*x = WriteOp{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[9]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1209,7 @@ func (x *WriteOp) String() string {
 func (*WriteOp) ProtoMessage() {}
 
 func (x *WriteOp) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[9]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1222,7 @@ func (x *WriteOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOp.ProtoReflect.Descriptor instead.
 func (*WriteOp) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{9}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WriteOp) GetKind() WriteOp_Kind {
@@ -1228,7 +1299,7 @@ type LeaseToken struct {
 
 func (x *LeaseToken) Reset() {
 	*x = LeaseToken{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[10]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1311,7 @@ func (x *LeaseToken) String() string {
 func (*LeaseToken) ProtoMessage() {}
 
 func (x *LeaseToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[10]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1324,7 @@ func (x *LeaseToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseToken.ProtoReflect.Descriptor instead.
 func (*LeaseToken) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{10}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LeaseToken) GetToken() uint64 {
@@ -1284,7 +1355,7 @@ type Write struct {
 
 func (x *Write) Reset() {
 	*x = Write{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[11]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1296,7 +1367,7 @@ func (x *Write) String() string {
 func (*Write) ProtoMessage() {}
 
 func (x *Write) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[11]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1309,7 +1380,7 @@ func (x *Write) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Write.ProtoReflect.Descriptor instead.
 func (*Write) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{11}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Write) GetTokens() []*LeaseToken {
@@ -1361,7 +1432,7 @@ type Writes struct {
 
 func (x *Writes) Reset() {
 	*x = Writes{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[12]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1444,7 @@ func (x *Writes) String() string {
 func (*Writes) ProtoMessage() {}
 
 func (x *Writes) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[12]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1457,7 @@ func (x *Writes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Writes.ProtoReflect.Descriptor instead.
 func (*Writes) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{12}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Writes) GetWrites() []*Write {
@@ -1426,7 +1497,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[13]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1509,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[13]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1522,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{13}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Node) GetName() string {
@@ -1514,7 +1585,7 @@ type SetNode struct {
 
 func (x *SetNode) Reset() {
 	*x = SetNode{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[14]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1526,7 +1597,7 @@ func (x *SetNode) String() string {
 func (*SetNode) ProtoMessage() {}
 
 func (x *SetNode) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[14]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1539,7 +1610,7 @@ func (x *SetNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNode.ProtoReflect.Descriptor instead.
 func (*SetNode) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{14}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetNode) GetNode() *Node {
@@ -1566,7 +1637,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[15]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1649,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[15]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1662,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{15}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveNode) GetName() string {
@@ -1620,7 +1691,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[16]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1632,7 +1703,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[16]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1645,7 +1716,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{16}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Tick) GetDigest() uint64 {
@@ -1682,7 +1753,7 @@ type RestoreBegin struct {
 
 func (x *RestoreBegin) Reset() {
 	*x = RestoreBegin{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1694,7 +1765,7 @@ func (x *RestoreBegin) String() string {
 func (*RestoreBegin) ProtoMessage() {}
 
 func (x *RestoreBegin) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1707,7 +1778,7 @@ func (x *RestoreBegin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBegin.ProtoReflect.Descriptor instead.
 func (*RestoreBegin) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RestoreBegin) GetId() string {
@@ -1743,7 +1814,7 @@ type RestoreChunk struct {
 
 func (x *RestoreChunk) Reset() {
 	*x = RestoreChunk{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1755,7 +1826,7 @@ func (x *RestoreChunk) String() string {
 func (*RestoreChunk) ProtoMessage() {}
 
 func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1768,7 +1839,7 @@ func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreChunk.ProtoReflect.Descriptor instead.
 func (*RestoreChunk) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RestoreChunk) GetId() string {
@@ -1811,7 +1882,7 @@ type RestoreCommit struct {
 
 func (x *RestoreCommit) Reset() {
 	*x = RestoreCommit{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1894,7 @@ func (x *RestoreCommit) String() string {
 func (*RestoreCommit) ProtoMessage() {}
 
 func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1907,7 @@ func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreCommit.ProtoReflect.Descriptor instead.
 func (*RestoreCommit) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RestoreCommit) GetId() string {
@@ -1934,13 +2005,14 @@ type Outcome struct {
 	Cancelled     bool       `protobuf:"varint,27,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
 	Ended         Reason     `protobuf:"varint,28,opt,name=ended,proto3,enum=fencepost.fsm.v1.Reason" json:"ended,omitempty"` // of CODE_STALE_TOKEN, not on record: why the token can't write, as for CODE_LEASE_LOST
 	Writes        []*Outcome `protobuf:"bytes,29,rep,name=writes,proto3" json:"writes,omitempty"`                             // of Writes, in the order asked
+	Releases      []*Outcome `protobuf:"bytes,30,rep,name=releases,proto3" json:"releases,omitempty"`                         // of Releases, in the order asked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2024,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2037,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Outcome) GetCode() Code {
@@ -2171,6 +2243,13 @@ func (x *Outcome) GetWrites() []*Outcome {
 	return nil
 }
 
+func (x *Outcome) GetReleases() []*Outcome {
+	if x != nil {
+		return x.Releases
+	}
+	return nil
+}
+
 type OpOutcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          WriteOp_Kind           `protobuf:"varint,1,opt,name=kind,proto3,enum=fencepost.fsm.v1.WriteOp_Kind" json:"kind,omitempty"`
@@ -2184,7 +2263,7 @@ type OpOutcome struct {
 
 func (x *OpOutcome) Reset() {
 	*x = OpOutcome{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2196,7 +2275,7 @@ func (x *OpOutcome) String() string {
 func (*OpOutcome) ProtoMessage() {}
 
 func (x *OpOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2209,7 +2288,7 @@ func (x *OpOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpOutcome.ProtoReflect.Descriptor instead.
 func (*OpOutcome) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OpOutcome) GetKind() WriteOp_Kind {
@@ -2270,7 +2349,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2282,7 +2361,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2295,7 +2374,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -2491,7 +2570,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2503,7 +2582,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2516,7 +2595,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Header) GetVersion() uint32 {
@@ -2597,7 +2676,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2688,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2701,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BackupHeader) GetVersion() uint32 {
@@ -2679,7 +2758,7 @@ type StagingRecord struct {
 
 func (x *StagingRecord) Reset() {
 	*x = StagingRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2691,7 +2770,7 @@ func (x *StagingRecord) String() string {
 func (*StagingRecord) ProtoMessage() {}
 
 func (x *StagingRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2704,7 +2783,7 @@ func (x *StagingRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagingRecord.ProtoReflect.Descriptor instead.
 func (*StagingRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StagingRecord) GetId() string {
@@ -2754,7 +2833,7 @@ type Totals struct {
 
 func (x *Totals) Reset() {
 	*x = Totals{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2766,7 +2845,7 @@ func (x *Totals) String() string {
 func (*Totals) ProtoMessage() {}
 
 func (x *Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2779,7 +2858,7 @@ func (x *Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Totals.ProtoReflect.Descriptor instead.
 func (*Totals) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Totals) GetGrants() uint64 {
@@ -2869,7 +2948,7 @@ type LeaseRecord struct {
 
 func (x *LeaseRecord) Reset() {
 	*x = LeaseRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +2960,7 @@ func (x *LeaseRecord) String() string {
 func (*LeaseRecord) ProtoMessage() {}
 
 func (x *LeaseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,7 +2973,7 @@ func (x *LeaseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRecord.ProtoReflect.Descriptor instead.
 func (*LeaseRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LeaseRecord) GetName() string {
@@ -2965,7 +3044,7 @@ type HolderRecord struct {
 
 func (x *HolderRecord) Reset() {
 	*x = HolderRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2977,7 +3056,7 @@ func (x *HolderRecord) String() string {
 func (*HolderRecord) ProtoMessage() {}
 
 func (x *HolderRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2990,7 +3069,7 @@ func (x *HolderRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HolderRecord.ProtoReflect.Descriptor instead.
 func (*HolderRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HolderRecord) GetHolder() string {
@@ -3081,7 +3160,7 @@ type WaiterRecord struct {
 
 func (x *WaiterRecord) Reset() {
 	*x = WaiterRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3093,7 +3172,7 @@ func (x *WaiterRecord) String() string {
 func (*WaiterRecord) ProtoMessage() {}
 
 func (x *WaiterRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3106,7 +3185,7 @@ func (x *WaiterRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaiterRecord.ProtoReflect.Descriptor instead.
 func (*WaiterRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WaiterRecord) GetTicket() uint64 {
@@ -3146,7 +3225,7 @@ type KeyRecord struct {
 
 func (x *KeyRecord) Reset() {
 	*x = KeyRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3158,7 +3237,7 @@ func (x *KeyRecord) String() string {
 func (*KeyRecord) ProtoMessage() {}
 
 func (x *KeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3171,7 +3250,7 @@ func (x *KeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRecord.ProtoReflect.Descriptor instead.
 func (*KeyRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *KeyRecord) GetKey() string {
@@ -3240,13 +3319,15 @@ type RequestRecord struct {
 	// Of an entry's writes that got their keys from it, which have one record: two hashes of
 	// each, of 8 bytes, as fsm.askedBy makes them. Their outcomes are outcome.writes.
 	Asked         []byte `protobuf:"bytes,6,opt,name=asked,proto3" json:"asked,omitempty"`
+	Sequence      uint64 `protobuf:"varint,7,opt,name=sequence,proto3" json:"sequence,omitempty"`                            // of the request in its lane, whose record this is; 0: it is no lane's
+	KeepUntilMs   uint64 `protobuf:"varint,8,opt,name=keep_until_ms,json=keepUntilMs,proto3" json:"keep_until_ms,omitempty"` // the lane stays at least so long, to refuse its earlier requests
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3258,7 +3339,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3271,7 +3352,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RequestRecord) GetPrincipal() string {
@@ -3316,6 +3397,20 @@ func (x *RequestRecord) GetAsked() []byte {
 	return nil
 }
 
+func (x *RequestRecord) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *RequestRecord) GetKeepUntilMs() uint64 {
+	if x != nil {
+		return x.KeepUntilMs
+	}
+	return 0
+}
+
 type Trailer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
@@ -3327,7 +3422,7 @@ type Trailer struct {
 
 func (x *Trailer) Reset() {
 	*x = Trailer{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3339,7 +3434,7 @@ func (x *Trailer) String() string {
 func (*Trailer) ProtoMessage() {}
 
 func (x *Trailer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3352,7 +3447,7 @@ func (x *Trailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trailer.ProtoReflect.Descriptor instead.
 func (*Trailer) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Trailer) GetRecords() uint64 {
@@ -3380,10 +3475,12 @@ var File_fsm_fsmpb_fsm_proto protoreflect.FileDescriptor
 
 const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\n" +
-	"\x13fsm/fsmpb/fsm.proto\x12\x10fencepost.fsm.v1\"\xa8\x06\n" +
+	"\x13fsm/fsmpb/fsm.proto\x12\x10fencepost.fsm.v1\"\x81\a\n" +
 	"\aCommand\x12\x15\n" +
 	"\x06now_ms\x18\x01 \x01(\x04R\x05nowMs\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\x125\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +
+	"\n" +
+	"open_lanes\x18\x03 \x01(\bR\topenLanes\x125\n" +
 	"\aacquire\x18\n" +
 	" \x01(\v2\x19.fencepost.fsm.v1.AcquireH\x00R\aacquire\x12/\n" +
 	"\x05renew\x18\v \x01(\v2\x17.fencepost.fsm.v1.RenewH\x00R\x05renew\x125\n" +
@@ -3398,7 +3495,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\rrestore_begin\x18\x13 \x01(\v2\x1e.fencepost.fsm.v1.RestoreBeginH\x00R\frestoreBegin\x12E\n" +
 	"\rrestore_chunk\x18\x14 \x01(\v2\x1e.fencepost.fsm.v1.RestoreChunkH\x00R\frestoreChunk\x12H\n" +
 	"\x0erestore_commit\x18\x15 \x01(\v2\x1f.fencepost.fsm.v1.RestoreCommitH\x00R\rrestoreCommit\x122\n" +
-	"\x06writes\x18\x16 \x01(\v2\x18.fencepost.fsm.v1.WritesH\x00R\x06writesB\x04\n" +
+	"\x06writes\x18\x16 \x01(\v2\x18.fencepost.fsm.v1.WritesH\x00R\x06writes\x128\n" +
+	"\breleases\x18\x17 \x01(\v2\x1a.fencepost.fsm.v1.ReleasesH\x00R\breleasesB\x04\n" +
 	"\x02op\"b\n" +
 	"\aRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
@@ -3431,7 +3529,9 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x1c\n" +
 	"\tprincipal\x18\x03 \x01(\tR\tprincipal\x123\n" +
-	"\arequest\x18\x04 \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequest\"\x89\x01\n" +
+	"\arequest\x18\x04 \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequest\"A\n" +
+	"\bReleases\x125\n" +
+	"\breleases\x18\x01 \x03(\v2\x19.fencepost.fsm.v1.ReleaseR\breleases\"\x89\x01\n" +
 	"\x06Cancel\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tprincipal\x18\x02 \x01(\tR\tprincipal\x123\n" +
@@ -3510,7 +3610,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\fbackup_index\x18\x05 \x01(\x04R\vbackupIndex\x12\x19\n" +
 	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\x12\x14\n" +
 	"\x05above\x18\a \x01(\x04R\x05above\x123\n" +
-	"\arequest\x18\t \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequestJ\x04\b\b\x10\t\"\xaf\a\n" +
+	"\arequest\x18\t \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequestJ\x04\b\b\x10\t\"\xe6\a\n" +
 	"\aOutcome\x12*\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x16.fencepost.fsm.v1.CodeR\x04code\x120\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x18.fencepost.fsm.v1.ReasonR\x06reason\x12\x14\n" +
@@ -3542,7 +3642,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\aattempt\x18\x1a \x01(\x04R\aattempt\x12\x1c\n" +
 	"\tcancelled\x18\x1b \x01(\bR\tcancelled\x12.\n" +
 	"\x05ended\x18\x1c \x01(\x0e2\x18.fencepost.fsm.v1.ReasonR\x05ended\x121\n" +
-	"\x06writes\x18\x1d \x03(\v2\x19.fencepost.fsm.v1.OutcomeR\x06writes\"\xa3\x01\n" +
+	"\x06writes\x18\x1d \x03(\v2\x19.fencepost.fsm.v1.OutcomeR\x06writes\x125\n" +
+	"\breleases\x18\x1e \x03(\v2\x19.fencepost.fsm.v1.OutcomeR\breleases\"\xa3\x01\n" +
 	"\tOpOutcome\x122\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1e.fencepost.fsm.v1.WriteOp.KindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x18\n" +
@@ -3639,14 +3740,16 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05token\x18\x06 \x01(\x04R\x05token\x12\x1c\n" +
 	"\twatermark\x18\a \x01(\x04R\twatermark\x12\x14\n" +
-	"\x05lease\x18\b \x01(\tR\x05lease\"\xe0\x01\n" +
+	"\x05lease\x18\b \x01(\tR\x05lease\"\xa0\x02\n" +
 	"\rRequestRecord\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x123\n" +
 	"\arequest\x18\x02 \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequest\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\x04R\aattempt\x123\n" +
 	"\aoutcome\x18\x04 \x01(\v2\x19.fencepost.fsm.v1.OutcomeR\aoutcome\x12\x17\n" +
 	"\agone_ms\x18\x05 \x01(\x04R\x06goneMs\x12\x14\n" +
-	"\x05asked\x18\x06 \x01(\fR\x05asked\"b\n" +
+	"\x05asked\x18\x06 \x01(\fR\x05asked\x12\x1a\n" +
+	"\bsequence\x18\a \x01(\x04R\bsequence\x12\"\n" +
+	"\rkeep_until_ms\x18\b \x01(\x04R\vkeepUntilMs\"b\n" +
 	"\aTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x04R\x06digest\x12%\n" +
@@ -3701,7 +3804,7 @@ func file_fsm_fsmpb_fsm_proto_rawDescGZIP() []byte {
 }
 
 var file_fsm_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(Guard)(0),            // 0: fencepost.fsm.v1.Guard
 	(Code)(0),             // 1: fencepost.fsm.v1.Code
@@ -3714,92 +3817,96 @@ var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(*Renewal)(nil),       // 8: fencepost.fsm.v1.Renewal
 	(*Renew)(nil),         // 9: fencepost.fsm.v1.Renew
 	(*Release)(nil),       // 10: fencepost.fsm.v1.Release
-	(*Cancel)(nil),        // 11: fencepost.fsm.v1.Cancel
-	(*Advance)(nil),       // 12: fencepost.fsm.v1.Advance
-	(*WriteOp)(nil),       // 13: fencepost.fsm.v1.WriteOp
-	(*LeaseToken)(nil),    // 14: fencepost.fsm.v1.LeaseToken
-	(*Write)(nil),         // 15: fencepost.fsm.v1.Write
-	(*Writes)(nil),        // 16: fencepost.fsm.v1.Writes
-	(*Node)(nil),          // 17: fencepost.fsm.v1.Node
-	(*SetNode)(nil),       // 18: fencepost.fsm.v1.SetNode
-	(*RemoveNode)(nil),    // 19: fencepost.fsm.v1.RemoveNode
-	(*Tick)(nil),          // 20: fencepost.fsm.v1.Tick
-	(*RestoreBegin)(nil),  // 21: fencepost.fsm.v1.RestoreBegin
-	(*RestoreChunk)(nil),  // 22: fencepost.fsm.v1.RestoreChunk
-	(*RestoreCommit)(nil), // 23: fencepost.fsm.v1.RestoreCommit
-	(*Outcome)(nil),       // 24: fencepost.fsm.v1.Outcome
-	(*OpOutcome)(nil),     // 25: fencepost.fsm.v1.OpOutcome
-	(*Record)(nil),        // 26: fencepost.fsm.v1.Record
-	(*Header)(nil),        // 27: fencepost.fsm.v1.Header
-	(*BackupHeader)(nil),  // 28: fencepost.fsm.v1.BackupHeader
-	(*StagingRecord)(nil), // 29: fencepost.fsm.v1.StagingRecord
-	(*Totals)(nil),        // 30: fencepost.fsm.v1.Totals
-	(*LeaseRecord)(nil),   // 31: fencepost.fsm.v1.LeaseRecord
-	(*HolderRecord)(nil),  // 32: fencepost.fsm.v1.HolderRecord
-	(*WaiterRecord)(nil),  // 33: fencepost.fsm.v1.WaiterRecord
-	(*KeyRecord)(nil),     // 34: fencepost.fsm.v1.KeyRecord
-	(*RequestRecord)(nil), // 35: fencepost.fsm.v1.RequestRecord
-	(*Trailer)(nil),       // 36: fencepost.fsm.v1.Trailer
+	(*Releases)(nil),      // 11: fencepost.fsm.v1.Releases
+	(*Cancel)(nil),        // 12: fencepost.fsm.v1.Cancel
+	(*Advance)(nil),       // 13: fencepost.fsm.v1.Advance
+	(*WriteOp)(nil),       // 14: fencepost.fsm.v1.WriteOp
+	(*LeaseToken)(nil),    // 15: fencepost.fsm.v1.LeaseToken
+	(*Write)(nil),         // 16: fencepost.fsm.v1.Write
+	(*Writes)(nil),        // 17: fencepost.fsm.v1.Writes
+	(*Node)(nil),          // 18: fencepost.fsm.v1.Node
+	(*SetNode)(nil),       // 19: fencepost.fsm.v1.SetNode
+	(*RemoveNode)(nil),    // 20: fencepost.fsm.v1.RemoveNode
+	(*Tick)(nil),          // 21: fencepost.fsm.v1.Tick
+	(*RestoreBegin)(nil),  // 22: fencepost.fsm.v1.RestoreBegin
+	(*RestoreChunk)(nil),  // 23: fencepost.fsm.v1.RestoreChunk
+	(*RestoreCommit)(nil), // 24: fencepost.fsm.v1.RestoreCommit
+	(*Outcome)(nil),       // 25: fencepost.fsm.v1.Outcome
+	(*OpOutcome)(nil),     // 26: fencepost.fsm.v1.OpOutcome
+	(*Record)(nil),        // 27: fencepost.fsm.v1.Record
+	(*Header)(nil),        // 28: fencepost.fsm.v1.Header
+	(*BackupHeader)(nil),  // 29: fencepost.fsm.v1.BackupHeader
+	(*StagingRecord)(nil), // 30: fencepost.fsm.v1.StagingRecord
+	(*Totals)(nil),        // 31: fencepost.fsm.v1.Totals
+	(*LeaseRecord)(nil),   // 32: fencepost.fsm.v1.LeaseRecord
+	(*HolderRecord)(nil),  // 33: fencepost.fsm.v1.HolderRecord
+	(*WaiterRecord)(nil),  // 34: fencepost.fsm.v1.WaiterRecord
+	(*KeyRecord)(nil),     // 35: fencepost.fsm.v1.KeyRecord
+	(*RequestRecord)(nil), // 36: fencepost.fsm.v1.RequestRecord
+	(*Trailer)(nil),       // 37: fencepost.fsm.v1.Trailer
 }
 var file_fsm_fsmpb_fsm_proto_depIdxs = []int32{
 	7,  // 0: fencepost.fsm.v1.Command.acquire:type_name -> fencepost.fsm.v1.Acquire
 	9,  // 1: fencepost.fsm.v1.Command.renew:type_name -> fencepost.fsm.v1.Renew
 	10, // 2: fencepost.fsm.v1.Command.release:type_name -> fencepost.fsm.v1.Release
-	11, // 3: fencepost.fsm.v1.Command.cancel:type_name -> fencepost.fsm.v1.Cancel
-	12, // 4: fencepost.fsm.v1.Command.advance:type_name -> fencepost.fsm.v1.Advance
-	15, // 5: fencepost.fsm.v1.Command.write:type_name -> fencepost.fsm.v1.Write
-	18, // 6: fencepost.fsm.v1.Command.set_node:type_name -> fencepost.fsm.v1.SetNode
-	19, // 7: fencepost.fsm.v1.Command.remove_node:type_name -> fencepost.fsm.v1.RemoveNode
-	20, // 8: fencepost.fsm.v1.Command.tick:type_name -> fencepost.fsm.v1.Tick
-	21, // 9: fencepost.fsm.v1.Command.restore_begin:type_name -> fencepost.fsm.v1.RestoreBegin
-	22, // 10: fencepost.fsm.v1.Command.restore_chunk:type_name -> fencepost.fsm.v1.RestoreChunk
-	23, // 11: fencepost.fsm.v1.Command.restore_commit:type_name -> fencepost.fsm.v1.RestoreCommit
-	16, // 12: fencepost.fsm.v1.Command.writes:type_name -> fencepost.fsm.v1.Writes
-	6,  // 13: fencepost.fsm.v1.Acquire.metadata:type_name -> fencepost.fsm.v1.Pair
-	5,  // 14: fencepost.fsm.v1.Acquire.request:type_name -> fencepost.fsm.v1.Request
-	8,  // 15: fencepost.fsm.v1.Renew.renewals:type_name -> fencepost.fsm.v1.Renewal
-	5,  // 16: fencepost.fsm.v1.Release.request:type_name -> fencepost.fsm.v1.Request
-	5,  // 17: fencepost.fsm.v1.Cancel.request:type_name -> fencepost.fsm.v1.Request
-	3,  // 18: fencepost.fsm.v1.WriteOp.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
-	14, // 19: fencepost.fsm.v1.Write.tokens:type_name -> fencepost.fsm.v1.LeaseToken
-	0,  // 20: fencepost.fsm.v1.Write.guard:type_name -> fencepost.fsm.v1.Guard
-	13, // 21: fencepost.fsm.v1.Write.ops:type_name -> fencepost.fsm.v1.WriteOp
-	5,  // 22: fencepost.fsm.v1.Write.request:type_name -> fencepost.fsm.v1.Request
-	15, // 23: fencepost.fsm.v1.Writes.writes:type_name -> fencepost.fsm.v1.Write
-	17, // 24: fencepost.fsm.v1.SetNode.node:type_name -> fencepost.fsm.v1.Node
-	34, // 25: fencepost.fsm.v1.RestoreChunk.keys:type_name -> fencepost.fsm.v1.KeyRecord
-	5,  // 26: fencepost.fsm.v1.RestoreCommit.request:type_name -> fencepost.fsm.v1.Request
-	1,  // 27: fencepost.fsm.v1.Outcome.code:type_name -> fencepost.fsm.v1.Code
-	2,  // 28: fencepost.fsm.v1.Outcome.reason:type_name -> fencepost.fsm.v1.Reason
-	6,  // 29: fencepost.fsm.v1.Outcome.metadata:type_name -> fencepost.fsm.v1.Pair
-	25, // 30: fencepost.fsm.v1.Outcome.ops:type_name -> fencepost.fsm.v1.OpOutcome
-	24, // 31: fencepost.fsm.v1.Outcome.renewals:type_name -> fencepost.fsm.v1.Outcome
-	2,  // 32: fencepost.fsm.v1.Outcome.ended:type_name -> fencepost.fsm.v1.Reason
-	24, // 33: fencepost.fsm.v1.Outcome.writes:type_name -> fencepost.fsm.v1.Outcome
-	3,  // 34: fencepost.fsm.v1.OpOutcome.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
-	27, // 35: fencepost.fsm.v1.Record.header:type_name -> fencepost.fsm.v1.Header
-	31, // 36: fencepost.fsm.v1.Record.lease:type_name -> fencepost.fsm.v1.LeaseRecord
-	34, // 37: fencepost.fsm.v1.Record.key:type_name -> fencepost.fsm.v1.KeyRecord
-	35, // 38: fencepost.fsm.v1.Record.request:type_name -> fencepost.fsm.v1.RequestRecord
-	17, // 39: fencepost.fsm.v1.Record.node:type_name -> fencepost.fsm.v1.Node
-	36, // 40: fencepost.fsm.v1.Record.trailer:type_name -> fencepost.fsm.v1.Trailer
-	33, // 41: fencepost.fsm.v1.Record.waiter:type_name -> fencepost.fsm.v1.WaiterRecord
-	32, // 42: fencepost.fsm.v1.Record.holder:type_name -> fencepost.fsm.v1.HolderRecord
-	29, // 43: fencepost.fsm.v1.Record.staging:type_name -> fencepost.fsm.v1.StagingRecord
-	34, // 44: fencepost.fsm.v1.Record.staged:type_name -> fencepost.fsm.v1.KeyRecord
-	28, // 45: fencepost.fsm.v1.Record.backup:type_name -> fencepost.fsm.v1.BackupHeader
-	30, // 46: fencepost.fsm.v1.Header.totals:type_name -> fencepost.fsm.v1.Totals
-	32, // 47: fencepost.fsm.v1.LeaseRecord.former:type_name -> fencepost.fsm.v1.HolderRecord
-	2,  // 48: fencepost.fsm.v1.LeaseRecord.ended:type_name -> fencepost.fsm.v1.Reason
-	6,  // 49: fencepost.fsm.v1.HolderRecord.metadata:type_name -> fencepost.fsm.v1.Pair
-	7,  // 50: fencepost.fsm.v1.WaiterRecord.acquire:type_name -> fencepost.fsm.v1.Acquire
-	5,  // 51: fencepost.fsm.v1.RequestRecord.request:type_name -> fencepost.fsm.v1.Request
-	24, // 52: fencepost.fsm.v1.RequestRecord.outcome:type_name -> fencepost.fsm.v1.Outcome
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	12, // 3: fencepost.fsm.v1.Command.cancel:type_name -> fencepost.fsm.v1.Cancel
+	13, // 4: fencepost.fsm.v1.Command.advance:type_name -> fencepost.fsm.v1.Advance
+	16, // 5: fencepost.fsm.v1.Command.write:type_name -> fencepost.fsm.v1.Write
+	19, // 6: fencepost.fsm.v1.Command.set_node:type_name -> fencepost.fsm.v1.SetNode
+	20, // 7: fencepost.fsm.v1.Command.remove_node:type_name -> fencepost.fsm.v1.RemoveNode
+	21, // 8: fencepost.fsm.v1.Command.tick:type_name -> fencepost.fsm.v1.Tick
+	22, // 9: fencepost.fsm.v1.Command.restore_begin:type_name -> fencepost.fsm.v1.RestoreBegin
+	23, // 10: fencepost.fsm.v1.Command.restore_chunk:type_name -> fencepost.fsm.v1.RestoreChunk
+	24, // 11: fencepost.fsm.v1.Command.restore_commit:type_name -> fencepost.fsm.v1.RestoreCommit
+	17, // 12: fencepost.fsm.v1.Command.writes:type_name -> fencepost.fsm.v1.Writes
+	11, // 13: fencepost.fsm.v1.Command.releases:type_name -> fencepost.fsm.v1.Releases
+	6,  // 14: fencepost.fsm.v1.Acquire.metadata:type_name -> fencepost.fsm.v1.Pair
+	5,  // 15: fencepost.fsm.v1.Acquire.request:type_name -> fencepost.fsm.v1.Request
+	8,  // 16: fencepost.fsm.v1.Renew.renewals:type_name -> fencepost.fsm.v1.Renewal
+	5,  // 17: fencepost.fsm.v1.Release.request:type_name -> fencepost.fsm.v1.Request
+	10, // 18: fencepost.fsm.v1.Releases.releases:type_name -> fencepost.fsm.v1.Release
+	5,  // 19: fencepost.fsm.v1.Cancel.request:type_name -> fencepost.fsm.v1.Request
+	3,  // 20: fencepost.fsm.v1.WriteOp.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
+	15, // 21: fencepost.fsm.v1.Write.tokens:type_name -> fencepost.fsm.v1.LeaseToken
+	0,  // 22: fencepost.fsm.v1.Write.guard:type_name -> fencepost.fsm.v1.Guard
+	14, // 23: fencepost.fsm.v1.Write.ops:type_name -> fencepost.fsm.v1.WriteOp
+	5,  // 24: fencepost.fsm.v1.Write.request:type_name -> fencepost.fsm.v1.Request
+	16, // 25: fencepost.fsm.v1.Writes.writes:type_name -> fencepost.fsm.v1.Write
+	18, // 26: fencepost.fsm.v1.SetNode.node:type_name -> fencepost.fsm.v1.Node
+	35, // 27: fencepost.fsm.v1.RestoreChunk.keys:type_name -> fencepost.fsm.v1.KeyRecord
+	5,  // 28: fencepost.fsm.v1.RestoreCommit.request:type_name -> fencepost.fsm.v1.Request
+	1,  // 29: fencepost.fsm.v1.Outcome.code:type_name -> fencepost.fsm.v1.Code
+	2,  // 30: fencepost.fsm.v1.Outcome.reason:type_name -> fencepost.fsm.v1.Reason
+	6,  // 31: fencepost.fsm.v1.Outcome.metadata:type_name -> fencepost.fsm.v1.Pair
+	26, // 32: fencepost.fsm.v1.Outcome.ops:type_name -> fencepost.fsm.v1.OpOutcome
+	25, // 33: fencepost.fsm.v1.Outcome.renewals:type_name -> fencepost.fsm.v1.Outcome
+	2,  // 34: fencepost.fsm.v1.Outcome.ended:type_name -> fencepost.fsm.v1.Reason
+	25, // 35: fencepost.fsm.v1.Outcome.writes:type_name -> fencepost.fsm.v1.Outcome
+	25, // 36: fencepost.fsm.v1.Outcome.releases:type_name -> fencepost.fsm.v1.Outcome
+	3,  // 37: fencepost.fsm.v1.OpOutcome.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
+	28, // 38: fencepost.fsm.v1.Record.header:type_name -> fencepost.fsm.v1.Header
+	32, // 39: fencepost.fsm.v1.Record.lease:type_name -> fencepost.fsm.v1.LeaseRecord
+	35, // 40: fencepost.fsm.v1.Record.key:type_name -> fencepost.fsm.v1.KeyRecord
+	36, // 41: fencepost.fsm.v1.Record.request:type_name -> fencepost.fsm.v1.RequestRecord
+	18, // 42: fencepost.fsm.v1.Record.node:type_name -> fencepost.fsm.v1.Node
+	37, // 43: fencepost.fsm.v1.Record.trailer:type_name -> fencepost.fsm.v1.Trailer
+	34, // 44: fencepost.fsm.v1.Record.waiter:type_name -> fencepost.fsm.v1.WaiterRecord
+	33, // 45: fencepost.fsm.v1.Record.holder:type_name -> fencepost.fsm.v1.HolderRecord
+	30, // 46: fencepost.fsm.v1.Record.staging:type_name -> fencepost.fsm.v1.StagingRecord
+	35, // 47: fencepost.fsm.v1.Record.staged:type_name -> fencepost.fsm.v1.KeyRecord
+	29, // 48: fencepost.fsm.v1.Record.backup:type_name -> fencepost.fsm.v1.BackupHeader
+	31, // 49: fencepost.fsm.v1.Header.totals:type_name -> fencepost.fsm.v1.Totals
+	33, // 50: fencepost.fsm.v1.LeaseRecord.former:type_name -> fencepost.fsm.v1.HolderRecord
+	2,  // 51: fencepost.fsm.v1.LeaseRecord.ended:type_name -> fencepost.fsm.v1.Reason
+	6,  // 52: fencepost.fsm.v1.HolderRecord.metadata:type_name -> fencepost.fsm.v1.Pair
+	7,  // 53: fencepost.fsm.v1.WaiterRecord.acquire:type_name -> fencepost.fsm.v1.Acquire
+	5,  // 54: fencepost.fsm.v1.RequestRecord.request:type_name -> fencepost.fsm.v1.Request
+	25, // 55: fencepost.fsm.v1.RequestRecord.outcome:type_name -> fencepost.fsm.v1.Outcome
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_fsm_fsmpb_fsm_proto_init() }
@@ -3821,9 +3928,10 @@ func file_fsm_fsmpb_fsm_proto_init() {
 		(*Command_RestoreChunk)(nil),
 		(*Command_RestoreCommit)(nil),
 		(*Command_Writes)(nil),
+		(*Command_Releases)(nil),
 	}
-	file_fsm_fsmpb_fsm_proto_msgTypes[9].OneofWrappers = []any{}
-	file_fsm_fsmpb_fsm_proto_msgTypes[22].OneofWrappers = []any{
+	file_fsm_fsmpb_fsm_proto_msgTypes[10].OneofWrappers = []any{}
+	file_fsm_fsmpb_fsm_proto_msgTypes[23].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Lease)(nil),
 		(*Record_Key)(nil),
@@ -3842,7 +3950,7 @@ func file_fsm_fsmpb_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_fsmpb_fsm_proto_rawDesc), len(file_fsm_fsmpb_fsm_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

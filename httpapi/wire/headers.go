@@ -1,10 +1,5 @@
 package wire
 
-import (
-	"crypto/rand"
-	"strconv"
-)
-
 // Headers of requests.
 const (
 	HeaderIdempotencyKey = "Idempotency-Key" // 1 to MaxIdempotencyKey visible ASCII; also on a 504
@@ -17,18 +12,6 @@ const (
 	HeaderRoute        = "Fencepost-Route" // RouteLocal: redirect instead of forwarding
 	HeaderRequestID    = "X-Request-Id"    // taken, or made, and always answered
 )
-
-// KeyUntilMark is in an Idempotency-Key between what is random and until when the key can be
-// used, in milliseconds of the cluster clock. Nodes make such keys, and so do clients that know
-// the clock.
-const KeyUntilMark = ".fencepost-until-"
-
-// NewExpiringKey makes an Idempotency-Key that can be used until untilMS: see [KeyUntilMark].
-// The key also begins with that time, which nobody parses. Nodes keep
-// requests sorted by key, so new ones land next to each other, in memory that the processor has cached.
-func NewExpiringKey(untilMS uint64) string {
-	return strconv.FormatUint(untilMS, 36) + rand.Text() + KeyUntilMark + strconv.FormatUint(untilMS, 10)
-}
 
 // Headers of answers.
 const (

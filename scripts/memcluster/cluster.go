@@ -131,7 +131,7 @@ func (c *Cluster) now() uint64 {
 
 func (c *Cluster) commit(cmd *fsmpb.Command) cluster.Reply[*fsmpb.Outcome] {
 	index := c.state.Index() + 1
-	cmd.NowMs, cmd.Term = c.now(), 1
+	cmd.NowMs, cmd.Term, cmd.OpenLanes = c.now(), 1, fsm.NamesLane(cmd)
 	var logged *fsmpb.Command
 	if c.Log != nil {
 		if index%50 == 3 {

@@ -100,7 +100,7 @@ func (m *Machine) forget(left int) int {
 	if m.firstGone <= m.Clock {
 		for id, r := range m.Requests {
 			if r.GoneMS != 0 && r.GoneMS <= m.Clock {
-				all = append(all, due{at: r.GoneMS, kind: 1, name: id.Key + "\x00" + id.Path + "\x00" + id.Principal, end: func() { delete(m.Requests, id) }})
+				all = append(all, due{at: r.GoneMS, kind: 1, name: r.sortName(id), end: func() { m.dropRequest(id) }})
 			}
 		}
 	}
@@ -120,9 +120,10 @@ func (m *Machine) forget(left int) int {
 	return left
 }
 
-// goes notes when a request goes.
+// goes notes when a request goes, which is not before its lane may.
 func (m *Machine) goes(r *Request) {
 	if r.GoneMS != 0 {
+		r.GoneMS = max(r.GoneMS, r.keepUntil)
 		m.firstGone = min(m.firstGone, r.GoneMS)
 	}
 }

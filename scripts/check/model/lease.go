@@ -203,7 +203,8 @@ func (m *Machine) renew(r *fsmpb.Renewal) *fsmpb.Outcome {
 	return &fsmpb.Outcome{Name: r.Name, Token: r.Token, TtlMs: h.TTLMS, ExpiresInMs: m.Left(h.DeadlineMS)}
 }
 
-func (m *Machine) release(c *fsmpb.Release) *fsmpb.Outcome {
+// release lets a waiter in only if it is alone in its entry.
+func (m *Machine) release(c *fsmpb.Release, alone bool) *fsmpb.Outcome {
 	if !nameOK(c.Name) {
 		return invalid("name")
 	}
@@ -212,7 +213,9 @@ func (m *Machine) release(c *fsmpb.Release) *fsmpb.Outcome {
 	}
 	m.endIfOver(c.Name)
 	o := m.releaseOne(c)
-	m.grantHead(c.Name)
+	if alone {
+		m.grantHead(c.Name)
+	}
 	return o
 }
 

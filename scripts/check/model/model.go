@@ -44,8 +44,10 @@ type Machine struct {
 	Staging      *Staging // nil: no backup is being restored
 	Base         uint64   // by how much jumps have moved the index
 
-	nameOf map[uint64]string // of every token that was ever granted
-	events []Event
+	nameOf    map[uint64]string // of every token that was ever granted
+	events    []Event
+	lanes     map[laneID]ID // the latest request of each
+	openLanes bool          // as the entry says
 
 	// What keeps full scans from being made in vain.
 	holdersChanged bool   // so the floor may have
@@ -99,8 +101,10 @@ type Request struct {
 	Outcome   *fsmpb.Outcome
 	GoneMS    uint64 // 0: it waits, or its lease has not ended
 	digest    string
-	anyDigest bool   // it was cancelled before it came
-	until     uint64 // when the key expires, if a server made it
+	anyDigest bool    // it was cancelled before it came
+	until     uint64  // when the key expires, if a server made it
+	lane      *laneID // whose latest request it is; nil: none
+	keepUntil uint64  // for the earlier requests of that lane
 }
 
 // Totals count since the first entry.
@@ -114,7 +118,7 @@ func New() *Machine {
 	return &Machine{
 		Leases: map[string]*Lease{}, Queues: map[string][]*Waiter{}, Keys: map[string]*Key{},
 		Requests: map[ID]*Request{}, Nodes: map[string]string{}, nameOf: map[uint64]string{},
-		firstGone: math.MaxUint64, firstBare: math.MaxUint64,
+		lanes: map[laneID]ID{}, firstGone: math.MaxUint64, firstBare: math.MaxUint64,
 	}
 }
 
@@ -123,7 +127,7 @@ func New() *Machine {
 // which the Machine keeps. The events are good until the next Apply; the outcome is
 // for reading.
 func (m *Machine) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, []Event) {
-	m.Index, m.events = index, nil
+	m.Index, m.events, m.openLanes = index, nil, c.OpenLanes
 	if c.Term == term && c.NowMs > m.Clock {
 		m.Clock = c.NowMs
 	}
@@ -136,7 +140,15 @@ func (m *Machine) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, [
 			o.Renewals = append(o.Renewals, m.renew(r))
 		}
 	case c.GetRelease() != nil:
-		o = m.release(c.GetRelease())
+		o = m.release(c.GetRelease(), true)
+	case c.GetReleases() != nil:
+		for _, r := range c.GetReleases().Releases {
+			one := m.release(r, false)
+			if one.Index == 0 {
+				one.Index = m.Index
+			}
+			o.Releases = append(o.Releases, one)
+		}
 	case c.GetCancel() != nil:
 		o = m.cancel(c.GetCancel())
 	case c.GetAdvance() != nil:

@@ -107,9 +107,9 @@ func (m *Machine) cancel(c *fsmpb.Cancel) *fsmpb.Outcome {
 	}
 	m.endIfOver(c.Name)
 	defer m.grantHead(c.Name)
-	until := c.Request.UntilMs
-	lapsed := until > 0 && (until <= m.Clock || until > m.Clock+keepRequestMS)
-	if lapsed && c.Attempt == 0 && m.Requests[ID{c.Principal, c.Request.Path, c.Request.Key}] == nil {
+	id, until := ID{c.Principal, c.Request.Path, c.Request.Key}, c.Request.UntilMs
+	lapsed := until > 0 && (until <= m.Clock || until > m.Clock+keepRequestMS) || m.passed(id)
+	if lapsed && c.Attempt == 0 && m.Requests[id] == nil {
 		return &fsmpb.Outcome{Code: fsmpb.Code_CODE_KEY_EXPIRED}
 	}
 	return &fsmpb.Outcome{Name: c.Name, Cancelled: m.cancelled(c)}

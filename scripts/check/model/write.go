@@ -353,7 +353,7 @@ func (m *Machine) find(principal string, r *fsmpb.Request) (id *ID, seen *Reques
 	id = &ID{principal, r.Path, r.Key}
 	seen = m.Requests[*id]
 	switch {
-	case seen == nil && r.UntilMs > 0 && m.Clock >= r.UntilMs:
+	case seen == nil && r.UntilMs > 0 && m.Clock >= r.UntilMs, seen == nil && m.passed(*id):
 		return id, nil, &fsmpb.Outcome{Code: fsmpb.Code_CODE_KEY_EXPIRED}
 	case seen != nil && seen.digest != string(r.Digest) && !seen.anyDigest:
 		return id, nil, &fsmpb.Outcome{Code: fsmpb.Code_CODE_KEY_REUSED}
@@ -375,6 +375,7 @@ func (m *Machine) remember(id *ID, r *fsmpb.Request, o *fsmpb.Outcome, goneAt ui
 	seen := &Request{
 		digest: string(r.Digest), until: r.UntilMs, Attempt: 1, Outcome: o, GoneMS: goneAt,
 	}
+	m.enterLane(*id, seen)
 	m.Requests[*id] = seen
 	m.goes(seen)
 }

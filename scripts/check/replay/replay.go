@@ -113,24 +113,42 @@ func newReplay(h *check.History) *replay {
 	return r
 }
 
-// A part is what an entry does for one request. Only entries of several writes have more than one.
+// A part is what an entry does for one request. Only entries of several writes or releases have more than one.
 type part struct {
-	check.Entry // as if it had this part alone
+	check.Entry      // as if it had this part alone
+	shared      bool // a release that shares its entry, and so lets no waiter in
 	outcome     *fsmpb.Outcome
 	events      []model.Event
 	own         *attempt // nil: it is no client's
 }
 
 func partsOf(e check.Entry) (parts []part) {
-	for _, w := range model.Alone(e.Command.GetWrites()) {
+	add := func(c *fsmpb.Command) {
 		alone := e
-		alone.Command = &fsmpb.Command{NowMs: e.Command.NowMs, Term: e.Command.Term, Op: &fsmpb.Command_Write{Write: w}}
-		parts = append(parts, part{Entry: alone})
+		c.NowMs, c.Term, c.OpenLanes, alone.Command = e.Command.NowMs, e.Command.Term, e.Command.OpenLanes, c
+		parts = append(parts, part{Entry: alone, shared: c.GetRelease() != nil})
+	}
+	for _, w := range model.Alone(e.Command.GetWrites()) {
+		add(&fsmpb.Command{Op: &fsmpb.Command_Write{Write: w}})
+	}
+	for _, r := range e.Command.GetReleases().GetReleases() {
+		add(&fsmpb.Command{Op: &fsmpb.Command_Release{Release: r}})
 	}
 	if parts == nil {
 		return []part{{Entry: e}}
 	}
 	return parts
+}
+
+// applyTo applies the part as an entry with this index.
+func (p *part) applyTo(m *model.Machine, index uint64) (*fsmpb.Outcome, []model.Event) {
+	if !p.shared {
+		return m.Apply(index, p.Term, p.Command)
+	}
+	c := proto.CloneOf(p.Command)
+	c.Op = &fsmpb.Command_Releases{Releases: &fsmpb.Releases{Releases: []*fsmpb.Release{c.GetRelease()}}}
+	o, events := m.Apply(index, p.Term, c)
+	return o.Releases[0], events
 }
 
 func (r *replay) apply(e check.Entry) {
@@ -141,7 +159,7 @@ func (r *replay) apply(e check.Entry) {
 	parts, before := partsOf(e), len(r.events)
 	for i := range parts {
 		p, first := &parts[i], len(r.events)
-		o, events := r.m.Apply(index, e.Term, p.Command)
+		o, events := p.applyTo(r.m, index)
 		r.events = append(r.events, events...)
 		p.outcome, p.events = o, r.events[first:]
 	}

@@ -45,6 +45,7 @@ func shown() (entries []storage.Entry, lines []string) {
 	command(`write         put b 3 bytes "\x00\n\xff" token=9`, &fsmpb.Command{Op: &fsmpb.Command_Write{Write: &fsmpb.Write{
 		Tokens: []*fsmpb.LeaseToken{{Token: 9}}, Ops: []*fsmpb.WriteOp{{Kind: fsmpb.WriteOp_KIND_PUT, Key: "b", Value: []byte("\x00\n\xff")}},
 	}}})
+	command(`releases      a token=7; b token=8`, &fsmpb.Command{Op: &fsmpb.Command_Releases{Releases: &fsmpb.Releases{Releases: []*fsmpb.Release{{Name: "a", Token: 7}, {Name: "b", Token: 8}}}}})
 	several := &fsmpb.Writes{Key: "k4", UntilMs: 5}
 	for _, key := range []string{"a", "b", "c", "d", "e", "f"} {
 		several.Writes = append(several.Writes, &fsmpb.Write{Tokens: []*fsmpb.LeaseToken{{Token: 9}}, Ops: []*fsmpb.WriteOp{{Kind: fsmpb.WriteOp_KIND_FENCE, Key: key}}})

@@ -90,6 +90,22 @@ func (f *fields) request(principal string, r *fsmpb.Request) {
 	f.add(r.Key != "", "key=%s%s", r.Key, made)
 }
 
+func (f *fields) release(r *fsmpb.Release) {
+	f.add(true, "%s token=%d", r.Name, r.Token)
+	f.request(r.Principal, r.Request)
+}
+
+// several adds the first few requests of a shared entry.
+func several[T any](f *fields, all []T, add func(T)) {
+	for i, one := range all[:min(shownItems, len(all))] {
+		add(one)
+		if i < len(all)-1 {
+			(*f)[len(*f)-1] += ";"
+		}
+	}
+	f.add(len(all) > shownItems, "and %d more", len(all)-shownItems)
+}
+
 // summary is what a person wants to know of a command.
 func summary(c *fsmpb.Command) (kind, what string) {
 	var f fields
@@ -102,8 +118,10 @@ func summary(c *fsmpb.Command) (kind, what string) {
 		f.renew(op.Renew.Renewals)
 	case *fsmpb.Command_Release:
 		kind = "release"
-		f.add(true, "%s token=%d", op.Release.Name, op.Release.Token)
-		f.request(op.Release.Principal, op.Release.Request)
+		f.release(op.Release)
+	case *fsmpb.Command_Releases:
+		kind = "releases"
+		several(&f, op.Releases.Releases, f.release)
 	case *fsmpb.Command_Cancel:
 		kind = "cancel"
 		f.add(true, "%s", op.Cancel.Name)
@@ -116,14 +134,7 @@ func summary(c *fsmpb.Command) (kind, what string) {
 		f.write(op.Write)
 	case *fsmpb.Command_Writes:
 		kind = "writes"
-		ws := op.Writes.Writes
-		for i, w := range ws[:min(shownItems, len(ws))] {
-			f.write(w)
-			if i < len(ws)-1 {
-				f[len(f)-1] += ";"
-			}
-		}
-		f.add(len(ws) > shownItems, "and %d more", len(ws)-shownItems)
+		several(&f, op.Writes.Writes, f.write)
 		f.request("", &fsmpb.Request{Key: op.Writes.Key, UntilMs: op.Writes.UntilMs})
 	case *fsmpb.Command_SetNode:
 		kind = "set_node"
