@@ -44,6 +44,8 @@ type call struct {
 	waiting func(left time.Duration) ([]byte, error)
 	poll    bool // the wait goes on after this attempt
 	queued  bool // an earlier attempt has waited for long
+
+	lane wire.Lane // of its key, unless that is the caller's
 }
 
 // attempt is the body of the next attempt, and how long it may take.
@@ -124,7 +126,7 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 			if q.turnedAway(err) {
 				break
 			}
-			if c.wrongClock(o, err) {
+			if c.needsNewKey(q, o, err) {
 				o.Key = c.newKey(ctx, q)
 				continue
 			}

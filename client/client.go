@@ -43,6 +43,7 @@ type Client struct {
 	clocks  func() instant
 	clock   atomic.Pointer[clusterClock] // nil: not known
 	keys    atomic.Uint64                // how many were made
+	lanes   lanes
 
 	life   context.Context // ends with Close: of everything that runs in the background
 	end    context.CancelFunc

@@ -225,8 +225,9 @@ func encode(body any) ([]byte, error) {
 }
 
 // into does the call and decodes its answer.
-func (c *Client) into(ctx context.Context, q *call, v any) (*answer, error) {
-	a, err := c.do(ctx, q)
+func (c *Client) into(ctx context.Context, q *call, v any) (a *answer, err error) {
+	defer func() { c.lanes.put(q.lane, err) }()
+	a, err = c.do(ctx, q)
 	if err != nil {
 		return nil, err
 	}

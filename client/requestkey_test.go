@@ -1,11 +1,15 @@
 package client
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,35 +18,137 @@ import (
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/bubble"
+	"fencepost/scripts/memcluster"
 )
 
-// The cluster keeps what a busy client has written under for a minute or two, not for ten: else
-// a client that writes 2,000 times a second would fill its table of requests.
-func TestP11_KeysOfABusyClientAreForgottenSoon(t *testing.T) {
+func remembered(cluster *memcluster.Cluster) (n int) {
+	cluster.Apply(&fsmpb.Command{Op: &fsmpb.Command_Advance{Advance: &fsmpb.Advance{}}})
+	cluster.See(func(s *fsm.State) { n = s.Counts().Requests })
+	return n
+}
+
+// The cluster keeps one record for each call that was in flight at the same time. That holds from the first call on,
+// before the client knows the cluster clock, and for calls whose keys have no end.
+func TestP11_ABusyClientTakesOneRecordForEachCallInFlight(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		cluster, nodes := newCluster(t)
 		c, _ := connect(t, nodes)
-		l := mustAcquire(t, c, "a")
-		const writes = 5 * askClockEvery
-		for range writes {
-			if _, err := c.Put(t.Context(), "k", nil, l.Guard(Held)); err != nil {
-				t.Fatal(err)
-			}
-			sleep(time.Millisecond)
+		long, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		const workers = 4
+		var wg sync.WaitGroup
+		for i := range workers {
+			wg.Go(func() {
+				name, ctx := fmt.Sprint("job", i), []context.Context{t.Context(), long}[i%2]
+				for range askClockEvery / 4 {
+					g, err := c.Grant(ctx, name, Wait([]time.Duration{0, Forever}[i/2]))
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					_, refusal := c.Put(ctx, name, nil, Write{Token: g.Token}.If(1))
+					_, err = c.Put(ctx, name, nil, Write{Token: g.Token})
+					if released, _ := c.Release(ctx, name, g.Token); err != nil || !released || !errors.Is(refusal, ErrMismatch) {
+						t.Errorf("put: %v; refusal: %v; released: %t", err, refusal, released)
+					}
+				}
+			})
 		}
-		remembered := func() (n int) {
-			cluster.Apply(&fsmpb.Command{Op: &fsmpb.Command_Advance{Advance: &fsmpb.Advance{}}})
-			cluster.See(func(s *fsm.State) { n = s.Counts().Requests })
-			return n
+		wg.Wait()
+		if n := remembered(cluster); n == 0 || n > workers {
+			t.Errorf("%d requests of %d workers are remembered", n, workers)
 		}
-		if n := remembered(); n < writes {
-			t.Errorf("%d requests are remembered right after %d writes", n, writes)
-		}
-		sleep(keyUsable + DefaultPatience + time.Minute)
-		if n := remembered(); n > askClockEvery+2 {
-			t.Errorf("%d requests are still remembered, want those from before the client knew the clock", n)
+		sleep(fsm.KeepRequestMS * time.Millisecond)
+		if n := remembered(cluster); n != 0 {
+			t.Errorf("%d requests of an idle client are still remembered", n)
 		}
 	})
+}
+
+// The key of an OutcomeError still tells the first outcome after the client has made other calls.
+func TestP11_AKeyThatWasShownStaysUsable(t *testing.T) {
+	for name, lose := range map[string]func(*http.Response) (*http.Response, error){
+		"no answer": func(*http.Response) (*http.Response, error) { return nil, io.ErrUnexpectedEOF },
+		"an answer that is not the API's": func(r *http.Response) (*http.Response, error) {
+			r.Body = io.NopCloser(strings.NewReader("<html>"))
+			return r, nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				_, nodes := newCluster(t)
+				c, net := connect(t, nodes, WithoutRetry())
+				w := mustAcquire(t, c, "a").Guard(Held)
+				var lost atomic.Bool
+				c.http.Transport = losesFirstPut{net, &lost, lose}
+				_, err := c.Put(t.Context(), "k", []byte("first"), w)
+				o, ok := errors.AsType[*OutcomeError](err)
+				if !ok || !o.Unknown {
+					t.Fatalf("got %v, want an unknown outcome", err)
+				}
+				second, err := c.Put(t.Context(), "k", []byte("second"), w)
+				if err != nil {
+					t.Fatal(err)
+				}
+				first, err := c.Put(WithIdempotencyKey(t.Context(), o.Key), "k", []byte("first"), w)
+				if err != nil || first.Version >= second.Version {
+					t.Errorf("the retry got %+v, %v, want a version below %d", first, err, second.Version)
+				}
+			})
+		})
+	}
+}
+
+type losesFirstPut struct {
+	next http.RoundTripper
+	lost *atomic.Bool
+	lose func(*http.Response) (*http.Response, error)
+}
+
+func (l losesFirstPut) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := l.next.RoundTrip(r)
+	if err != nil || r.Method != http.MethodPut || l.lost.Swap(true) {
+		return resp, err
+	}
+	resp.Body.Close()
+	return l.lose(resp)
+}
+
+// A process that was cloned with its memory, as from a snapshot of a virtual machine, has the lanes of the
+// original. It must neither get the original's answers nor fail.
+func TestP11_ACloneMakesItsOwnCalls(t *testing.T) {
+	for ahead := 1; ahead <= 2; ahead++ {
+		bubble.Test(t, func(t *testing.T) {
+			_, nodes := newCluster(t)
+			original, _ := connect(t, nodes)
+			clone, _ := connect(t, nodes)
+			g, err := original.Grant(t.Context(), "a")
+			if err != nil {
+				t.Fatal(err)
+			}
+			clone.lanes.idle = slices.Clone(original.lanes.idle)
+			var version uint64
+			for _, c := range append(slices.Repeat([]*Client{original}, ahead), clone) {
+				put, err := c.Put(t.Context(), "k", nil, Write{Token: g.Token})
+				if err != nil || put.Version <= version {
+					t.Fatalf("the original is %d ahead: got %+v, %v, want a version above %d", ahead, put, err, version)
+				}
+				version = put.Version
+			}
+		})
+	}
+}
+
+func TestIdleLanesAreBounded(t *testing.T) {
+	var pool lanes
+	var used wire.Lane
+	used.NextKey(0)
+	for range maxIdleLanes + 1 {
+		pool.put(used, nil)
+	}
+	if len(pool.idle) != maxIdleLanes {
+		t.Errorf("%d lanes are kept, want %d", len(pool.idle), maxIdleLanes)
+	}
 }
 
 // A key that has no end can't have expired, whatever a server says. The call is not repeated under
@@ -96,7 +202,7 @@ func TestP11_KeysOfLongWaitsDoNotExpire(t *testing.T) {
 	c := newClient(t, []string{"http://n1"})
 	c.clock.Store(&clusterClock{ms: 1 << 40, at: time.Now()})
 	for wait, expires := range map[time.Duration]bool{0: true, time.Minute: true, time.Hour: false, Forever: false} {
-		if key := c.newKey(t.Context(), &call{wait: wait}); strings.Contains(key, wire.KeyUntilMark) != expires {
+		if key := c.newKey(t.Context(), &call{wait: wait}); strings.HasSuffix(key, wire.KeyUntilMark+"0") == expires {
 			t.Errorf("wait %s: the key is %s, but expires should be %t", wait, key, expires)
 		}
 	}
