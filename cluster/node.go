@@ -40,12 +40,12 @@ type Node struct {
 	lead     *leadership
 	report   *reporter
 
-	quotas           *quotas
-	proposer         *proposer
-	renewals, writes *batch.Batcher
-	waits            *waits.Waits
-	reader           *reader
-	restores         *restores
+	quotas                     *quotas
+	proposer                   *proposer
+	renewals, writes, releases *batch.Batcher
+	waits                      *waits.Waits
+	reader                     *reader
+	restores                   *restores
 
 	peers     *peers
 	roster    *roster
@@ -118,6 +118,7 @@ func newNode(settings Config) *Node {
 
 	n.renewals = batch.New(gate.Leader, batch.JoinRenewals, p.gate, p.handOver, &p.inFlight)
 	n.writes = batch.New(gate.Write, batch.JoinWrites, p.gate, p.handOver, &p.inFlight)
+	n.releases = batch.New(gate.Ending, batch.JoinReleases, p.gate, p.handOver, &p.inFlight)
 	n.reader = &reader{life: life, machine: m, lead: lead, propose: p.propose}
 	n.quotas = &quotas{cfg: cfg, machine: m}
 	n.report = &reporter{cfg: cfg, identity: id, life: life, machine: m, lead: lead, condition: n.quotas.condition, started: time.Now()}
@@ -149,6 +150,7 @@ func (n *Node) start() {
 	})
 	n.wg.Go(func() { n.renewals.Run(n.life.closed) })
 	n.wg.Go(func() { n.writes.Run(n.life.closed) })
+	n.wg.Go(func() { n.releases.Run(n.life.closed) })
 	n.wg.Go(func() { n.lead.runConfirms(n.life.closed) })
 	n.wg.Go(func() { tendWatches(n.life.closed, n.machine.Feed, n.life.knowsLeader) })
 	if n.cfg.MeasureMemory != nil {

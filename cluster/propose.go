@@ -51,9 +51,9 @@ func (q *proposer) inFlightLimit(c gate.Class) int64 {
 	return q.cfg.MaxInFlightBytes
 }
 
-// stampBytes is how much the stamp can add to a command: two tags and two
-// numbers.
-const stampBytes = 2 * (1 + 10)
+// stampBytes is how much the stamp can add to a command: two numbers and a
+// flag, with their tags.
+const stampBytes = 2*(1+10) + 2
 
 // reserve counts the bytes of a command as in flight. What waits for its turn counts as well, or it
 // would grow without a limit.
@@ -118,6 +118,7 @@ func (q *proposer) handOver(c *fsmpb.Command, ended func(batch.Verdict)) {
 	}
 	stamped := time.Now() // first: what was waited must not count time after the stamp
 	c.NowMs, c.Term = r.NowMS(), r.Term
+	c.OpenLanes = fsm.NamesLane(c) && q.allUnderstand(fsm.SinceLanes)
 	data, err := fsm.Encode(c)
 	if err != nil {
 		end(batch.Verdict{Err: err})

@@ -39,7 +39,7 @@ func (q *quotas) checkQuota(c *fsmpb.Command) (refused error) {
 		case *fsmpb.Command_Cancel:
 			// One that overtakes its acquire is remembered.
 			if c := op.Cancel; c.Attempt == 0 && !s.Remembers(c.Principal, c.Request) {
-				refused = cmp.Or(q.memoryFull(s), q.requestsFull(s, c.Principal))
+				refused = cmp.Or(q.memoryFull(s), q.requestsFull(s, c.Principal, c.Request))
 			}
 		case *fsmpb.Command_Write:
 			refused = q.checkWrite(s, op.Write)
@@ -51,7 +51,7 @@ func (q *quotas) checkQuota(c *fsmpb.Command) (refused error) {
 func (q *quotas) checkAcquire(s *fsm.State, a *fsmpb.Acquire) error {
 	refused := cmp.Or(q.leasesFull(s, a), q.queueFull(s, a, s.Counts().Waiters))
 	if refused == nil && a.Request != nil {
-		refused = q.requestsFull(s, a.Principal)
+		refused = q.requestsFull(s, a.Principal, a.Request)
 	}
 	noMemory := q.memoryFull(s)
 	switch {
@@ -74,7 +74,7 @@ func (q *quotas) checkWrite(s *fsm.State, w *fsmpb.Write) error {
 			noRoom = &QuotaError{"data in memory", limit, limitMemory}
 		}
 	}
-	noRecord := q.requestsFull(s, w.Principal)
+	noRecord := q.requestsFull(s, w.Principal, w.Request)
 	switch {
 	case noRoom == nil && noRecord == nil, s.Remembers(w.Principal, w.Request):
 		return nil
@@ -109,22 +109,24 @@ func (q *quotas) leasesFull(s *fsm.State, a *fsmpb.Acquire) error {
 	return nil
 }
 
-func (q *quotas) requestsFull(s *fsm.State, principal string) error {
+// requestsFull refuses a request that needs a new record where there is no room for one.
+func (q *quotas) requestsFull(s *fsm.State, principal string, id *fsmpb.Request) error {
+	var full error
 	switch most := q.cfg.MaxRequests; {
 	case s.Counts().Requests >= most:
-		return &QuotaError{"requests", uint64(most), limitRequests}
+		full = &QuotaError{"requests", uint64(most), limitRequests}
 	case s.UseOf(principal).Requests >= principalShare(most):
-		return &QuotaError{"requests of one principal", uint64(principalShare(most)), limitPrincipalRequests}
+		full = &QuotaError{"requests of one principal", uint64(principalShare(most)), limitPrincipalRequests}
 	}
-	return nil
+	if full != nil && s.HasLane(principal, id) {
+		return nil
+	}
+	return full
 }
 
 // canRemember says that there is room for the outcome of a release under its key.
-func (q *quotas) canRemember(c *fsmpb.Release) (can bool) {
-	q.machine.View(func(s *fsm.State) {
-		can = !q.reserveFull(s, c.Principal) || s.Remembers(c.Principal, c.Request)
-	})
-	return can
+func (q *quotas) canRemember(s *fsm.State, c *fsmpb.Release) bool {
+	return !q.reserveFull(s, c.Principal) || s.HasLane(c.Principal, c.Request) || s.Remembers(c.Principal, c.Request)
 }
 
 // reserveFull says that there is no room even for what makes room: in all, or for this principal.

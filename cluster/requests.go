@@ -149,11 +149,25 @@ func (n *Node) Write(ctx context.Context, received time.Time, c *fsmpb.Write) (R
 }
 
 // Release proposes a release. received is when the request came in.
+//
+// Releases share an entry, which grants nothing. So one that somebody waits for gets its own, and hands the
+// lease over at once. If a waiter arrives after this check, the next Advance grants it.
 func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release) (Reply[*fsmpb.Outcome], error) {
-	if !n.quotas.canRemember(c) {
-		c.Request = nil // a token is released once, however often it is asked for
+	var awaited bool
+	n.machine.View(func(s *fsm.State) {
+		if !n.quotas.canRemember(s, c) {
+			c.Request = nil // a token is released once, however often it is asked for
+		}
+		awaited = s.QueueLength(c.Name) > 0
+	})
+	command := &fsmpb.Command{Op: &fsmpb.Command_Release{Release: c}}
+	if awaited || !n.proposer.allUnderstand(fsm.SinceSharedReleases) {
+		return n.proposer.propose(ctx, received, command)
 	}
-	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Release{Release: c}})
+	if err := n.proposer.mayPropose(command); err != nil {
+		return Reply[*fsmpb.Outcome]{}, err
+	}
+	return n.proposer.proposeShared(ctx, received, n.releases, 0, command)
 }
 
 func (n *Node) mutate(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {

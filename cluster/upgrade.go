@@ -46,6 +46,16 @@ func (q *proposer) understoodByAll(mb *member, c *fsmpb.Command) error {
 	return nil
 }
 
+// allUnderstand says whether every member has announced at least this version.
+func (q *proposer) allUnderstand(version uint32) bool {
+	mb := q.life.member.Load()
+	if mb == nil {
+		return false
+	}
+	_, lowest := q.oldestMember(mb)
+	return lowest >= version
+}
+
 // oldestMember is the one that understands least, of those that are recorded and
 // those that are only in Raft's configuration. One that has announced nothing is
 // taken to understand the first version.

@@ -60,9 +60,25 @@ func (w *world) seen(digests map[string]uint64) []*check.Verdict {
 
 // judge gives the evidence to the checkers. Package linear knows no restores.
 func (w *world) judge(r *Report) []*check.Verdict {
-	all := replay.Judge(r.History, r.Log)
+	all := append(replay.Judge(r.History, r.Log), sharing(r.Log))
 	if w.restored {
 		return all
 	}
 	return append(all, linear.Judge(r.History, w.opts.Dir))
+}
+
+// sharing demands that the load has made use of what saves memory and entries, or the checks say nothing about it.
+func sharing(log []check.Entry) *check.Verdict {
+	var lanes, releases int
+	for _, e := range log {
+		if e.Command.GetOpenLanes() {
+			lanes++
+		}
+		if len(e.Command.GetReleases().GetReleases()) > 1 {
+			releases++
+		}
+	}
+	v := &check.Verdict{Name: "requests share records and entries"}
+	v.CountEach([]check.Counted{{What: "entries with requests in lanes", N: lanes}, {What: "entries of several releases", N: releases}})
+	return v
 }

@@ -41,8 +41,10 @@ func (k *worker) step(ctx context.Context) {
 		k.job(ctx)
 	case n < 40:
 		k.twoLeases(ctx)
-	case n < 50:
+	case n < 47:
 		k.grant(ctx)
+	case n < 52:
+		k.releaseAtOnce(ctx)
 	case n < 62:
 		k.share(ctx)
 	case n < 75:
@@ -197,6 +199,28 @@ func (k *worker) grant(ctx context.Context) {
 	if k.r.IntN(3) == 0 {
 		_, _ = k.c.Release(ctx, name, g.Token)
 	}
+}
+
+// releaseAtOnce is for releases that share an entry. A waiter may arrive just before that entry.
+func (k *worker) releaseAtOnce(ctx context.Context) {
+	tokens := map[string]uint64{}
+	var last string
+	for i := range 4 {
+		last = fmt.Sprintf("brief/%d", i+4*k.r.IntN(2))
+		if g, err := k.c.Grant(ctx, last, client.TTL(k.ttl())); err == nil {
+			tokens[last] = g.Token
+		}
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if g, err := k.c.Grant(ctx, last, client.TTL(time.Second), client.Wait(time.Second)); err == nil {
+			_, _ = k.c.Release(ctx, last, g.Token)
+		}
+	})
+	for name, token := range tokens {
+		wg.Go(func() { _, _ = k.c.Release(ctx, name, token) })
+	}
+	wg.Wait()
 }
 
 // share is a reader or a writer of a lease with three slots.

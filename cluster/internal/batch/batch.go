@@ -241,11 +241,15 @@ func (s *Batcher) proposeNext(err error) (more bool) {
 
 // answer gives each proposal its part of the verdict on their entry.
 func (s *Batcher) answer(all []*Proposal, v Verdict) {
-	renewals, writes := v.Outcome.GetRenewals(), v.Outcome.GetWrites()
+	renewals, writes, releases := v.Outcome.GetRenewals(), v.Outcome.GetWrites(), v.Outcome.GetReleases()
 	for i, p := range all {
 		s.bytes.Add(-p.size)
 		switch n := len(p.command.GetRenew().GetRenewals()); {
 		case v.Err != nil:
+		case p.command.GetRelease() != nil:
+			if len(all) > 1 { // see JoinReleases
+				v.Outcome = releases[i]
+			}
 		case n > 0:
 			v.Outcome, renewals = &fsmpb.Outcome{Renewals: renewals[:n]}, renewals[n:]
 		default:

@@ -9,7 +9,7 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// What an entry of several writes carries at the most. More in one entry saves little.
+// What an entry of several writes or releases carries at the most. More in one entry saves little.
 const (
 	maxSharedOps   = 256
 	maxSharedBytes = 512 << 10
@@ -77,4 +77,20 @@ func (p *Proposal) Key() string {
 		return KeyOf(entry, p.place)
 	}
 	return ""
+}
+
+// JoinReleases leaves a lone release as it is, so that it can let a waiter in.
+func JoinReleases(waiting []*Proposal) (*fsmpb.Command, int) {
+	var all []*fsmpb.Release
+	var size int64
+	for i, p := range waiting {
+		if size += p.size; i == maxSharedOps || i > 0 && size > maxSharedBytes {
+			break
+		}
+		all = append(all, p.command.GetRelease())
+	}
+	if len(all) == 1 {
+		return waiting[0].command, 1
+	}
+	return &fsmpb.Command{Op: &fsmpb.Command_Releases{Releases: &fsmpb.Releases{Releases: all}}}, len(all)
 }
