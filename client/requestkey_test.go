@@ -58,7 +58,7 @@ func TestP11_ABusyClientTakesOneRecordForEachCallInFlight(t *testing.T) {
 		if n := remembered(cluster); n == 0 || n > workers {
 			t.Errorf("%d requests of %d workers are remembered", n, workers)
 		}
-		sleep(fsm.KeepRequestMS * time.Millisecond)
+		sleep(fsm.KeepRequestMS*time.Millisecond + time.Minute)
 		if n := remembered(cluster); n != 0 {
 			t.Errorf("%d requests of an idle client are still remembered", n)
 		}

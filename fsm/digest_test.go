@@ -58,7 +58,7 @@ func derived(s *State) string {
 	s.leaving.Scan(func(r request) bool { leaving = append(leaving, string(r.key())); return true })
 	return fmt.Sprintln(
 		leaving, deadlines, tokens, s.expiries.Items(), s.removals.Items(), s.tombstones.Items(),
-		s.tickets.Keys(), s.tickets.Values(), s.queues.Keys(), s.queues.Values(), s.ready.Items(), s.held, s.dataBytes, s.sum, s.keySum, s.floor, s.Totals(),
+		s.tickets.Keys(), s.tickets.Values(), s.queues.Keys(), s.queues.Values(), s.ready.Items(), s.held, s.besideLanes, s.dataBytes, s.sum, s.keySum, s.floor, s.Totals(),
 	)
 }
 
@@ -101,7 +101,11 @@ func fullRecords() []*fsmpb.Record {
 		}}},
 		{Record: &fsmpb.Record_Request{Request: &fsmpb.RequestRecord{
 			Principal: "p", Request: &fsmpb.Request{Key: "k", Path: "p", Digest: []byte("d"), UntilMs: 9},
-			Attempt: 1, Outcome: outcome, GoneMs: 40, Asked: []byte("a"), Sequence: 3, KeepUntilMs: 20,
+			Attempt: 1, Outcome: outcome, GoneMs: 40, Asked: []byte("a"),
+		}}},
+		{Record: &fsmpb.Record_Request{Request: &fsmpb.RequestRecord{
+			Principal: "p", Request: &fsmpb.Request{Key: keyInLane("a", 3), Path: "p", Digest: []byte("d"), UntilMs: 9},
+			Attempt: 1, Outcome: outcome, GoneMs: laneStepMS, Sequence: 3, KeepUntilMs: 20,
 		}}},
 		{Record: &fsmpb.Record_Staging{Staging: &fsmpb.StagingRecord{Id: "s", BackupIndex: 99, TtlMs: 41, DeadlineMs: 42}}},
 		{Record: &fsmpb.Record_Staged{Staged: &fsmpb.KeyRecord{

@@ -20,6 +20,8 @@ import (
 const (
 	laneBytes = 16
 	laneMark  = ".lane-"
+	// laneStepMS is what the time at which a lane leaves is rounded up to. So few of its requests move it among those that leave.
+	laneStepMS = 10_000
 )
 
 // sequenceOf is the number of a key in its lane; 0: it names no lane.
@@ -102,6 +104,11 @@ func (s *State) enterLane(r *fsmpb.RequestRecord) shortKey {
 		return l.key
 	}
 	return requestKey(r.Principal, r.Request)
+}
+
+// laneGoneMS is when the record of a lane leaves, given when that of its latest request would.
+func laneGoneMS(r *fsmpb.RequestRecord) uint64 {
+	return (max(r.GoneMs, r.KeepUntilMs) + laneStepMS - 1) / laneStepMS * laneStepMS
 }
 
 // HasLane says that the request needs no room among the remembered ones: its lane has a record

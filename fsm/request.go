@@ -242,11 +242,11 @@ func (s *State) requestWith(l lane, principal string, id *fsmpb.Request) *fsmpb.
 	if r := l.record(id); r != nil {
 		return r
 	}
+	if l.sequence != 0 && s.besideLanes == 0 {
+		return nil
+	}
 	if r, ok := s.requests.Get(requestKey(principal, id)); ok {
 		return r.record()
-	}
-	if l.sequence != 0 {
-		return nil // no entry makes such keys
 	}
 	return s.requestInEntry(principal, id)
 }
@@ -260,31 +260,35 @@ func recordKey(r *fsmpb.RequestRecord) shortKey {
 }
 
 func (s *State) setRequest(key shortKey, record *fsmpb.RequestRecord) {
-	if record.GoneMs != 0 {
-		record.GoneMs = max(record.GoneMs, record.KeepUntilMs)
+	if record.Sequence != 0 && record.GoneMs != 0 {
+		record.GoneMs = laneGoneMS(record)
 	}
 	r := s.encoder.encode(key, record)
-	if old, ok := s.requests.Set(r.key(), r); ok {
-		s.unlistRequest(old)
-	} else {
-		s.use(key.principal(), 0, 1)
-	}
 	s.sum += r.hash()
+	if old, ok := s.requests.Set(r.key(), r); !ok {
+		s.countRequest(key, 1)
+	} else if s.sum -= old.hash(); old.goneMS() == r.goneMS() {
+		return // leaving is ordered by time and key, so the old record can stand for the new one there
+	} else if old.goneMS() != 0 {
+		s.leaving.Delete(old)
+	}
 	if r.goneMS() != 0 {
 		s.leaving.Set(r)
 	}
 }
 
-func (s *State) removeRequest(r request) {
-	s.requests.Delete(r.key())
-	s.use(r.key().principal(), 0, -1)
-	s.unlistRequest(r)
+// removeRequest takes one of those that are leaving.
+func (s *State) removeRequest(due request) {
+	r, _ := s.requests.Delete(due.key())
+	s.leaving.Delete(due)
+	s.sum -= r.hash()
+	s.countRequest(r.key(), -1)
 }
 
-func (s *State) unlistRequest(r request) {
-	s.sum -= r.hash()
-	if r.goneMS() != 0 {
-		s.leaving.Delete(r)
+func (s *State) countRequest(key shortKey, add int) {
+	s.use(key.principal(), 0, add)
+	if strings.Contains(string(key), laneMark) {
+		s.besideLanes += add
 	}
 }
 

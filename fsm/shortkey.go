@@ -28,6 +28,9 @@ func commonParts() [6]string {
 }
 
 func shorten(long string) shortKey {
+	if !strings.Contains(long, "/") && !strings.Contains(long, ".") { // it has none of the parts, like a lane's key
+		return shortKey(long)
+	}
 	short := make([]byte, 0, 128)
 	for i, part := range commonParts() {
 		if before, after, ok := strings.Cut(long, part); ok {

@@ -73,22 +73,23 @@ type State struct {
 	staging  *staging // nil: no backup is being restored
 
 	// Derived from the above, and rebuilt when a snapshot is read.
-	tokens     tokens                     // on record
-	deadlines  deadlines                  // of live holders
-	expiries   *btree.BTreeG[due]         // of graces and waits
-	removals   *btree.BTreeG[due]         // when ended leases leave
-	leaving    *btree.BTreeG[request]     // those that leave, by when
-	tombstones *btree.BTreeG[due]         // watermarks of keys without a value
-	tickets    *btree.Map[uint64, string] // of waiters, with the lease's name
-	queues     *btree.Map[string, queue]  // of the names that somebody waits for
-	ready      *btree.BTreeG[due]         // heads that can be granted, by ticket
-	held       int
-	uses       map[string]Use     // by principal
-	principals *btree.Set[string] // the keys of uses, in order
-	owners     owners
-	dataBytes  uint64
-	sum        uint64 // of the hashes of all records but keys; see digest.go
-	keySum     uint64 // of those
+	tokens      tokens                     // on record
+	deadlines   deadlines                  // of live holders
+	expiries    *btree.BTreeG[due]         // of graces and waits
+	removals    *btree.BTreeG[due]         // when ended leases leave
+	leaving     *btree.BTreeG[request]     // those that leave, by when
+	tombstones  *btree.BTreeG[due]         // watermarks of keys without a value
+	tickets     *btree.Map[uint64, string] // of waiters, with the lease's name
+	queues      *btree.Map[string, queue]  // of the names that somebody waits for
+	ready       *btree.BTreeG[due]         // heads that can be granted, by ticket
+	held        int
+	besideLanes int                // requests with a record of their own whose keys may name a lane
+	uses        map[string]Use     // by principal
+	principals  *btree.Set[string] // the keys of uses, in order
+	owners      owners
+	dataBytes   uint64
+	sum         uint64 // of the hashes of all records but keys; see digest.go
+	keySum      uint64 // of those
 
 	// Of the entry being applied.
 	events    []Event

@@ -124,6 +124,9 @@ func (m *Machine) forget(left int) int {
 func (m *Machine) goes(r *Request) {
 	if r.GoneMS != 0 {
 		r.GoneMS = max(r.GoneMS, r.keepUntil)
+		if over := r.GoneMS % laneStepMS; r.lane != nil && over != 0 {
+			r.GoneMS += laneStepMS - over
+		}
 		m.firstGone = min(m.firstGone, r.GoneMS)
 	}
 }

@@ -21,6 +21,7 @@ const (
 	keepEndedMS      = 10 * 60 * 1000
 	keepRequestMS    = 10 * 60 * 1000
 	keepServerMadeMS = 30 * 1000
+	laneStepMS       = 10 * 1000 // lanes go only at multiples of it
 )
 
 const (
