@@ -46,7 +46,7 @@ func TestNoPunctuationIsGluedToAdvice(t *testing.T) {
 			problems = append(problems, wire.Problem{Code: code})
 		}
 	}
-	glued := regexp.MustCompile(`(--[a-z-]+( \w+)?|FENCEPOST_\w+|http://leader:7001)[.,:;?)]`)
+	glued := regexp.MustCompile(`(--[a-z-]+( [\w.-]*\w)?|FENCEPOST_\w+|http://leader:7001)[.,:;?)](\W|$)`)
 	for _, p := range problems {
 		p.Detail = "send it to http://leader:7001"
 		text := explained(newAcquireCommand(&environment{}), errorsOfChanges(t, p)[0])
