@@ -205,7 +205,7 @@ const closing = time.Second
 // ErrClosed as the cause, and [Client.Acquire] is refused from then on. It releases
 // none of them, since it cannot know whether the work under them has stopped: each
 // ends by its TTL, or at once by a Release before (or after) the Close. Other calls
-// go on, and can still be made. It returns once nothing of the client runs any
+// go on, and can still be made; one that is unanswered on a stream after a second is retried. It returns once nothing of the client runs any
 // more, but hooks; that takes at most a second, never fails, and can be repeated.
 func (c *Client) Close() error {
 	c.keep.close()

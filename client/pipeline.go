@@ -16,9 +16,6 @@ import (
 )
 
 const (
-	// maxPending operations, and maxUnsent bytes, may be in flight on a pipeline. Others are plain requests.
-	maxPending = 4096
-	maxUnsent  = 1 << 20
 	// directBytes fit into an empty socket, so that to write them does not block.
 	directBytes = 2 << 10
 	// pipelineIdle is how long a pipeline is kept without use. Nodes and proxies wait longer.
@@ -43,11 +40,12 @@ type pipeline struct {
 	mu      sync.Mutex // guards what follows; never held over I/O
 	lastID  uint64
 	pending map[uint64]*pending
+	units   int // of those that are not overdue
 	unsent  []byte
 	writing bool
 	used    time.Time
 	watch   *time.Timer // for overdue answers
-	retired bool        // it takes no more, and ends when nothing is pending
+	retired bool        // it takes no more, and ends when all is answered or overdue
 	ended   bool
 }
 
@@ -55,8 +53,12 @@ type pipeline struct {
 type pending struct {
 	done   chan struct{} // buffer of one
 	sent   time.Time
+	units  int // 0: it is overdue
 	answer wire.StreamAnswer
 	err    error // in place of an answer
+
+	gaveUp bool   // nobody waits for it
+	late   func() // is called if it succeeds nevertheless; may be nil
 }
 
 func newPipeline(conn io.ReadWriteCloser, patient time.Duration, h http.Header) *pipeline {
@@ -83,21 +85,24 @@ func (p *pipeline) run() {
 	writer.Wait()
 }
 
-// send sends a request, which has no id yet. It returns nil if the pipeline has not taken it.
-func (p *pipeline) send(q *wire.StreamRequest, now time.Time) *pending {
+// send sends a request, which has no id yet. It returns nil if the pipeline has not taken it: what
+// the node would not read at once is better off as a plain request, under admission control.
+func (p *pipeline) send(q *wire.StreamRequest, now time.Time, late func()) *pending {
 	p.mu.Lock()
-	if p.retired || len(p.pending) >= maxPending || len(p.unsent) >= maxUnsent {
+	if p.retired || p.units >= wire.MaxStreamUnits {
 		p.mu.Unlock()
 		return nil
 	}
 	p.lastID++
 	q.ID = p.lastID
 	lines := appendRequest(p.unsent, q)
-	if len(lines)-len(p.unsent) > wire.MaxStreamLine {
+	size := len(lines) - len(p.unsent)
+	if size > wire.MaxStreamLine {
 		p.mu.Unlock()
 		return nil
 	}
-	op := &pending{done: make(chan struct{}, 1), sent: now}
+	op := &pending{done: make(chan struct{}, 1), sent: now, units: 1 + size/wire.StreamUnitBytes, late: late}
+	p.units += op.units
 	p.unsent, p.pending[q.ID], p.used = lines, op, now
 	// A write that blocks must not keep the caller beyond its context. With all else answered, the socket is empty.
 	direct := !p.writing && len(p.pending) == 1 && len(lines) <= directBytes
@@ -158,13 +163,20 @@ func (p *pipeline) read() error {
 			return errNotTaken
 		}
 		p.mu.Lock()
-		op := p.pending[a.ID] // nil: it was overdue
+		op := p.pending[a.ID]
+		if op == nil {
+			p.mu.Unlock()
+			return fmt.Errorf("answer is not the API's: no request has the id %d", a.ID)
+		}
 		delete(p.pending, a.ID)
-		drained := p.retired && len(p.pending) == 0
+		p.units -= op.units
+		drained := p.retired && p.units == 0
 		p.mu.Unlock()
-		if op != nil {
+		if !op.gaveUp {
 			op.answer = a
 			op.done <- struct{}{}
+		} else if op.late != nil && a.Problem == nil {
+			op.late()
 		}
 		if drained {
 			break
@@ -178,14 +190,13 @@ func (p *pipeline) check() {
 	p.mu.Lock()
 	next := p.patient
 	retire := time.Since(p.used) >= pipelineIdle
-	for id, op := range p.pending {
+	for _, op := range p.pending {
 		if left := p.patient - time.Since(op.sent); left > 0 {
 			next = min(next, left)
 			continue
 		}
-		delete(p.pending, id)
-		op.err, retire = errNoAnswer, true
-		op.done <- struct{}{}
+		p.units, op.units, retire = p.units-op.units, 0, true
+		op.fail(errNoAnswer)
 	}
 	if !p.ended {
 		p.watch.Reset(next)
@@ -196,11 +207,31 @@ func (p *pipeline) check() {
 	}
 }
 
-// retire lets the pipeline end when nothing is pending any more.
+// giveUp says that nobody waits for a request any more. False: its done has a value, or is about to.
+func (p *pipeline) giveUp(id uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	op := p.pending[id]
+	if op == nil || op.gaveUp {
+		return false
+	}
+	op.gaveUp = true
+	return true
+}
+
+// fail ends the wait for an answer. The caller has the pipeline's lock.
+func (op *pending) fail(why error) {
+	if !op.gaveUp {
+		op.gaveUp, op.err = true, why
+		op.done <- struct{}{}
+	}
+}
+
+// retire lets the pipeline end when all is answered or overdue.
 func (p *pipeline) retire() {
 	p.mu.Lock()
 	p.retired = true
-	drained := len(p.pending) == 0
+	drained := p.units == 0
 	p.mu.Unlock()
 	if drained {
 		p.end(nil)
@@ -224,10 +255,8 @@ func (p *pipeline) end(why error) {
 	p.ended, p.retired = true, true
 	p.watch.Stop()
 	close(p.wake)
-	for id, op := range p.pending {
-		delete(p.pending, id)
-		op.err = why
-		op.done <- struct{}{}
+	for _, op := range p.pending {
+		op.fail(why)
 	}
 	p.mu.Unlock()
 	p.conn.Close()

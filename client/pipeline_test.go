@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -266,8 +267,8 @@ func TestASilentStreamKeepsNobody(t *testing.T) {
 		go func() { p.run(); close(ran) }()
 		began := time.Now()
 		var sent []*pending
-		for range 2 * maxUnsent / wire.MaxStreamRead {
-			sent = append(sent, p.send(&wire.StreamRequest{Value: make([]byte, wire.MaxStreamRead)}, time.Now()))
+		for range wire.MaxStreamUnits {
+			sent = append(sent, p.send(&wire.StreamRequest{Value: make([]byte, wire.MaxStreamRead)}, time.Now(), nil))
 			synctest.Wait()
 		}
 		if time.Since(began) > 0 || sent[len(sent)-1] != nil {
@@ -302,4 +303,32 @@ func FuzzStreamLines(f *testing.F) {
 			t.Errorf("%q: got %+v, %v", b, got, err)
 		}
 	})
+}
+
+// Only a grant that has arrived may be cancelled: else the caller's retry could be the attempt that is meant.
+func TestP7_OnlyALateSuccessIsGivenBack(t *testing.T) {
+	for answer, want := range map[string]bool{
+		`{"id":1,"index":1,"result":{}}`: true, `{"id":1,"index":1,"problem":{"code":"outcome_unknown"}}`: false, `broken`: false,
+	} {
+		for _, overdue := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				near, far := net.Pipe()
+				p, ran, late := newPipeline(near, time.Second, nil), make(chan struct{}), false
+				go func() { p.run(); close(ran) }()
+				go io.Copy(io.Discard, far)
+				op := p.send(&wire.StreamRequest{}, time.Now(), func() { late = true })
+				time.Sleep(time.Second / 2)
+				p.send(&wire.StreamRequest{}, time.Now(), nil) // keeps the connection open
+				if overdue {
+					<-op.done
+				} else if !p.giveUp(1) {
+					t.Error("it has an answer")
+				}
+				io.WriteString(far, answer+"\n")
+				if <-ran; late != want {
+					t.Errorf("%s, overdue %v: given back %v", answer, overdue, late)
+				}
+			})
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"encoding/base64"
 	"fmt"
 	"net/http"
 	"strings"
@@ -47,7 +48,7 @@ func (q *call) makePlain() {
 // fitsStream says whether the call is short, and means the same in a line as in a path and headers.
 func (q *call) fitsStream(key string) bool {
 	w := &q.write
-	return q.op != "" && q.waiting == nil && len(q.body) < wire.MaxStreamLine && (q.name != "" || q.op == wire.StreamOpTxn) &&
+	return q.op != "" && q.waiting == nil && base64.StdEncoding.EncodedLen(len(q.body)) < wire.MaxStreamLine && (q.name != "" || q.op == wire.StreamOpTxn) &&
 		utf8.ValidString(q.name) && fitsHeader(key) && fitsHeader(w.Lease) && fitsHeader(w.ContentType) && fitsHeader(string(w.Guard))
 }
 

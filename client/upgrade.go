@@ -126,15 +126,20 @@ func (c *Client) tryStream(ctx context.Context, n *endpoint, q *call, key string
 		return t, false
 	}
 	request := q.streamRequest(key)
-	op := p.send(&request, now)
+	var late func()
+	if q.op == wire.StreamOpAcquire {
+		late = func() { c.abandon(q.name, key) }
+	}
+	op := p.send(&request, now, late)
 	if op == nil {
 		return t, false
 	}
 	select {
 	case <-op.done:
 	case <-ctx.Done():
-		if q.op == wire.StreamOpAcquire {
-			c.abandon(q.name, key, op)
+		if !p.giveUp(request.ID) {
+			<-op.done
+			break
 		}
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) { // a short deadline must not keep the client at a silent node
 			c.left(n, true)
@@ -168,18 +173,22 @@ func (c *Client) tryStream(ctx context.Context, n *endpoint, q *call, key string
 	return tried{nil, v, true, e}, true
 }
 
-// abandon cancels the lease that an acquire on a stream may still get, after its caller has given up. A node
-// does that by itself for a plain request, whose connection closes. A retry under the same key keeps the lease.
-func (c *Client) abandon(name, key string, op *pending) {
-	c.background("cancel "+name, func(ctx context.Context) error {
-		if <-op.done; op.err == nil && op.answer.Problem != nil && op.answer.Problem.Code != wire.CodeOutcomeUnknown {
-			return nil
-		}
+// abandon cancels a lease that was granted on a stream when nobody waited for it any more. A node does that
+// by itself for a plain request, whose connection closes. The grant shows that this attempt is in the log,
+// so a retry under the same key is a later one, and keeps the lease (P7).
+func (c *Client) abandon(name, key string) {
+	giveBack := func() {
 		select {
 		case <-time.After(retryGrace):
 		case <-c.keep.life.Done():
 		}
-		_, err := c.cancel(ctx, name, key, wire.CancelRequest{Attempt: 1})
-		return err
-	})
+		ctx, cancel := context.WithTimeout(c.life, releaseBound)
+		defer cancel()
+		if _, err := c.cancel(ctx, name, key, wire.CancelRequest{Attempt: 1}); err != nil {
+			c.logger().Warn("could not cancel the abandoned acquire, so the lease ends by its TTL", "lease", name, "error", err)
+		}
+	}
+	if !c.keep.start(giveBack) {
+		c.errand.Go(giveBack) // Close still waits for the stream
+	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"fencepost/cluster"
 	"fencepost/httpapi/access"
+	"fencepost/httpapi/internal/admission"
 	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/internal/multiplex"
 	"fencepost/httpapi/internal/problem"
@@ -41,6 +42,12 @@ func (h *Handler) openStream(x *exchange) error {
 	case !x.status.IsLeader:
 		return problem.New(wire.CodeNoLeader, "only the leader serves streams")
 	}
+	// They are counted apart, so that they take no room from the client's watches and waits.
+	stays := admission.Ticket{Control: h.admission, Client: x.ticket.Client + " (streams)"}
+	if err := stays.Stay(h.limits.ClientOpen); err != nil {
+		return err
+	}
+	defer stays.End()
 	s := &operationStream{h: h, r: x.r, id: x.id, caller: x.caller, client: x.ticket.Client}
 	socket, buffered, err := http.NewResponseController(&x.w).Hijack()
 	if err != nil {
@@ -60,7 +67,9 @@ func (h *Handler) openStream(x *exchange) error {
 	early, _ := buffered.Peek(buffered.Reader.Buffered())
 	why := h.streams.Serve(socket, io.MultiReader(bytes.NewReader(early), socket), wire.MaxStreamLine, s)
 	level := hclog.Debug
-	if errors.Is(why, multiplex.ErrNotReading) && h.streams.warnings.Allow() { // it can't be told
+	if errors.Is(why, multiplex.ErrPanic) {
+		level = hclog.Error
+	} else if errors.Is(why, multiplex.ErrNotReading) && h.streams.warnings.Allow() { // it can't be told
 		level = hclog.Warn
 	}
 	h.log.Log(level, "a stream has ended", "request_id", x.id, "client", s.client, "why", why)

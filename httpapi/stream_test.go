@@ -154,6 +154,9 @@ func TestWhoGetsNoStream(t *testing.T) {
 	refused(401)
 	refused(400, "Authorization", bearer("all"), "Upgrade", "websocket")
 	refused(403, "Authorization", bearer("all"), "Sec-Fetch-Site", "cross-site")
+	a.handler.limits.ClientOpen = 1
+	a.openStream("Authorization", bearer("worker"))
+	refused(429, "Authorization", bearer("worker"))
 	refused(403, "Authorization", a.signed("GET", wire.StreamPath, "", "all"), wire.HeaderPrincipal, "all")
 	a.node.status.IsLeader = false
 	refused(503, "Authorization", bearer("all"))

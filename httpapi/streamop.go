@@ -3,9 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/http"
-	"runtime/debug"
 	"strconv"
 	"time"
 
@@ -50,15 +48,14 @@ func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
 	return b
 }
 
-// run admits the operation, and calls it. What one that panics had proposed may be applied, which 500 does not deny.
+// run admits the operation, and calls it.
 func (o *streamedOperation) run(ctx context.Context, route *route, ticket *admission.Ticket) (result any, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
-		}
-	}()
 	h := o.stream.h
 	if err := cmp.Or(ticket.WithinRate(route.class, h.limits.ClientRate), o.checkFields(route)); err != nil {
+		return nil, err
+	}
+	o.caller.Method, o.caller.Path = o.Op, o.Name
+	if err := route.need(&o.caller, o.Name); err != nil {
 		return nil, err
 	}
 	a := service.Attempt{Received: o.received, AtLeader: true}
@@ -70,7 +67,6 @@ func (o *streamedOperation) run(ctx context.Context, route *route, ticket *admis
 	if err := ticket.Enter(ctx, route.class, len(o.Body)+len(o.Value), nil, func() { o.Body, o.Value = nil, nil }); err != nil {
 		return nil, err
 	}
-	o.caller.Method, o.caller.Path = o.Op, o.Name
 	return o.call(ctx, h, a)
 }
 

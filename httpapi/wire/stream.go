@@ -11,7 +11,11 @@ const (
 
 	// MaxStreamLine is the most bytes of a request's line, with its line feed.
 	MaxStreamLine = 16 << 10
-	// MaxStreamRead is the most bytes of a read's result. A larger one is refused with too_large.
+	// MaxStreamUnits is how much may be unanswered on a stream; a node reads no further. A request is
+	// one unit, and one more for each StreamUnitBytes of its line.
+	MaxStreamUnits  = 512
+	StreamUnitBytes = 4 << 10
+	// MaxStreamRead is the most bytes of a read's answer. A larger one is refused with too_large.
 	MaxStreamRead = 8 << 10
 )
 

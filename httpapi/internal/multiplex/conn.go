@@ -4,16 +4,18 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"sync"
 	"time"
 )
 
-// keptBytes is the largest buffer for answers that a connection keeps.
-const keptBytes = 64 << 10
+// idleBytes is the most that a connection with nothing in flight keeps of its buffers for answers.
+const idleBytes = 16 << 10
 
 // conn is one connection. Its goroutine reads. The worker that has an answer writes, unless
 // another one is writing: that one takes the answer along.
@@ -29,11 +31,10 @@ type conn struct {
 	running  int        // operations without an answer
 	out      []byte     // answers that wait for the socket,
 	outUnits int64      // and their part of units
+	spare    []byte
 	writing  bool
 
-	// Of whoever is writing:
-	spare      []byte
-	writeUntil time.Time
+	writeUntil time.Time // of whoever is writing
 }
 
 func newConn(s *Server, socket net.Conn) *conn {
@@ -59,7 +60,7 @@ func (c *conn) serve(lines *bufio.Reader, p Protocol) error {
 		c.freed.Wait()
 	}
 	c.mu.Unlock()
-	if cause := context.Cause(c.ctx); gone || errors.Is(cause, ErrNotReading) {
+	if cause := context.Cause(c.ctx); gone || errors.Is(cause, ErrNotReading) || errors.Is(cause, ErrPanic) {
 		return cause
 	}
 	// A close with unread input resets the connection, and the peer might lose what it has not read yet.
@@ -112,9 +113,22 @@ func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, gone bool) {
 func (c *conn) awaitRoom(units int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.units > 0 && (c.units+units > ConnUnits || c.server.units.Load()+units > NodeUnits) {
-		c.freed.Wait()
+	for s := c.server; c.units > 0; c.freed.Wait() {
+		if own := c.units + units; own <= ConnUnits && (s.units.Load()+units <= NodeUnits || own <= NodeUnits/s.open.Load()) {
+			return
+		}
 	}
+}
+
+// run breaks the connection if the operation panics. A farewell would say that it was not applied.
+func (c *conn) run(op Operation, b []byte) (answer []byte) {
+	defer func() {
+		if p := recover(); p != nil {
+			c.cancel(fmt.Errorf("%w: %v\n%s", ErrPanic, p, debug.Stack()))
+			c.socket.Close()
+		}
+	}()
+	return op(c.ctx, b)
 }
 
 // count adds to what is in flight. The caller has the lock.
@@ -142,14 +156,15 @@ func (c *conn) answer(line []byte, units int64) {
 		b, units := c.out, c.outUnits
 		c.out, c.outUnits, c.spare = c.spare[:0], 0, nil
 		c.mu.Unlock()
-		if c.write(b); cap(b) <= keptBytes {
-			c.spare = b
-		}
+		c.write(b)
 		c.mu.Lock()
+		c.spare = b
 		c.count(-units)
 		c.freed.Signal()
 	}
-	c.writing = false
+	if c.writing = false; c.units == 0 && cap(c.out)+cap(c.spare) > idleBytes {
+		c.out, c.spare = nil, nil
+	}
 }
 
 // write ends the connection if it fails.

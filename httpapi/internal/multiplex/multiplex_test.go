@@ -18,12 +18,16 @@ import (
 type echo struct {
 	accepted atomic.Int64
 	proceed  chan struct{}
+	panics   bool
 }
 
 func (e *echo) Accept(line []byte) (Operation, error) {
 	e.accepted.Add(1)
 	line = bytes.Clone(line)
 	return func(ctx context.Context, b []byte) []byte {
+		if e.panics {
+			panic("planned")
+		}
 		select {
 		case <-e.proceed:
 		case <-ctx.Done():
@@ -74,22 +78,20 @@ func TestP15_OperationsAndBytesInFlightAreBounded(t *testing.T) {
 
 func TestP15_GreedyConnectionsKeepNobodyOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, greedy, honest := NewServer(), &echo{}, &echo{proceed: make(chan struct{})}
+		s, greedy, honest := NewServer(), &echo{}, &echo{}
 		defer s.Close()
 		const count = NodeUnits/ConnUnits + 4
 		for range count {
 			peer, _ := connect(s, greedy, ConnUnits, 3*UnitBytes)
 			defer peer.Close()
 		}
-		if got := s.units.Load(); got < NodeUnits || got > NodeUnits+4*4 {
+		if got := s.units.Load(); got < NodeUnits || got > 2*NodeUnits {
 			t.Errorf("%d units are in flight", got)
 		}
-		close(honest.proceed)
-		peer, _ := connect(s, honest, 3, 2)
+		peer, _ := connect(s, honest, ConnUnits, 4)
 		defer peer.Close()
-		got := make([]byte, 6)
-		if _, err := io.ReadFull(peer, got); err != nil || string(got) != "0\n1\n2\n" {
-			t.Errorf("got %q, %v", got, err)
+		if got := honest.accepted.Load(); got != NodeUnits/(count+1) {
+			t.Errorf("another connection has %d in flight, want its share", got)
 		}
 	})
 }
@@ -118,6 +120,17 @@ func TestCloseAnswersWhatWasAcceptedAndWaitsForNoPeer(t *testing.T) {
 		s.Close()
 		if all := string(<-got); all != "0\nserver closed\n" || time.Since(began) > lingerBound {
 			t.Errorf("got %q after %s", all, time.Since(began))
+		}
+	})
+}
+
+func TestP10_APanicBreaksItsConnectionWithoutAFarewell(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewServer()
+		defer s.Close()
+		peer, ended := connect(s, &echo{panics: true}, 1, 2)
+		if got, _ := io.ReadAll(peer); len(got) > 0 || !errors.Is(<-ended, ErrPanic) {
+			t.Errorf("got %q", got)
 		}
 	})
 }

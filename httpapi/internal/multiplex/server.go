@@ -12,15 +12,18 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"fencepost/httpapi/wire"
 )
 
 const (
 	// UnitBytes is the measure of what is in flight: an operation counts once, and once more for each
 	// so many bytes of its line. It is in flight until its answer has been written.
-	UnitBytes = 4 << 10
+	UnitBytes = wire.StreamUnitBytes
 	// ConnUnits may be in flight on one connection, and NodeUnits on all together. Beyond that, a
-	// connection is not read. One with nothing in flight always is, so that none keeps out the others.
-	ConnUnits = 512
+	// connection is not read. But each is read up to its even share of NodeUnits, and for one operation
+	// at least, so that none keeps out the others.
+	ConnUnits = wire.MaxStreamUnits
 	NodeUnits = 8192
 
 	// WriteBound is how long a peer may take to make room for answers.
@@ -40,6 +43,7 @@ var (
 	ErrLineTooLong = errors.New("line too long")
 	ErrIdle        = errors.New("no request for too long")
 	ErrClosed      = errors.New("server closed")
+	ErrPanic       = errors.New("an operation panicked")
 	ErrNotReading  = errors.New("the peer does not read its answers")
 )
 
@@ -119,7 +123,7 @@ func (s *Server) start(j job) {
 func (s *Server) worker(j job) {
 	var b []byte
 	for {
-		b = j.run(j.conn.ctx, b[:0])
+		b = j.conn.run(j.run, b[:0])
 		if j.conn.answer(b, j.units); cap(b) > UnitBytes {
 			b = nil
 		}
