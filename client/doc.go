@@ -101,6 +101,7 @@
 //
 //	client.go          a client and its options
 //	acquire.go         acquire, do; acquireoptions.go what is asked for
+//	acquireall.go      several leases together
 //	lease.go           a lease, as its holder sees it
 //	keep.go            the keeper: deadlines; renewals.go renews
 //	hooks.go           functions of the program that are called

@@ -1,0 +1,181 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// releasesAtOnce bounds the requests of one LeaseSet.Release.
+const releasesAtOnce = 32
+
+// A LeaseSet is several leases that are held together. It is safe for concurrent use.
+type LeaseSet struct {
+	leases []*Lease // by name
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+}
+
+// AcquireAll acquires the leases one by one, sorted by the bytes of their names. So programs that
+// use it can't deadlock each other. A name that is given twice is acquired once.
+// The options apply to each lease, but a [Wait] is for all of them together.
+//
+// It returns all leases or none. If one is refused, if ctx ends, or if an earlier one is lost
+// during the wait, it releases those that it has before it returns the error. That takes at most
+// five seconds; a lease that it can't release ends by its TTL.
+// It makes several requests, so it refuses a context with [WithIdempotencyKey].
+func (c *Client) AcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*LeaseSet, error) {
+	if len(names) == 0 {
+		return nil, fmt.Errorf("acquire all: %w", invalid("names", "the list of names must not be empty"))
+	}
+	if key, _ := ctx.Value(keyInContext{}).(string); key != "" {
+		return nil, fmt.Errorf("acquire all: %w", invalid("Idempotency-Key", "one Idempotency-Key can't acquire several leases"))
+	}
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	asked, err := c.asked(names[0], opts)
+	if err != nil {
+		return nil, err
+	}
+	s := new(LeaseSet)
+	s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	if err := s.acquire(ctx, c, names, asked.wait, opts); err != nil {
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseBound)
+		defer cancel()
+		if failed := s.Release(bounded); failed != nil {
+			c.logger().Warn("releasing after a failed AcquireAll failed, so the leases end by their TTL", "error", failed)
+		}
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *LeaseSet) acquire(ctx context.Context, c *Client, names []string, wait time.Duration, opts []AcquireOption) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
+	began := time.Now()
+	for _, name := range names {
+		left := Wait(max(wait-time.Since(began), 0))
+		l, err := c.Acquire(ctx, name, append(slices.Clip(opts), left)...)
+		if err != nil {
+			if lost := s.Err(); lost != nil {
+				return fmt.Errorf("acquire %s: %w", brief(name), lost)
+			}
+			return err
+		}
+		s.leases = append(s.leases, l)
+		context.AfterFunc(l.ctx, func() { s.cancel(context.Cause(l.ctx)) })
+	}
+	return s.Err()
+}
+
+// DoAll is [Client.Do] for the leases of [Client.AcquireAll]. The context of f ends with ctx, and
+// when any lease is lost. The others stay held until f has returned.
+func (c *Client) DoAll(ctx context.Context, names []string, f func(context.Context, *LeaseSet) error, opts ...AcquireOption) (err error) {
+	s, err := c.AcquireAll(ctx, names, opts...)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		lost := s.each(func(l *Lease) error { return c.giveBack(ctx, l) })
+		if lost != nil && !isLost(err) {
+			err = errors.Join(err, lost)
+		}
+	}()
+	work, cancel := context.WithCancelCause(s.ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })()
+	return f(leaseSetContext{work, s}, s)
+}
+
+// Lease is the lease of this name, or nil if it is not in the set.
+func (s *LeaseSet) Lease(name string) *Lease {
+	i, found := slices.BinarySearchFunc(s.leases, name, func(l *Lease, name string) int { return strings.Compare(l.Name(), name) })
+	if !found {
+		return nil
+	}
+	return s.leases[i]
+}
+
+// Leases are all of them, sorted by name.
+func (s *LeaseSet) Leases() []*Lease { return slices.Clone(s.leases) }
+
+// Tokens has each lease's token by its name, as a transaction over several leases needs them.
+func (s *LeaseSet) Tokens() map[string]uint64 {
+	tokens := make(map[string]uint64, len(s.leases))
+	for _, l := range s.leases {
+		tokens[l.Name()] = l.Token()
+	}
+	return tokens
+}
+
+// Context ends when the first lease is lost or released, with the cause of [Lease.Context].
+// The other leases stay held until Release, because the work may not have stopped yet.
+func (s *LeaseSet) Context() context.Context { return leaseSetContext{s.ctx, s} }
+
+// Err is nil while all leases are held, else the cause of Context. It looks at the clocks.
+func (s *LeaseSet) Err() error {
+	for _, l := range s.leases {
+		if err := l.Err(); err != nil {
+			s.cancel(err)
+			break
+		}
+	}
+	return context.Cause(s.ctx)
+}
+
+// Release is [Lease.Release] for every lease, even if some fail. After an error it may be called again.
+func (s *LeaseSet) Release(ctx context.Context) error {
+	if l, _ := ctx.Value(leaseInContext{}).(*Lease); ctx.Value(leaseSetInContext{}) == s || slices.Contains(s.leases, l) {
+		// This call is about to end that context.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), releaseBound)
+		defer cancel()
+	}
+	if s.Err() == nil {
+		s.cancel(ErrReleased)
+	}
+	return s.each(func(l *Lease) error { return l.Release(ctx) })
+}
+
+// each calls f for all leases, several at once, and joins the errors.
+func (s *LeaseSet) each(f func(*Lease) error) error {
+	errs := make([]error, len(s.leases))
+	room := make(chan struct{}, releasesAtOnce)
+	var running sync.WaitGroup
+	for i, l := range s.leases {
+		room <- struct{}{}
+		running.Go(func() {
+			errs[i] = f(l)
+			<-room
+		})
+	}
+	running.Wait()
+	return errors.Join(errs...)
+}
+
+type leaseSetInContext struct{}
+
+// leaseSetContext looks at the clocks when it is asked.
+type leaseSetContext struct {
+	context.Context
+	set *LeaseSet
+}
+
+func (c leaseSetContext) Err() error {
+	if c.Context.Err() == nil {
+		_ = c.set.Err() // cancels the context if a lease has ended
+	}
+	return c.Context.Err()
+}
+
+func (c leaseSetContext) Value(key any) any {
+	if key == (leaseSetInContext{}) {
+		return c.set
+	}
+	return c.Context.Value(key)
+}
