@@ -1,20 +1,54 @@
 #!/usr/bin/env bash
-# Renames the Go module everywhere: scripts/module.sh github.com/you/fencepost
+# Makes the Go modules ready for 'go get'.
+#
+#   module.sh github.com/you/fencepost   renames them everywhere
+#   module.sh --release                  has the integrations require this release's client
+#
+# 'go get' ignores the replace in integrations/go.mod, so any version that it requires must exist.
+# Under a new name none does yet. So it requires none, which gives users the latest, and a go.work
+# serves the checkout until the first release.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-
-new=${1:-}
-if [[ ! $new =~ ^[a-z0-9.-]+\.[a-z]+(/[A-Za-z0-9._-]+)+$ ]]; then
-  echo "module.sh: '$new' is no module path: use NAME=github.com/you/fencepost" >&2
-  exit 2
-fi
+export GOWORK=off
 old=$(go list -m)
-# Packages are "MODULE/...", in code, documentation and patches. The rest is what go.mod files and
-# 'go mod edit' say.
-grep -rlIF --exclude-dir=.git --exclude-dir=bin --exclude-dir=.cluster "$old" . | OLD=$old NEW=$new xargs perl -pi -e '
-  s{"\Q$ENV{OLD}\E/}{"$ENV{NEW}/}g;
-  s{^module \Q$ENV{OLD}\E(/|$)}{module $ENV{NEW}$1};
-  s{(require[ =])\Q$ENV{OLD}\E([@ ]v0)}{$1$ENV{NEW}$2}g;
-  s{(replace[ =])\Q$ENV{OLD}\E( =>|=)}{$1$ENV{NEW}$2}g'
-gofmt -w $(grep -rl --include='*.go' "\"$new/" . | grep -v '\.pb\.go$')
-echo "The module is $new now. Look at 'git diff', and run 'make pgo test'."
+
+fail() {
+  echo "module.sh: $1" >&2
+  exit 2
+}
+
+rename() {
+  local new=$1
+  [[ $new =~ ^[a-z0-9.-]+\.[a-z]+(/[A-Za-z0-9._-]+)+$ ]] || fail "'$new' is no module path: use NAME=github.com/you/fencepost"
+  if [[ $new == "$old" ]]; then
+    echo "The module is $new already."
+    return
+  fi
+  go mod edit -droprequire="$old" -dropreplace="$old" integrations/go.mod
+  printf 'go %s\n\nuse (\n\t.\n\t..\n)\n' "$(go list -m -f '{{.GoVersion}}')" >integrations/go.work
+  # Packages are "MODULE/...", in code, documentation and patches. The rest is what go.mod files and
+  # 'go mod edit' say. The other languages' packages keep their names.
+  grep -rlIFZ --exclude-dir={.git,bin,dist,.cluster,node_modules} --include={'*.go',go.mod,'*.md','*.patch','*.sh'} "$old" . |
+    OLD=$old NEW=$new xargs -0 perl -pi -e '
+      s{"\Q$ENV{OLD}\E/}{"$ENV{NEW}/}g;
+      s{^module \Q$ENV{OLD}\E(/|$)}{module $ENV{NEW}$1};
+      s{(require[ =])\Q$ENV{OLD}\E((?:/integrations)?[@ ]v0)}{$1$ENV{NEW}$2}g;
+      s{(replace[ =])\Q$ENV{OLD}\E((?:/integrations)?(?: =>|=))}{$1$ENV{NEW}$2}g'
+  grep -rlFZ --include='*.go' --exclude='*.pb.go' "\"$new/" . | xargs -0 gofmt -w
+  echo "The module is $new now. Look at 'git diff', run 'make pgo test', and commit with integrations/go.work."
+}
+
+release() {
+  local version
+  if [[ ${old%%/*} != *.* ]]; then
+    echo "The module has no public address, so there is nothing to do."
+    return
+  fi
+  version=v$(sed -n 's/^const version = "\(.*\)"$/\1/p' cmd/fencepost/version.go)
+  [[ $version == v[01].* ]] || fail "Go needs new module paths for $version, which this script can't make"
+  go mod edit -require="$old@$version" -replace="$old=.." integrations/go.mod
+  rm -f integrations/go.work integrations/go.work.sum
+  echo "Commit this. Then give that commit both tags, and push them: $version integrations/$version"
+}
+
+if [[ ${1:-} == --release ]]; then release; else rename "${1:-}"; fi

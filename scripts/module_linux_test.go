@@ -33,10 +33,13 @@ func TestModuleIsRenamedEverywhere(t *testing.T) {
 		}
 	}
 	// These need modules that may not be there. Their own names and ours have changed.
-	for _, file := range []string{"guard/databases/go.mod", "integrations/go.mod"} {
-		if text, err := os.ReadFile(filepath.Join(dir, file)); err != nil || strings.Count(string(text), name) != 3 {
+	for file, want := range map[string]int{"guard/databases/go.mod": 3, "integrations/go.mod": 1} {
+		if text, err := os.ReadFile(filepath.Join(dir, file)); err != nil || strings.Count(string(text), name) != want {
 			t.Errorf("%s: %v\n%s", file, err, text)
 		}
+	}
+	if text, err := os.ReadFile(filepath.Join(dir, "docs/guide/integrations.md")); err != nil || strings.Contains(string(text), "=fencepost") {
+		t.Errorf("the page about integrations has the old name: %v\n%s", err, text)
 	}
 	// The example on the page about Go, which still needs the replace until there is a release.
 	script := filepath.Join(t.TempDir(), "example")

@@ -1,0 +1,156 @@
+package scripts
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"fencepost/scripts/nodes"
+	"fencepost/scripts/testtools"
+)
+
+// Go knows where this host's repositories are without asking it, and git is sent to a local one.
+const publicName = "github.com/somebody/fencepost"
+
+// Users install the renamed modules from git and from a module zip, before and after a release.
+// Only the download of our dependencies uses the network.
+func TestModulesInstallOutsideTheCheckout(t *testing.T) {
+	if !testtools.All() {
+		t.Skip("'make integrations' runs it: it downloads the integrations' dependencies")
+	}
+	t.Parallel()
+	testtools.Need(t, "git", "make")
+	proxies := strings.TrimSuffix(shell{t, ".", nil}.run("go", "env", "GOPROXY"), ",direct")
+	repository := copySources(t)
+	gitConfig := filepath.Join(t.TempDir(), "gitconfig")
+	writeText(t, gitConfig, fmt.Sprintf("[url %q]\ninsteadOf = https://%s\n[user]\nname = test\nemail = test@example.com\n", "file://"+repository, publicName))
+	owner := shell{t, repository, nil}.
+		with("GIT_CONFIG_GLOBAL="+gitConfig, "GIT_CONFIG_NOSYSTEM=1", "GIT_ALLOW_PROTOCOL=file").
+		with("GOPROXY="+proxies, "GONOPROXY=none", "GOSUMDB=off", "GOTOOLCHAIN=local")
+	owner.run("go", "mod", "download")
+	owner.run("go", "mod", "download", "-C", "integrations")
+	owner.run("make", "module", "NAME="+publicName)
+	owner.run("go", "list", "-C", "integrations", "-test", "-deps", "./...") // the checkout still works
+	owner.run("git", "init", "-q")
+	owner.run("git", "add", "-A")
+	owner.run("git", "commit", "-qm", "Rename")
+
+	// Users have module caches of their own. The downloads in a cache have a proxy's layout.
+	dependencies := "file://" + owner.run("go", "env", "GOMODCACHE") + "/cache/download"
+	user := func(cache string, env ...string) shell {
+		s := shell{t, t.TempDir(), owner.env}.with("GOMODCACHE="+cache, "GOFLAGS=-modcacherw -ldflags=-w").with(env...)
+		s.run("go", "mod", "init", "example.com/user")
+		return s
+	}
+	cache := t.TempDir()
+	fromGit := func() shell { return user(cache, "GOPROXY="+dependencies, "GONOPROXY="+publicName) }
+	cluster := nodes.Start(t, nodes.Config{Program: testtools.Program(t), Count: 1, Flags: nodes.StableFlags()})
+	runExamples(fromGit(), repository, cluster.URLs()[0])
+	getIntegrations(fromGit(), "latest", "v0.0.0-")
+
+	owner.run("scripts/module.sh", "--release")
+	version := owner.run("go", "list", "-C", "integrations", "-m", "-f", "{{.Version}}", publicName)
+	owner.run("git", "add", "-A")
+	owner.run("git", "commit", "-qm", "Release")
+	owner.run("git", "tag", version)
+	owner.run("git", "tag", "integrations/"+version)
+	getIntegrations(fromGit(), version, version)
+
+	// Go has built the modules' zips from git. Now they are all there is.
+	zips := t.TempDir()
+	owner.run("mkdir", zips+"/github.com")
+	owner.run("cp", "-r", cache+"/cache/download/github.com/somebody", zips+"/github.com")
+	owner.run("rm", "-rf", ".git", cache+"/cache/vcs", cache+"/cache/download/github.com/somebody", cache+"/github.com/somebody")
+	fromZip := func() shell { return user(cache, "GOPROXY=file://"+zips+","+dependencies) }
+	getIntegrations(fromZip(), version, version) // first: with GONOPROXY set, a cached client would hide them
+	runExamples(fromZip(), repository, cluster.URLs()[0])
+}
+
+var mainOfPage = regexp.MustCompile(`(?s)cat > main.go <<'END'\n(.*?)END\n`)
+
+// runExamples installs the client, and runs the programs of the guide until they say that they work.
+func runExamples(s shell, repository, url string) {
+	s.t.Helper()
+	s.run("go", "get", publicName+"/client")
+	for page, want := range map[string]string{"go.md": "I hold db", "partitions.md": "starts at item"} {
+		text, err := os.ReadFile(filepath.Join(repository, "docs/guide", page))
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		program := regexp.MustCompile(`http://127.0.0.1:700.`).ReplaceAllString(mainOfPage.FindStringSubmatch(string(text))[1], url)
+		writeText(s.t, filepath.Join(s.dir, "main.go"), program)
+		s.run("go", "build", "-o", "example", ".")
+		cmd := exec.CommandContext(s.t.Context(), filepath.Join(s.dir, "example"))
+		cmd.Stderr = s.t.Output()
+		out, err := cmd.StdoutPipe()
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		if err := cmd.Start(); err != nil {
+			s.t.Fatal(err)
+		}
+		hung := time.AfterFunc(2*time.Minute, func() { cmd.Process.Kill() })
+		line, _ := bufio.NewReader(out).ReadString('\n')
+		if page == "partitions.md" {
+			cmd.Process.Signal(syscall.SIGTERM)
+		}
+		if err := cmd.Wait(); err != nil || !strings.Contains(line, want) {
+			s.t.Errorf("the example of %s printed %q, want %q; error: %v", page, line, want, err)
+		}
+		hung.Stop()
+	}
+}
+
+// getIntegrations installs only them, and checks which client comes along. It builds the smallest.
+func getIntegrations(s shell, version, wantClient string) {
+	s.t.Helper()
+	var packages, queries []string
+	for _, name := range []string{"gocron", "goose", "k8s"} {
+		packages = append(packages, publicName+"/integrations/"+name)
+		queries = append(queries, publicName+"/integrations/"+name+"@"+version)
+	}
+	s.run(append([]string{"go", "get"}, queries...)...)
+	s.run(append([]string{"go", "list", "-deps"}, packages...)...)
+	s.run("go", "build", packages[0])
+	if got := s.run("go", "list", "-m", "-f", "{{.Version}}", publicName); !strings.HasPrefix(got, wantClient) {
+		s.t.Errorf("integrations@%s brought the client %s, want %s", version, got, wantClient)
+	}
+}
+
+// A shell runs commands in a directory, with additions to the environment.
+type shell struct {
+	t   *testing.T
+	dir string
+	env []string
+}
+
+func (s shell) with(env ...string) shell {
+	s.env = append(s.env[:len(s.env):len(s.env)], env...)
+	return s
+}
+
+func (s shell) run(command ...string) string {
+	s.t.Helper()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(s.t.Context(), command[0], command[1:]...)
+	cmd.Dir, cmd.Env, cmd.Stderr = s.dir, append(os.Environ(), s.env...), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		s.t.Fatalf("%q: %v\n%s%s", command, err, out, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+func writeText(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
