@@ -262,7 +262,7 @@ func TestFreshConnectionAfterATimeout(t *testing.T) {
 			close(allOpen)
 		}
 		<-allOpen
-		ok(`{}`)(w, r)
+		ok(`{"name":"a"}`)(w, r)
 	}))
 	s.Config.ConnState = func(c net.Conn, state http.ConnState) {
 		if state == http.StateNew && hang.Load() {

@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"reflect"
 	"strconv"
+	"strings"
 	"time"
 
 	"fencepost/httpapi/wire"
@@ -230,5 +232,22 @@ func (c *Client) into(ctx context.Context, q *call, v any) (*answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a, decode(q, a, v)
+	if err := decode(q, a, v); err != nil {
+		return a, err
+	}
+	if foreign(a, v) {
+		return a, unreadable(q, a, errors.New("it has none of the expected fields"))
+	}
+	return a, nil
+}
+
+// foreign says that an answer which has filled no field of v is not a node's, like the {} of a proxy.
+// A node's can leave all of them zero, too, as {"released":false} does.
+func foreign(a *answer, v any) bool {
+	doc := reflect.ValueOf(v).Elem()
+	if !doc.IsZero() {
+		return false
+	}
+	name, _, _ := strings.Cut(doc.Type().Field(0).Tag.Get("json"), ",")
+	return !bytes.Contains(a.body, []byte(`"`+name+`"`))
 }

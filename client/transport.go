@@ -141,13 +141,15 @@ func (c *Client) exchange(n *endpoint, req *http.Request) (*http.Response, []byt
 	return resp, got, nil
 }
 
-// problem also says if the answer is a proxy's. Within TLS it can't be.
+// problem also says if the answer is a proxy's. Within TLS it can't be that of https_proxy.
 func (c *Client) problem(resp *http.Response, body []byte) *Error {
 	e := problem(resp, body)
-	if e.Code != "" || resp.Header.Get(wire.HeaderNode) != "" || resp.TLS != nil {
+	if e.Code != "" || resp.Header.Get(wire.HeaderNode) != "" || resp.Request == nil {
 		return e
 	}
-	if proxy := c.proxy(resp.Request); proxy != "" {
+	e.Detail = fmt.Sprintf("%s from a proxy or other server at %s, not from fencepost",
+		cmp.Or(http.StatusText(e.Status), "an answer"), resp.Request.URL.Host)
+	if proxy := c.proxy(resp.Request); proxy != "" && resp.TLS == nil {
 		e.Detail = fmt.Sprintf("%s from %s, not from fencepost; to bypass the proxy, add %s to no_proxy",
 			cmp.Or(http.StatusText(e.Status), "an answer"), proxy, resp.Request.URL.Hostname())
 	}

@@ -1,0 +1,286 @@
+//go:build conformance && linux
+
+package conformance
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// fields are those of a request to an adapter.
+type fields = map[string]any
+
+// line is an event or a result from an adapter.
+type line struct {
+	ID                     int
+	Event, Kind, Name      string
+	Outcome, Code, Message string
+	Token, Version, Index  uint64
+	Found, Ran             bool
+	Value                  []byte `json:"value_base64"`
+}
+
+// is matches an outcome, such as "ok", or a refusal, such as "refused lease_held".
+func (l line) is(outcomes ...string) bool {
+	return slices.Contains(outcomes, l.Outcome) || slices.Contains(outcomes, l.Outcome+" "+l.Code)
+}
+
+func (l line) String() string { return strings.TrimSpace(l.Outcome + " " + l.Code + " " + l.Message) }
+
+// adapter is a running adapter program.
+type adapter struct {
+	t   *testing.T
+	pid int
+	in  io.Writer
+
+	mu         sync.Mutex // guards what follows
+	calls      int
+	lines      map[int][]line
+	transcript []string
+	broken     error // why no more lines will come
+}
+
+// start runs the client's adapter, without connecting it.
+func (s *scene) start(env ...string) *adapter {
+	s.Helper()
+	a := &adapter{t: s.T, lines: map[int][]line{}}
+	cmd := exec.Command("sh", "-c", s.command)
+	cmd.Dir = root
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), configuresClients), env...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	in, err := cmd.StdinPipe()
+	s.must(err)
+	stdout, err := cmd.StdoutPipe()
+	s.must(err)
+	stderr, err := cmd.StderrPipe()
+	s.must(err)
+	s.must(s.network.Do(cmd.Start))
+	a.pid, a.in = cmd.Process.Pid, in
+	var reading sync.WaitGroup
+	reading.Go(func() { a.read(stdout) })
+	reading.Go(func() {
+		for lines := bufio.NewScanner(stderr); lines.Scan(); {
+			a.note("log", lines.Text())
+		}
+		io.Copy(io.Discard, stderr)
+	})
+	s.Cleanup(func() {
+		syscall.Kill(-a.pid, syscall.SIGKILL)
+		in.Close()
+		reading.Wait()
+		cmd.Wait()
+		if s.Failed() {
+			s.Logf("the adapter:\n%s", strings.Join(a.transcript[max(0, len(a.transcript)-60):], "\n"))
+		}
+	})
+	return a
+}
+
+func configuresClients(variable string) bool {
+	name, _, _ := strings.Cut(variable, "=")
+	return strings.HasPrefix(name, "FENCEPOST_") || strings.HasSuffix(strings.ToLower(name), "_proxy")
+}
+
+// connect starts an adapter whose client goes through the proxy and is patient, unless settings say otherwise.
+func (s *scene) connect(settings ...fields) *adapter {
+	s.Helper()
+	return s.start().connect(append([]fields{{"endpoints": s.proxy.endpoints()}}, settings...)...)
+}
+
+// impatient is the setting of a client whose calls are to give up.
+func impatient() fields { return fields{"patience_ms": 1000} }
+
+func (a *adapter) connect(settings ...fields) *adapter {
+	a.t.Helper()
+	a.send("connect", append([]fields{{"patience_ms": patience.Milliseconds()}}, settings...)...).want("ok")
+	return a
+}
+
+func (a *adapter) read(stdout io.Reader) {
+	lines := bufio.NewScanner(stdout)
+	lines.Buffer(nil, 4<<20)
+	var err error
+	for err == nil && lines.Scan() {
+		a.note("←", lines.Text())
+		var l line
+		if err = json.Unmarshal(lines.Bytes(), &l); err == nil {
+			a.mu.Lock()
+			a.lines[l.ID] = append(a.lines[l.ID], l)
+			a.mu.Unlock()
+		}
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.broken = fmt.Errorf("the adapter has exited"); err != nil {
+		a.broken = fmt.Errorf("the adapter wrote an invalid line: %w", err)
+	}
+}
+
+func (a *adapter) note(direction, text string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.transcript = append(a.transcript, fmt.Sprintf("%s %s %.2000s", time.Now().Format("04:05.000"), direction, text))
+}
+
+// shows says whether a result or the log contains the text.
+func (a *adapter) shows(text string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.ContainsFunc(a.transcript, func(l string) bool { return !strings.Contains(l, " → ") && strings.Contains(l, text) })
+}
+
+func (a *adapter) signal(sig syscall.Signal) {
+	a.t.Helper()
+	if err := syscall.Kill(-a.pid, sig); err != nil {
+		a.t.Fatal(err)
+	}
+}
+
+// call is a request that was sent to an adapter.
+type call struct {
+	*adapter
+	id   int
+	what string
+}
+
+func (a *adapter) send(op string, all ...fields) *call {
+	a.t.Helper()
+	a.mu.Lock()
+	a.calls++
+	c := &call{adapter: a, id: a.calls}
+	a.mu.Unlock()
+	request := fields{"id": c.id, "op": op}
+	for _, f := range all {
+		maps.Copy(request, f)
+	}
+	text, err := json.Marshal(request)
+	if err == nil {
+		c.what = fmt.Sprintf("%.200s", text)
+		a.note("→", string(text))
+		_, err = a.in.Write(append(text, '\n'))
+	}
+	if err != nil {
+		a.t.Fatalf("sending %s: %v", op, err)
+	}
+	return c
+}
+
+// forever is a wait without a limit.
+const forever = -time.Millisecond
+
+// ask begins a hold.
+func (a *adapter) ask(name string, ttl, wait time.Duration) *call {
+	a.t.Helper()
+	return a.send("hold", acquisition(name, ttl, wait))
+}
+
+func acquisition(name string, ttl, wait time.Duration) fields {
+	return fields{"name": name, "ttl_ms": ttl.Milliseconds(), "wait_ms": wait.Milliseconds(), "holder": "adapter"}
+}
+
+// hold returns once the client works under the lease. A slow machine can use up a short TTL on the way, so it tries again.
+func (a *adapter) hold(name string, ttl time.Duration) *call {
+	a.t.Helper()
+	for try := 1; ; try++ {
+		c := a.ask(name, ttl, patience)
+		if l := c.next(0); l.Event == "held" {
+			return c
+		} else if try == tries || !l.is("lost", "refused lease_lost") {
+			a.t.Fatalf("%s: got %s, want the event held", c.what, l)
+		}
+	}
+}
+
+func (a *adapter) get(key string) *call { a.t.Helper(); return a.send("get", fields{"key": key}) }
+
+// about sends a request that refers to this one.
+func (c *call) about(op string, all ...fields) *call {
+	c.t.Helper()
+	return c.send(op, append(all, fields{"call": c.id})...)
+}
+
+func (c *call) put(key, text string, more ...fields) *call {
+	c.t.Helper()
+	return c.about("put", append(more, fields{"key": key, "text": text})...)
+}
+
+// finish ends the work, which has to be a success.
+func (c *call) finish() line { c.t.Helper(); c.about("finish"); return c.want("ok") }
+
+// received is what the adapter has said about the call until now.
+func (c *call) received() []line {
+	c.t.Helper()
+	c.mu.Lock()
+	lines, broken := c.lines[c.id], c.broken
+	c.mu.Unlock()
+	if broken != nil {
+		c.t.Fatalf("%s: %v", c.what, broken)
+	}
+	return lines
+}
+
+// next waits for the call's line with this index.
+func (c *call) next(i int) line {
+	c.t.Helper()
+	var lines []line
+	eventually(c.t, "the adapter answers "+c.what, func() bool {
+		lines = c.received()
+		return len(lines) > i || c.ended()
+	})
+	lines = c.received()
+	return lines[min(i, len(lines)-1)]
+}
+
+// event waits for the call's first line, which has to be this event.
+func (c *call) event(name string) line {
+	c.t.Helper()
+	l := c.next(0)
+	if l.Event != name {
+		c.t.Fatalf("%s: got %s%s, want the event %s", c.what, l.Event, l, name)
+	}
+	return l
+}
+
+func (c *call) token() uint64 { c.t.Helper(); return c.event("held").Token }
+
+func (c *call) ended() bool {
+	c.t.Helper()
+	lines := c.received()
+	return len(lines) > 0 && lines[len(lines)-1].Outcome != ""
+}
+
+// running fails if the call has ended.
+func (c *call) running() {
+	c.t.Helper()
+	if c.ended() {
+		c.t.Fatalf("%s: it has ended: %s", c.what, c.result())
+	}
+}
+
+func (c *call) result() line {
+	c.t.Helper()
+	eventually(c.t, "the adapter ends "+c.what, c.ended)
+	lines := c.received()
+	return lines[len(lines)-1]
+}
+
+// want waits for the result, which has to be one of these.
+func (c *call) want(outcomes ...string) line {
+	c.t.Helper()
+	l := c.result()
+	if !l.is(outcomes...) {
+		c.t.Fatalf("%s: got %s, want %s", c.what, l, strings.Join(outcomes, " or "))
+	}
+	return l
+}

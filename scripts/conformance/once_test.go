@@ -1,0 +1,115 @@
+//go:build conformance && linux
+
+package conformance
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"fencepost/client"
+)
+
+func (a *adapter) once(name string, when fields) *call {
+	a.t.Helper()
+	return a.send("once", acquisition(name, time.Hour, patience), when)
+}
+
+// ran lets a job succeed if it starts, and says whether it did.
+func (c *call) ran() bool {
+	c.t.Helper()
+	started := c.next(0).Event == "held"
+	if started {
+		c.about("finish")
+	}
+	if c.want("ok").Ran != started {
+		c.t.Fatalf("%s: the job started: %t, but the result says otherwise", c.what, started)
+	}
+	return started
+}
+
+// runsHere says whether the Go client, and so the fencepost program, runs the job.
+func (s *scene) runsHere(name string, once client.Once) bool {
+	s.Helper()
+	_, ran, err := s.observer.DoOnce(s.ctx(), name, once, func(context.Context, *client.Lease, client.OnceRun) error { return nil }, client.TTL(time.Hour))
+	s.must(err)
+	return ran
+}
+
+func onceForAValue(s *scene) {
+	a, name := s.connect(), s.name("job")
+	monday := fields{"for": "monday"}
+	failing := a.once(name, monday)
+	failing.token()
+	second := a.once(name, monday)
+	s.queue(name, 1)
+	third := a.once(name, monday)
+	s.queue(name, 2)
+	failing.about("finish", fields{"fail": true})
+	failing.want("failed")
+	equal(s, "the second runs after a failure", second.ran(), true)
+	equal(s, "the third runs after a success", third.ran(), false)
+	equal(s, "the Go client repeats the run", s.runsHere(name, client.Once{For: "monday"}), false)
+
+	equal(s, "the Go client runs another value", s.runsHere(name, client.Once{For: "2026-03-01T01:00:00+01:00"}), true)
+	equal(s, "the same time in another zone runs", a.once(name, fields{"for": "2026-03-01T00:00:00Z"}).ran(), false)
+	equal(s, "a new value runs", a.once(name, fields{"for": "tuesday"}).ran(), true)
+	equal(s, "an older value runs again", a.once(name, monday).ran(), false)
+	s.free(name)
+}
+
+// lastRun reads a job's record.
+func (s *scene) lastRun(name string) client.OnceRun {
+	s.Helper()
+	var record struct{ Runs []client.OnceRun }
+	s.must(json.Unmarshal([]byte(s.value(name+"/once")), &record))
+	if len(record.Runs) == 0 {
+		s.Fatal("the record has no runs")
+	}
+	return record.Runs[len(record.Runs)-1]
+}
+
+func oncePerPeriod(s *scene) {
+	a, name, per := s.connect(), s.name("weekly"), 7*24*time.Hour
+	for now := time.Now(); now.Sub(now.Round(per)).Abs() < time.Hour; { // the case must not cross a boundary
+		per -= 24 * time.Hour
+	}
+	weekly := fields{"per_ms": per.Milliseconds()}
+	equal(s, "the first start runs", a.once(name, weekly).ran(), true)
+	equal(s, "the second start runs", a.once(name, weekly).ran(), false)
+	equal(s, "the period", s.lastRun(name).Period.UTC(), time.Now().UTC().Truncate(per))
+	equal(s, "the Go client repeats the run", s.runsHere(name, client.Once{Per: per}), false)
+
+	name = s.name("shared")
+	s.runsHere(name, client.Once{Per: per, Now: func() time.Time { return time.Now().Add(-per) }})
+	equal(s, "it runs a period after the Go client", a.once(name, weekly).ran(), true)
+	name = s.name("done")
+	s.runsHere(name, client.Once{Per: per})
+	equal(s, "it repeats the Go client's run", a.once(name, weekly).ran(), false)
+}
+
+func atMostOnce(s *scene) {
+	a, name, when := s.connect(), s.name("job"), fields{"for": "monday", "at_most_once": true}
+	failing := a.once(name, when)
+	failing.token()
+	equal(s, "the state while it runs", s.lastRun(name).State, "started")
+	failing.about("finish", fields{"fail": true})
+	failing.want("failed")
+	equal(s, "it runs again", a.once(name, when).ran(), false)
+}
+
+func onceThatCannotBeRecorded(s *scene) {
+	a, name, when := s.connect(), s.name("job"), fields{"for": "monday"}
+	full := s.proxy.inject(func(x *exchange) bool { return changes(x) && to(name+"/once")(x) || txns(x) }, refuse("forbidden"))
+	if got := a.once(name, when).next(0); got.Event == "held" || got.is("ok") {
+		s.Fatalf("got %s%s, want an error before the job starts", got.Event, got)
+	}
+	full.landed()
+	full.remove()
+
+	job := a.once(name, when)
+	s.release(name, job.token())
+	job.about("finish")
+	job.want("lost", "refused stale_token", "failed")
+	equal(s, "a run that lost its lease is repeated", a.once(name, when).ran(), true)
+}

@@ -1,0 +1,171 @@
+//go:build conformance && linux
+
+package conformance
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"fencepost/httpapi/wire"
+)
+
+// A trial is a call under a fault, and the outcome that it must have.
+type trial struct {
+	what   string
+	begin  func(key string) (*call, *fault)
+	want   []string
+	unsure string // the outcome if a slow machine makes an attempt time out: then the trial is repeated
+}
+
+// try runs trials side by side, and returns their results.
+func (s *scene) try(trials ...trial) (results []line) {
+	s.Helper()
+	for round := 1; len(trials) > 0; round++ {
+		calls, faults := make([]*call, len(trials)), make([]*fault, len(trials))
+		for i, t := range trials {
+			s.trials++
+			calls[i], faults[i] = t.begin(s.name(fmt.Sprint("trial", s.trials)))
+		}
+		var again []trial
+		for i, t := range trials {
+			got := calls[i].result()
+			landed := len(faults[i].hits()) > 0
+			switch {
+			case landed && got.is(t.want...):
+				results = append(results, got)
+			case round < tries && (!landed || got.is(t.unsure)):
+				again = append(again, t)
+			case !landed:
+				s.Errorf("%s: the fault did not land: %s", t.what, got)
+			default:
+				s.Errorf("%s: got %s, want %s", t.what, got, strings.Join(t.want, " or "))
+			}
+		}
+		trials = again
+	}
+	return results
+}
+
+// eachCode visits the table that all clients follow.
+func (s *scene) eachCode(visit func(code wire.Code, status int, want []string)) {
+	text, err := os.ReadFile(root + "/httpapi/wire/testdata/outcomes.json")
+	s.must(err)
+	var table map[string]map[wire.Code]int
+	s.must(json.Unmarshal(text, &table))
+	for outcome, codes := range table {
+		for code, status := range codes {
+			want := []string{outcome}
+			if outcome == "refused" {
+				want[0] += " " + string(code)
+			}
+			if code == wire.CodeLeaseLost || code == wire.CodeStaleToken {
+				want = append(want, "lost")
+			}
+			visit(code, status, want)
+		}
+	}
+}
+
+// Each code gets a lease of its own, since some end it.
+func everyCode(s *scene) {
+	a := s.connect(impatient())
+	var trials []trial
+	s.eachCode(func(code wire.Code, _ int, want []string) {
+		trials = append(trials, trial{string(code), func(key string) (*call, *fault) {
+			f := s.proxy.inject(to(key), refuse(code))
+			return a.hold(key, time.Hour).put(key, "v"), f
+		}, want, "unknown"})
+	})
+	s.try(trials...)
+}
+
+func everyCodeAfterALostAnswer(s *scene) {
+	a := s.connect(impatient())
+	var trials []trial
+	s.eachCode(func(code wire.Code, status int, want []string) {
+		switch status {
+		case http.StatusConflict, http.StatusPreconditionFailed, http.StatusUnprocessableEntity:
+		case http.StatusNotFound:
+			want = append(want, "unknown")
+		default:
+			want = []string{"unknown"}
+		}
+		trials = append(trials, trial{string(code), func(key string) (*call, *fault) {
+			f := s.proxy.inject(to(key), refuse(code))
+			s.proxy.inject(first(to(key)), reset)
+			return a.hold(key, time.Hour).put(key, "v"), f
+		}, want, "unknown"})
+	})
+	s.try(trials...)
+}
+
+func noAnswer(s *scene) {
+	a := s.connect(impatient())
+	lease := a.hold(s.name("job"), time.Hour)
+	var trials []trial
+	for what, do := range map[string]action{"reset": after(reset), "silence": after(hang), "504": refuse(wire.CodeOutcomeUnknown)} {
+		trials = append(trials, trial{"a write that meets " + what, func(key string) (*call, *fault) {
+			f := s.proxy.inject(to(key), do)
+			return lease.put(key, "v"), f
+		}, []string{"unknown"}, ""}, trial{"a read that meets " + what, func(key string) (*call, *fault) {
+			f := s.proxy.inject(to(key), do)
+			return a.get(key), f
+		}, []string{"unavailable"}, ""})
+	}
+	s.try(trials...)
+}
+
+func nobodyListens(s *scene) {
+	s.proxy.down()
+	a := s.connect(impatient())
+	acquire, get := a.ask(s.name("job"), time.Hour, 0), a.get(s.name("k"))
+	acquire.want("unavailable")
+	get.want("unavailable")
+	s.proxy.up()
+	a.hold(s.name("job"), time.Hour)
+}
+
+func answersOfAProxy(s *scene) {
+	a := s.connect(impatient())
+	lease := a.hold(s.name("job"), time.Hour)
+	put := func(what string, do action) trial {
+		return trial{what, func(key string) (*call, *fault) {
+			f := s.proxy.inject(to(key), do)
+			return lease.put(key, "v"), f
+		}, []string{"unknown"}, ""}
+	}
+	s.try(put("200", errorPage(200)), put("502", errorPage(502)), put("503", errorPage(503)), put("504", errorPage(504)),
+		put("200 with foreign JSON", foreignSuccess),
+		put("503 with a foreign code", func(x *exchange) {
+			x.reply(&answer{503, http.Header{"Content-Type": {wire.ContentTypeProblem}}, []byte(`{"code":"upstream_down"}`)})
+		}),
+		trial{"a proxy's 404 is not a missing key", func(key string) (*call, *fault) {
+			f := s.proxy.inject(to(key), errorPage(404))
+			return a.get(key), f
+		}, []string{"refused", "unavailable", "failed"}, ""})
+	s.until("the error names the proxy", func() bool {
+		results := s.try(put("503", errorPage(503)))
+		return len(results) == 1 && strings.Contains(results[0].Message, "proxy")
+	})
+}
+
+func foreignSuccess(x *exchange) {
+	x.reply(&answer{200, http.Header{"Content-Type": {"application/json"}}, []byte(`{"status":"ok"}`)})
+}
+
+// A grant that is not the API's has no token, so no work may start.
+func foreignGrant(s *scene) {
+	a := s.connect(impatient())
+	s.try(trial{"an acquire", func(name string) (*call, *fault) {
+		f := s.proxy.inject(acquires, foreignSuccess)
+		c := a.ask(name, time.Hour, 0)
+		if c.next(0).Event == "held" {
+			s.Fatal("work has started without a token")
+		}
+		return c, f
+	}, []string{"unknown"}, ""})
+}

@@ -1,0 +1,113 @@
+//go:build conformance && linux
+
+package conformance
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"fencepost/client"
+	"fencepost/httpapi/wire"
+)
+
+// write puts these keys in one entry.
+func (s *scene) write(token uint64, keys ...string) {
+	s.Helper()
+	txn := client.TxnRequest{Token: token}
+	for _, key := range keys {
+		txn.Ops = append(txn.Ops, client.PutOp(s.name(key), nil))
+	}
+	_, err := s.observer.Txn(s.ctx(), txn)
+	s.must(err)
+}
+
+// sawAll checks that the watch has seen exactly the case's events from this index on.
+func (s *scene) sawAll(watch *call, from uint64) {
+	s.Helper()
+	for i, e := range s.events(from) {
+		got := watch.next(i)
+		if got.Event != "seen" || got.Index != e.Index || got.Kind != e.Kind || got.Name != e.Key && e.Key != "" {
+			s.Fatalf("event %d: got %d %s %s%s, want %d %s %s", i, got.Index, got.Kind, got.Name, got, e.Index, e.Kind, e.Key)
+		}
+	}
+}
+
+// cutAfter ends a stream right after the text, or with whole, after the event that contains it.
+func cutAfter(text string, whole bool, then action) action {
+	return func(x *exchange) {
+		x.stream(func(sent []byte) bool {
+			if whole {
+				return bytes.HasSuffix(sent, []byte("\n\n")) && bytes.Contains(sent, []byte(text))
+			}
+			return bytes.HasSuffix(sent, []byte(text))
+		})
+		then(x)
+	}
+}
+
+func brokenStreams(s *scene) {
+	from := s.index()
+	token := s.take(s.name("job"))
+	s.write(token, "a", "b", "ç")
+	s.write(token, "d", "é", "f")
+	s.write(token, "g")
+	// The newest fault comes first.
+	faults := []*fault{
+		s.proxy.inject(first(watches), cutAfter(`/f"`, true, func(*exchange) {})), // an orderly end, between entries
+		s.proxy.inject(first(watches), cutAfter("/\xc3\xa9", false, reset)),       // within a line
+		s.proxy.inject(first(watches), refuse(wire.CodeNoLeader)),
+		s.proxy.inject(first(watches), cutAfter(`/a"`, true, reset)), // before the place of the last cut
+		s.proxy.inject(first(watches), cutAfter(`/b"`, true, reset)), // within an entry
+	}
+	watch := s.connect().send("watch", fields{"prefix": s.name(""), "from": from})
+	s.sawAll(watch, from)
+	for _, f := range faults {
+		f.landed()
+	}
+	s.write(token, "h", "i")
+	s.release(s.name("job"), token)
+	s.sawAll(watch, from)
+	watch.about("cancel")
+	watch.want("cancelled")
+	eventually(s.T, "the stream is closed", func() bool {
+		return len(s.proxy.seen(func(x *exchange) bool { return watches(x) && !x.closed.Load() })) == 0
+	})
+}
+
+func silentStream(s *scene) {
+	from := s.index()
+	s.write(s.take(s.name("job")), "a", "b")
+	silent := s.proxy.inject(first(watches), cutAfter(`/a"`, true, hang))
+	s.sawAll(s.connect().send("watch", fields{"prefix": s.name(""), "from": from}), from)
+	silent.landed()
+}
+
+func compacted(s *scene) {
+	s.ownCluster("--watch-history", "16")
+	from := s.index()
+	token := s.take(s.name("job"))
+	for range 4 {
+		s.write(token, strings.Split("abcdefghijklmnop", "")...)
+	}
+	// A node that lags would still have the events.
+	eventually(s.T, "all nodes have dropped the events", func() bool {
+		for _, f := range s.proxy.all() {
+			resp, err := http.Get(fmt.Sprintf("http://%s/v1/watch?from=%d&follow=false", f.node, from))
+			if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusGone {
+				return false
+			}
+		}
+		return true
+	})
+	a := s.connect()
+	a.send("watch", fields{"prefix": s.name(""), "from": from}).want("refused compacted")
+
+	slow := s.proxy.inject(first(watches), func(x *exchange) {
+		x.reply(&answer{200, http.Header{"Content-Type": {wire.ContentTypeEvents}, wire.HeaderNode: {"n1"}},
+			fmt.Appendf(nil, "event: compacted\ndata: {\"oldest\":%d}\n\n", from+100)})
+	})
+	a.send("watch", fields{"prefix": s.name(""), "from": from}).want("refused compacted")
+	slow.landed()
+}
