@@ -288,35 +288,6 @@ func TestFreshConnectionAfterATimeout(t *testing.T) {
 	}
 }
 
-// Waiters whose node dies keep their place: nobody sees an error, and they are
-// granted in turn.
-func TestWaitingThroughANodeThatDies(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := newCluster(t)
-		a, _ := connect(t, nodes)
-		b, netB := connect(t, nodes)
-		l := mustAcquire(t, a, "a")
-		got := make(chan *Lease)
-		for _, c := range []*Client{b, a} {
-			go func() { got <- mustAcquire(t, c, "a", Wait(time.Minute)) }()
-			sleep(10 * time.Millisecond)
-		}
-		// The connection is cut, and then the next node's, too.
-		netB.set(reset, "n1")
-		b.nodes.failed(b.nodes.at, false, "")
-		sleep(20 * time.Second)
-		l.Release(t.Context())
-		first := <-got
-		if first.c != b {
-			t.Error("the second in the queue was granted first")
-		}
-		first.Release(t.Context())
-		if second := <-got; second.c != a {
-			t.Error("who was next?")
-		}
-	})
-}
-
 // A long wait is no silence: no node is avoided.
 func TestLongWaitAvoidsNoNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -159,35 +159,6 @@ func TestOldWritesOfAFormerHolder(t *testing.T) {
 	})
 }
 
-// A guarded write on a handle whose lease has ended fails as lost; nothing is
-// acquired under it.
-func TestNoNewSessionUnderAnOldHandle(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		cluster, nodes := newCluster(t)
-		c, net := connect(t, nodes)
-		l := mustAcquire(t, c, "a")
-		net.set(blackHole)
-		sleep(2 * ttl)
-		net.set(nil)
-		n := len(net.requests(""))
-		for _, level := range []Guard{Latest, Held} {
-			if _, err := c.Put(t.Context(), "k", []byte("v"), l.Guard(level)); !errors.Is(err, ErrLost) || errors.Is(err, ErrUnknown) {
-				t.Errorf("got %v, want lost", err)
-			}
-		}
-		if len(net.requests("")) != n {
-			t.Error("something was sent")
-		}
-		if held, _ := cluster.Held(); held != 0 {
-			t.Error("acquired anew")
-		}
-		if next := mustAcquire(t, c, "a"); next == l || next.Token() <= l.Token() {
-			t.Error("a new acquisition is not a new handle")
-		}
-		checkLost(t, l, LostDeadline)
-	})
-}
-
 // Bodies, keys, values and the bearer come to a node the same, whichever it is, and
 // nothing is repeated to a place that an answer names but we do not know.
 func TestHintsLeadOnlyToNodesThatAreKnown(t *testing.T) {

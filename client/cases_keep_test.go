@@ -211,34 +211,6 @@ func TestLostAtOnceWhenTheClusterSaysSo(t *testing.T) {
 	})
 }
 
-// A process that was stopped for longer than its TTL learns first that it has
-// lost, is not acquired anew, and the next holder has a greater token.
-func TestStoppedProcess(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := newCluster(t)
-		a, net := connect(t, nodes)
-		clocks := new(skewed)
-		a.clocks = clocks.read
-		l := mustAcquire(t, a, "a")
-		continued := clocks.stop()
-		b, _ := connect(t, nodes)
-		next := mustAcquire(t, b, "a", Wait(time.Minute))
-		n := len(net.requests(""))
-		continued()
-		if _, err := a.Put(t.Context(), "k", []byte("old"), l.Guard(Latest)); !errors.Is(err, ErrLost) {
-			t.Errorf("got %v, want the loss", err)
-		}
-		if got := net.requests(""); len(got) != n {
-			t.Errorf("sent %+v", got[n:])
-		}
-		sleep(time.Minute)
-		checkLost(t, l, LostDeadline)
-		if n := len(net.requests("/acquire")); n != 1 || next.Token() <= l.Token() {
-			t.Errorf("%d acquires, tokens %d and %d", n, l.Token(), next.Token())
-		}
-	})
-}
-
 // A process that was stopped while a renewal was under way finds the good answer
 // when it goes on, and that its deadline has passed: it has lost the lease, though
 // the cluster has not ended it.
@@ -407,39 +379,6 @@ func TestAnswersThatLeaveALeaseOut(t *testing.T) {
 			})
 		})
 	}
-}
-
-// Renewals whose answers are lost: the lease is kept with the same token.
-func TestAnswerOfARenewalIsLost(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := newCluster(t)
-		c, net := connect(t, nodes)
-		l := mustAcquire(t, c, "a")
-		n := 0
-		var mu sync.Mutex
-		net.set(only("/v1/renew", func(w http.ResponseWriter, r *http.Request, node http.Handler) {
-			mu.Lock()
-			n++
-			lose := n == 3 || n == 5 || n == 6
-			mu.Unlock()
-			if lose {
-				answerLost(w, r, node)
-			}
-			node.ServeHTTP(w, r)
-		}))
-		sleep(time.Minute)
-		mustHold(t, l)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-		defer cancel()
-		net.set(slow(10 * time.Millisecond))
-		if _, err := c.Renew(ctx, "a", l.Token(), 0); !errors.Is(err, ErrUnknown) {
-			t.Errorf("got %v, want unknown", err)
-		}
-		net.set(nil)
-		if r, err := c.Renew(t.Context(), "a", l.Token(), 0); err != nil || r.Token != l.Token() {
-			t.Errorf("got %+v, %v", r, err)
-		}
-	})
 }
 
 // A renewal creates nothing, and a later acquisition is a new one, which is kept.

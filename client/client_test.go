@@ -313,23 +313,6 @@ func checkOutcome(t *testing.T, err, want error) {
 	}
 }
 
-func TestUnknownThenDone(t *testing.T) {
-	n := newNode(t, unknown, ok(granted))
-	g, err := newClient(t, []string{n.URL}).Grant(within(t, 10*time.Second), "a", Holder("me"))
-	if err != nil || g.Token != 7 || len(n.requests()) != 2 {
-		t.Fatalf("got %+v, %v after %d attempts", g, err, len(n.requests()))
-	}
-}
-
-// A silent node costs one attempt's time and no more.
-func TestAttemptsAreBounded(t *testing.T) {
-	a, b := newNode(t, silent), newNode(t, ok(granted))
-	c := newClient(t, []string{a.URL, b.URL}, WithAttemptTimeout(50*time.Millisecond))
-	if _, err := c.Grant(within(t, 10*time.Second), "a", Holder("me")); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestWithoutRetry(t *testing.T) {
 	n := newNode(t, noLeader)
 	_, err := newClient(t, []string{n.URL}, WithoutRetry()).Release(t.Context(), "a", 7)

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net"
 	"net/http"
 	"net/url"
@@ -92,7 +93,14 @@ func (c *Client) discover(ctx context.Context) {
 		return
 	}
 	n := c.nodes.pick()
-	if told, err := c.cluster(ctx, n); err == nil && c.nodes.told(told, memberURLs(n.base, told)) {
+	told, err := c.cluster(ctx, n)
+	var e *Error
+	if errors.As(err, &e) && e.Status < http.StatusInternalServerError {
+		return // we may not ask
+	}
+	if err != nil || told.Removed {
+		c.nodes.failed(n, false, "") // between renewals, nothing else would leave this node
+	} else if c.nodes.told(told, memberURLs(n.base, told)) {
 		c.meet(ctx, n.base, told)
 	}
 }

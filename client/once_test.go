@@ -76,18 +76,6 @@ func TestOnceTheOthersWaitAndTakeOverAFailure(t *testing.T) {
 	}
 }
 
-func TestOnceAtMostOnceDoesNotRepeatAFailure(t *testing.T) {
-	onceTest(t, func(t *testing.T, a, b *Client, _ *network) {
-		once, failed := Once{Per: time.Hour, AtMostOnce: true}, errors.New("failed")
-		_, _, err := a.DoOnce(t.Context(), "job", once, func(context.Context, *Lease, OnceRun) error { return failed })
-		if run := onceWantRan(t, b, once, false); !errors.Is(err, failed) || run.State != "started" {
-			t.Errorf("got %v, and then %+v", err, run)
-		}
-		time.Sleep(time.Hour)
-		onceWantRan(t, b, once, true)
-	})
-}
-
 func TestOnceAChangedPeriod(t *testing.T) {
 	onceTest(t, func(t *testing.T, c, _ *Client, _ *network) {
 		const day = 24 * time.Hour

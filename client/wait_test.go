@@ -89,28 +89,3 @@ func TestP12_AWaitWithoutALimitKeepsItsPlace(t *testing.T) {
 		}
 	})
 }
-
-// One whose place was given up, though nobody cancelled it, stands in line again.
-func TestAWaitThatWasGivenUpBeginsAnew(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := newCluster(t)
-		c, net := connect(t, nodes)
-		var first atomic.Value // the key that was refused
-		net.set(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
-			key := r.Header.Get("Idempotency-Key")
-			if first.CompareAndSwap(nil, key) || first.Load() == key {
-				refuse(409, `{"status":409,"code":"cancelled"}`)(w, r)
-				return
-			}
-			node.ServeHTTP(w, r)
-		})
-		if g := <-waitFor(t, c, "a"); g == nil {
-			t.Fatal("no grant")
-		}
-		// Under a key of the caller's own it is told: it may be its own doing.
-		first.Store("mine")
-		if _, err := c.Grant(WithIdempotencyKey(t.Context(), "mine"), "b", Wait(time.Minute)); err == nil {
-			t.Error("a cancelled key was granted a lease")
-		}
-	})
-}

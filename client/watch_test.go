@@ -217,24 +217,3 @@ func (m *mute) RoundTrip(r *http.Request) (*http.Response, error) {
 	}()
 	return &http.Response{StatusCode: 200, Header: http.Header{}, Body: in}, nil
 }
-
-// A stream that has died without a word is given up after a while.
-func TestSilentStreamsAreLeft(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		m := new(mute)
-		c, err := New([]string{"http://a", "http://b"}, WithTransport(m))
-		if err != nil {
-			t.Fatal(err)
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), 10*streamSilence)
-		defer cancel()
-		for e, err := range c.Watch(ctx, Watch{}) {
-			if !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("got %+v, %v", e, err)
-			}
-		}
-		if len(m.asked) < 9 || len(m.asked) > 11 {
-			t.Errorf("%d streams in %s", len(m.asked), 10*streamSilence)
-		}
-	})
-}

@@ -80,7 +80,9 @@ func allNodesAreReplaced(s *scene) {
 			err := s.observer.RemoveMember(s.ctx(), n.Name, false)
 			return err == nil || errors.Is(err, client.ErrNotFound)
 		})
-		s.cluster.Kill(n)
+		if i > 0 { // a removed node may also go on running
+			s.cluster.Kill(n)
+		}
 	}
 	s.servedInTurn([]*call{waiter}, tickets, func() {
 		lease.put(s.name("k"), "v").want("ok")

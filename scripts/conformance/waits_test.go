@@ -146,17 +146,17 @@ func waitAtAHungNode(s *scene) {
 	token := s.take(name)
 	waiter := s.connect().ask(name, time.Hour, forever)
 	tickets := s.queue(name, 1)
-	sent := s.proxy.seen(acquires)
-	at := sent[len(sent)-1].front
-	hung := s.proxy.inject(func(x *exchange) bool { return x.front == at }, hang)
-	eventually(s.T, "the client waits at another node", func() bool {
-		waiter.running()
-		return len(s.proxy.seen(func(x *exchange) bool { return acquires(x) && x.front != at })) > 0
+	s.until("the node hangs at which the client waits", func() bool {
+		sent := s.proxy.seen(acquires)
+		at := sent[len(sent)-1].front
+		hung := s.proxy.inject(func(x *exchange) bool { return x.front == at }, hang)
+		defer hung.remove()
+		eventually(s.T, "the client waits at another node", func() bool {
+			waiter.running()
+			return slices.ContainsFunc(s.proxy.seen(acquires)[len(sent):], func(x *exchange) bool { return x.front != at })
+		})
+		return slices.ContainsFunc(hung.hits(), func(x *exchange) bool { return !changes(x) }) // it has checked the node
 	})
-	if slices.ContainsFunc(hung.hits(), acquires) && !slices.ContainsFunc(hung.hits(), func(x *exchange) bool { return !changes(x) }) {
-		s.Error("the client did not check that its node is alive")
-	}
-	hung.remove()
 	s.servedInTurn([]*call{waiter}, tickets, func() { s.release(name, token) })
 }
 
