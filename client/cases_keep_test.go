@@ -35,21 +35,16 @@ func TestLostBeforeTheOtherSideGrants(t *testing.T) {
 	})
 }
 
-// skewed are clocks that can jump, or stand still, while the timers of the process
-// do not.
+// skewed are clocks that can jump while the timers of the process do not.
 type skewed struct {
 	mu         sync.Mutex // guards all
 	mono, wall time.Duration
-	still      *instant
 }
 
 func (s *skewed) read() instant {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := readClocks()
-	if s.still != nil {
-		return *s.still
-	}
 	return instant{mono: now.mono.Add(s.mono), wall: now.wall.Add(s.wall)}
 }
 
@@ -57,19 +52,6 @@ func (s *skewed) jump(mono, wall time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mono, s.wall = s.mono+mono, s.wall+wall
-}
-
-// stop has the process see no time pass, and so do nothing, until it is continued.
-func (s *skewed) stop() (continued func()) {
-	now := s.read()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.still = &now
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.still = nil
-	}
 }
 
 // Lost if either clock says so, before anything is sent, and whoever asks first.
