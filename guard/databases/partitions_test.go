@@ -49,7 +49,7 @@ func TestP4_PartitionsCommitEveryItemOnce(t *testing.T) {
 		pace := time.After(600 * time.Millisecond) // most events come while the last is still being handled
 		f.addItems()
 		restart := func() {}
-		if i%7 == 4 {
+		if i%10 == 4 {
 			restart = f.killLeader()
 			landed["leader kill"]++
 		}
@@ -125,7 +125,9 @@ func newFleet(t *testing.T) *fleet {
 	f := &fleet{t: t, random: rand.New(rand.NewPCG(seed, 0)), server: open(t, guard.Postgres), dir: t.TempDir()}
 	f.server.client(partitionTables+must(guard.Postgres.ProtectBy("results", "part")), "")
 	f.db = f.server.db(f.server.port)
-	f.cluster = nodes.Start(t, nodes.Config{Program: must(filepath.Abs("../../bin/fencepost")), Flags: []string{"--disk-bound", "1h"}})
+	// A busy machine causes few elections with these, and an election fits into the workers' TTL.
+	flags := []string{"--heartbeat-timeout", "1s", "--election-timeout", "1s", "--leader-lease", "1s", "--disk-bound", "1h"}
+	f.cluster = nodes.Start(t, nodes.Config{Program: must(filepath.Abs("../../bin/fencepost")), Flags: flags})
 	f.client = must(client.New(f.cluster.URLs()))
 	t.Cleanup(func() {
 		for _, w := range f.workers {

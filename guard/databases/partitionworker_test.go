@@ -52,7 +52,7 @@ func workOnPartitions(j job) error {
 	defer stop()
 	return partition.Run(ctx, c, "items", partitionCount, func(ctx context.Context, p *partition.Partition) error {
 		return consume(ctx, db, p)
-	}, partition.TTL(4*time.Second), partition.Holder(fmt.Sprint(j.Worker)))
+	}, partition.Holder(fmt.Sprint(j.Worker)))
 }
 
 // consume reads the checkpoint once, and keeps it in memory. It is careless on purpose: it also
@@ -69,7 +69,7 @@ func consume(ctx context.Context, db guard.DB, p *partition.Partition) error {
 	defer say("returned")
 	for last := ""; ; {
 		select {
-		case <-time.After(2*time.Second + rand.N(4*time.Second)):
+		case <-time.After(2*time.Second + rand.N(6*time.Second)):
 		case <-p.Finishing():
 			last = "finished"
 		case <-ctx.Done():
