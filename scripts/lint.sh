@@ -10,8 +10,9 @@ added=$(git diff --name-only --diff-filter=A 28f7d6a)
 on() { { grep -P "$1" <<<"$added" || true; } | xargs -r -d '\n' "${@:2}"; }
 
 on '\.sh$' shellcheck
-on '\.py$' ruff check --no-cache
-on '^(?!.*/(test_|testdata/)).*\.py$' mypy --strict --cache-dir /dev/null
+on '^(?!client/python/).*\.py$' ruff check --no-cache
+on '^(?!client/python/|.*/(test_|testdata/)).*\.py$' mypy --strict --cache-dir /dev/null
+(cd client/python && ruff check --no-cache . && mypy --cache-dir /dev/null fencepost conformance)
 on '\.[cm]?js$' eslint --config scripts/eslint.config.cjs
 for module in $(git ls-files '*/go.mod'); do
   dir=${module%/go.mod}

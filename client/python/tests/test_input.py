@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import math
 import os
@@ -11,8 +12,9 @@ import unittest.mock
 from collections.abc import Callable
 from typing import Any
 
-from fencepost import Client, Error, Lease, Refused
-from test_network import Raw, reply
+from fencepost import AsyncClient, AsyncLease, Client, Error, Lease, Put
+
+from .servers import Raw, key, reply
 
 SECRET = "hunter2-" + "xyzzy"
 
@@ -20,7 +22,7 @@ SECRET = "hunter2-" + "xyzzy"
 class Credentials(unittest.TestCase):
     def test_white_space_around_a_token(self) -> None:
         for typed in "tök", "tök\n", "tök\r\n", "tök\r", " tök ", "\ufefftök\r\n":
-            node = Raw(self, lambda request: reply(200, b"value"))
+            node = Raw(self, lambda request: key(b"value"))
             with self.subTest(typed), unittest.mock.patch.dict(os.environ, FENCEPOST_AUTH_TOKEN=typed):
                 for client in Client(node.url), Client(node.url, auth_token=typed):
                     client.get("key")
@@ -42,10 +44,12 @@ class Credentials(unittest.TestCase):
         self.assert_hidden(lambda: Client("ftp://node", auth_token=SECRET))
 
     def test_a_failed_call_does_not_show_the_token(self) -> None:
-        client = Client(Raw(self, lambda request: b"").url, auth_token=SECRET)
-        self.assert_hidden(lambda: client._call("GET", "/", patience=0))
-        with unittest.mock.patch("fencepost._Stream.sendall", side_effect=OSError):
-            self.assert_hidden(lambda: client._call("GET", "/", patience=0))
+        client = Client(Raw(self, lambda request: b"").url, auth_token=SECRET, patience=0)
+        self.assert_hidden(lambda: client.get("key"))
+        with unittest.mock.patch("socket.socket.settimeout", side_effect=[None, OSError]):
+            self.assert_hidden(lambda: client.get("key"))
+        waiting = AsyncClient(Raw(self, lambda request: b"").url, auth_token=SECRET, patience=0)
+        self.assert_hidden(lambda: asyncio.run(waiting.get("key")))
         self.assertNotIn("hunter2", repr((client, vars(client), vars(client._nodes), vars(Lease("a", client=client)))))
 
     def test_an_error_page_that_quotes_the_request(self) -> None:
@@ -78,7 +82,7 @@ class Endpoints(unittest.TestCase):
                 Client(wrong)
 
     def test_a_sub_path(self) -> None:
-        node = Raw(self, lambda request: reply(200, b"value"))
+        node = Raw(self, lambda request: key(b"value"))
         for path in "/locks/fencepost", "/locks/fencepost/":
             Client(node.url + path).get("a/b")
             self.assertTrue(node.requests[-1].startswith(b"GET /locks/fencepost/v1/kv/a/b HTTP/1.1\r\n"), node.requests)
@@ -94,12 +98,32 @@ class Arguments(unittest.TestCase):
             with self.subTest(wrong), self.assertRaises(ValueError):
                 Lease("a", **wrong)
 
-    def test_a_name_that_a_proxy_would_change_is_not_sent(self) -> None:
-        node = Raw(self, lambda request: reply(200, b"value"))
-        for name in "", "/locks/x", "jobs/", "a//b", "a/../b":
-            with self.subTest(name), self.assertRaisesRegex(Refused, 'invalid_request: .*begin or end with "/"'):
-                Client(node.url).get(name)
-        self.assertEqual(node.requests, [])
+    def test_wrong_writes(self) -> None:
+        lease = Lease("a")
+        for wrong in None, 5, 1.5, True, [b"a"], {"a": 1}:
+            with self.subTest(wrong):
+                self.assertRaisesRegex(TypeError, "must be bytes or str", lease.put, "key", wrong)
+                self.assertRaisesRegex(TypeError, "must be bytes or str", lease.txn, Put("key", wrong))
+        for wrong in '1"\r\nX: "', True, 1.0, -1:
+            with self.subTest(wrong):
+                self.assertRaisesRegex((TypeError, ValueError), "if_version", lease.delete, "key", if_version=wrong)
+        self.assertRaisesRegex(TypeError, "a Put, Delete or Check, not list", lease.txn, [Put("key", "")])
+
+    def test_wrong_runs(self) -> None:
+        async def coroutine(lease, run):
+            pass
+
+        for wrong in {}, {"per": 60, "value": "a"}, {"per": 0.5}, {"per": math.inf}, {"per": 60, "zone": "Mars/Olympus"}, {"value": "a", "zone": "UTC"}:
+            with self.subTest(wrong), self.assertRaises(ValueError):
+                Client("node").once("a", print, **wrong)
+        for value in "", "a\n", "\u00e9" * 65:
+            with self.subTest(value), self.assertRaises(ValueError):
+                Client("node").once("a", print, value=value)
+        self.assertRaisesRegex(TypeError, "use AsyncClient", Client("node").once, "a", coroutine, per=60)
+
+    def test_a_client_of_the_other_form(self) -> None:
+        self.assertRaisesRegex(TypeError, "use AsyncLease", Lease, "a", client=AsyncClient("node"))
+        self.assertRaisesRegex(TypeError, "use Lease", AsyncLease, "a", client=Client("node"))
 
     def test_a_name_that_is_not_in_nfc(self) -> None:
         with self.assertLogs("fencepost") as logs:

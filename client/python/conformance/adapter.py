@@ -1,0 +1,214 @@
+"""Lets scripts/conformance drive the Python client: adapter.py sync, or adapter.py async.
+The protocol is in docs/reference/clients.md."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import ctypes
+import json
+import math
+import os
+import pathlib
+import sys
+import threading
+import time
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
+
+import fencepost
+
+Fields = dict[str, Any]
+OUTCOMES = {
+    fencepost.OutcomeUnknown: "unknown",
+    fencepost.LeaseLost: "lost",
+    fencepost.Refused: "refused",
+    fencepost.Unavailable: "unavailable",
+    asyncio.CancelledError: "cancelled",
+    KeyboardInterrupt: "cancelled",
+}
+output = threading.Lock()
+
+
+def say(request: Fields, **fields: Any) -> None:
+    with output:
+        print(json.dumps({"id": request["id"], **fields}), flush=True)
+
+
+def say_error(request: Fields, error: BaseException) -> None:
+    outcome = next((outcome for kind, outcome in OUTCOMES.items() if isinstance(error, kind)), "failed")
+    say(request, outcome=outcome, code=getattr(error, "code", ""), message=f"{type(error).__name__}: {error}")
+
+
+def say_seen(request: Fields, event: fencepost.Event) -> None:
+    say(request, event="seen", index=event.index, kind=event.kind, name=event.key or event.name)
+
+
+def client_options(request: Fields) -> Fields:
+    for name in "tls_ca", "tls_cert", "tls_key":
+        os.environ["FENCEPOST_" + name.upper()] = request.get(name, "")
+    return {"endpoints": request["endpoints"], "auth_token": request.get("auth_token", ""), "patience": request["patience_ms"] / 1000}
+
+
+def lease_options(request: Fields) -> Fields:
+    wait = request["wait_ms"]
+    return {"ttl": request["ttl_ms"] / 1000, "wait": math.inf if wait < 0 else wait / 1000, "holder": request["holder"]}
+
+
+def once_options(request: Fields) -> Fields:
+    per = request["per_ms"] / 1000 if request.get("per_ms") else None
+    return {"per": per, "value": request.get("for"), "at_most_once": request.get("at_most_once", False), **lease_options(request)}
+
+
+def value_of(fields: Fields) -> Any:
+    return fields["text"] if "text" in fields else base64.b64decode(fields.get("value_base64", ""))
+
+
+def op_of(op: Fields) -> Any:
+    if op["op"] == "put":
+        return fencepost.Put(op["key"], value_of(op), op.get("if_version"))
+    return fencepost.Check(op["key"], op["if_version"]) if op["op"] == "check" else fencepost.Delete(op["key"], op.get("if_version"))
+
+
+def write(lease: Any, request: Fields) -> Any:
+    """Returns the version, or with an AsyncLease its awaitable."""
+    if request["op"] == "txn":
+        return lease.txn(*map(op_of, request["ops"]))
+    if request["op"] == "put":
+        return lease.put(request["key"], value_of(request), if_version=request.get("if_version"))
+    return lease.delete(request["key"], if_version=request.get("if_version"))
+
+
+def found(entry: fencepost.Entry | None) -> Fields:
+    return {"found": True, "value_base64": base64.b64encode(entry.value).decode(), "version": entry.version} if entry else {"found": False}
+
+
+def check(lease: fencepost.Lease | fencepost.AsyncLease, request: Fields) -> None:
+    if path := request.get("block_until"):
+        say(request, event="blocked")
+        while not os.path.exists(path):
+            time.sleep(0.01)
+    lease.check()
+
+
+class Sync:
+    """Runs each request in a thread."""
+
+    def __init__(self) -> None:
+        self.threads: dict[int, threading.Thread] = {}
+        self.leases: dict[int, fencepost.Lease] = {}
+        self.finishes: dict[int, Fields] = {}
+
+    def main(self) -> None:
+        for line in sys.stdin.buffer:
+            request = json.loads(line)
+            thread = self.threads[request["id"]] = threading.Thread(target=self.answer, args=(request,), daemon=True)
+            thread.start()
+
+    def answer(self, request: Fields) -> None:
+        try:
+            result = self.serve(request)
+        except (Exception, KeyboardInterrupt) as e:  # noqa: BLE001 - each error is a result
+            say_error(request, e)
+        else:
+            say(request, outcome="ok", **result or {})
+
+    def serve(self, request: Fields) -> Fields | None:
+        op = request["op"]
+        if op == "connect":
+            self.client = fencepost.Client(**client_options(request))
+        elif op == "hold":
+            with fencepost.Lease(request["name"], client=self.client, **lease_options(request)) as lease:
+                self.work(request, lease)
+        elif op == "once":
+            return {"ran": self.client.once(request["name"], lambda lease, run: self.work(request, lease), **once_options(request)).ran}
+        elif op == "finish":
+            self.finishes[request["call"]] = request
+        elif op == "cancel":  # Ctrl-C, for a thread that is not the main one
+            if (thread := self.threads[request["call"]]).is_alive():
+                ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread.ident or 0), ctypes.py_object(KeyboardInterrupt))
+        elif op == "check":
+            check(self.leases[request["call"]], request)
+        elif op == "get":
+            return found(self.client.read(request["key"]))
+        elif op == "watch":
+            with self.client.watch(request["prefix"], start=request["from"]) as events:
+                for event in events:
+                    say_seen(request, event)
+        else:
+            return {"version": write(self.leases[request["call"]], request) or 0}
+        return None
+
+    def work(self, request: Fields, lease: fencepost.Lease) -> None:
+        self.leases[request["id"]] = lease
+        say(request, event="held", token=lease.token)
+        while request["id"] not in self.finishes:
+            lease.check()
+            time.sleep(0.01)
+        if self.finishes[request["id"]].get("fail"):
+            raise RuntimeError("the work has failed")
+
+
+class Async:
+    """Runs each request in a task."""
+
+    def __init__(self) -> None:
+        self.tasks: dict[int, asyncio.Task[None]] = {}
+        self.leases: dict[int, fencepost.AsyncLease] = {}
+        self.finishes: dict[int, asyncio.Queue[Fields]] = {}
+
+    async def main(self) -> None:
+        while line := await asyncio.to_thread(sys.stdin.buffer.readline):
+            request = json.loads(line)
+            self.finishes[request["id"]] = asyncio.Queue()
+            self.tasks[request["id"]] = asyncio.create_task(self.answer(request))
+            await asyncio.sleep(0)  # a task that is cancelled before it starts would not answer
+
+    async def answer(self, request: Fields) -> None:
+        try:
+            result = await self.serve(request)
+        except (Exception, asyncio.CancelledError) as e:  # noqa: BLE001 - each error is a result
+            say_error(request, e)
+        else:
+            say(request, outcome="ok", **result or {})
+
+    async def serve(self, request: Fields) -> Fields | None:
+        op = request["op"]
+        if op == "connect":
+            self.client = fencepost.AsyncClient(**client_options(request))
+        elif op == "hold":
+            async with fencepost.AsyncLease(request["name"], client=self.client, **lease_options(request)) as lease:
+                await self.work(request, lease)
+        elif op == "once":
+            return {"ran": (await self.client.once(request["name"], lambda lease, run: self.work(request, lease), **once_options(request))).ran}
+        elif op == "finish":
+            self.finishes[request["call"]].put_nowait(request)
+        elif op == "cancel":
+            self.tasks[request["call"]].cancel()
+        elif op == "check":
+            check(self.leases[request["call"]], request)
+        elif op == "get":
+            return found(await self.client.read(request["key"]))
+        elif op == "watch":
+            async with self.client.watch(request["prefix"], start=request["from"]) as events:
+                async for event in events:
+                    say_seen(request, event)
+        else:
+            return {"version": await write(self.leases[request["call"]], request) or 0}
+        return None
+
+    async def work(self, request: Fields, lease: fencepost.AsyncLease) -> None:
+        self.leases[request["id"]] = lease
+        say(request, event="held", token=lease.token)
+        if (await self.finishes[request["id"]].get()).get("fail"):
+            raise RuntimeError("the work has failed")
+
+
+if __name__ == "__main__":
+    if sys.argv[1:] == ["sync"]:
+        Sync().main()
+    elif sys.argv[1:] == ["async"]:
+        asyncio.run(Async().main())
+    else:
+        sys.exit("usage: adapter.py sync|async")

@@ -1,0 +1,48 @@
+"""Checks of names and numbers, before anything is sent."""
+
+from __future__ import annotations
+
+import functools
+import math
+import numbers
+import unicodedata
+import urllib.parse
+
+from ._errors import Refused, log
+
+
+def check_seconds(what: str, seconds: float) -> float:
+    if not isinstance(seconds, numbers.Real):
+        raise TypeError(f"{what} must be a number of seconds, not {type(seconds).__name__}")
+    if math.isnan(seconds):
+        raise ValueError(f"{what} must be a number of seconds, not {seconds}")
+    return seconds
+
+
+def check_index(what: str, index: int) -> int:
+    if not isinstance(index, int) or isinstance(index, bool):
+        raise TypeError(f"{what} must be int, not {type(index).__name__}")
+    if index < 0:
+        raise ValueError(f"{what} must not be negative")
+    return index
+
+
+def check_name(name: str) -> None:
+    if not isinstance(name, (str, bytes)):
+        raise TypeError(f"the name of a lease or key must be str, not {type(name).__name__}")
+    if isinstance(name, str) and not unicodedata.is_normalized("NFC", name):
+        _warn_not_nfc(name)
+
+
+@functools.lru_cache(maxsize=256)  # so it warns once
+def _warn_not_nfc(name: str) -> None:
+    log.warning("the name %a is not in Unicode NFC: it differs from %a, which looks the same", name, unicodedata.normalize("NFC", name))
+
+
+def path_of(kind: str, name: str, verb: str = "") -> str:
+    check_name(name)
+    quoted = urllib.parse.quote(name)
+    if {"", ".", ".."} & set(quoted.split("/")):  # as a node would, but a proxy might turn it into another name first
+        detail = f'the name {name!r} must not be empty, begin or end with "/", or have an empty, "." or ".." segment'
+        raise Refused(400, {"code": "invalid_request", "detail": detail})
+    return f"/v1/{kind}/{quoted}" + (verb and "/" + verb)

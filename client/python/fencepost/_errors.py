@@ -1,0 +1,59 @@
+"""The exceptions, and the logger for failures that raise none."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from typing import Any
+
+log = logging.getLogger("fencepost")
+
+
+class Error(Exception):
+    """Every error of this package."""
+
+    def __init_subclass__(cls) -> None:
+        if cls.__module__ == __name__ and not cls.__name__.startswith("_"):
+            cls.__module__ = __package__ or __name__  # tracebacks show the name to import
+
+
+class Refused(Error):
+    """The cluster said no, and nothing was changed. The code says why, such as "wrong_lease"."""
+
+    def __init__(self, status: int, problem: Mapping[str, Any]) -> None:
+        self.status = status
+        self.problem = problem  # the whole Problem document of the HTTP API
+        self.code = str(problem.get("code", ""))
+        self.reason = str(problem.get("reason", ""))
+        super().__init__(f"{self.code or status}: {problem.get('detail') or problem.get('title') or 'no details'}")
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.status, self.problem)
+
+
+class Held(Refused):
+    """Somebody else holds the lease."""
+
+
+class Compacted(Refused):
+    """No node keeps the next events of a watch. problem["oldest"] is the first index that is left."""
+
+
+class LeaseLost(Error):
+    """The lease has ended. Stop the work: somebody else may do it now."""
+
+
+class Unavailable(Error):
+    """No node has answered, and nothing was changed."""
+
+
+class OutcomeUnknown(Error):
+    """No node has answered, but the change may have been made."""
+
+
+class _LostWhileWriting(LeaseLost, OutcomeUnknown):
+    """The loss of a lease has cancelled a write, which may have been made."""
+
+
+class NotRecorded(Error):
+    """The job of once() has succeeded, but its run may not be recorded, so it may be repeated."""

@@ -1,0 +1,105 @@
+"""Reads of keys, and the requests of guarded writes."""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import json
+from collections.abc import Sequence
+from typing import Any, Union
+
+from ._arguments import check_index, check_name, path_of
+from ._calls import Call, Request
+from ._errors import Refused
+from ._nodes import Nodes
+
+Value = Union[bytes, bytearray, memoryview, str]
+
+
+@dataclasses.dataclass(frozen=True)
+class Entry:
+    """A key that has a value."""
+
+    value: bytes
+    version: int
+    token: int  # of the write
+    lease: str  # that owns the key; "": any lease can write it
+
+
+@dataclasses.dataclass(frozen=True)
+class Put:
+    """Writes a key in a transaction. if_version=0: only if it has no value."""
+
+    key: str
+    value: Value
+    if_version: int | None = None
+
+
+@dataclasses.dataclass(frozen=True)
+class Delete:
+    """Deletes a key in a transaction."""
+
+    key: str
+    if_version: int | None = None
+
+
+@dataclasses.dataclass(frozen=True)
+class Check:
+    """Lets a transaction depend on the version of a key, which may be another lease's."""
+
+    key: str
+    if_version: int
+
+
+Op = Union[Put, Delete, Check]
+
+
+async def read(nodes: Nodes, key: str) -> Entry | None:
+    request = Request("GET", path_of("kv", key), headers={"Accept": "application/json"}, expect="version")
+    await nodes.await_lookups()
+    try:
+        found = (await Call(nodes, request).run()).response.document
+    except Refused as e:
+        if e.code == "not_found" and "no such path" not in str(e):  # only the text tells a wrong sub-path
+            return None
+        raise
+    return Entry(base64.b64decode(found.get("value_base64") or ""), found["version"], found.get("token", 0), found.get("lease", ""))
+
+
+def put(token: int, key: str, value: Value, if_version: int | None) -> Request:
+    data = _bytes(value)
+    return Request("PUT", path_of("kv", key), lambda: data, _guard(token, if_version), expect="version")
+
+
+def delete(token: int, key: str, if_version: int | None) -> Request:
+    return Request("DELETE", path_of("kv", key), headers=_guard(token, if_version), expect="deleted")
+
+
+def txn(token: int, ops: Sequence[Op]) -> Request:
+    body = json.dumps({"token": token, "guard": "held", "ops": [_op(op) for op in ops]}).encode()
+    return Request("POST", "/v1/txn", lambda: body, expect="results")
+
+
+def _guard(token: int, if_version: int | None) -> dict[str, str]:
+    headers = {"Fencing-Token": str(token), "Fencing-Guard": "held"}
+    if if_version is not None:
+        headers.update({"If-Match": f'"{if_version}"'} if check_index("if_version", if_version) else {"If-None-Match": "*"})
+    return headers
+
+
+def _op(op: Op) -> dict[str, Any]:
+    if not isinstance(op, (Put, Delete, Check)):
+        raise TypeError(f"each argument of txn() must be a Put, Delete or Check, not {type(op).__name__}")
+    check_name(op.key)
+    fields: dict[str, Any] = {"op": "check" if isinstance(op, Check) else "delete", "key": op.key}
+    if isinstance(op, Put):
+        fields.update(op="put", value_base64=base64.b64encode(_bytes(op.value)).decode())
+    if op.if_version is not None:
+        fields["if_version"] = check_index("if_version", op.if_version)
+    return fields
+
+
+def _bytes(value: Value) -> bytes:
+    if not isinstance(value, (bytes, bytearray, memoryview, str)):
+        raise TypeError(f"the value must be bytes or str, not {type(value).__name__}" + (": delete() removes a key" if value is None else ""))
+    return value.encode() if isinstance(value, str) else bytes(value)

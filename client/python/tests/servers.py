@@ -1,0 +1,144 @@
+"""Real nodes, and servers that answer what a test tells them to."""
+
+from __future__ import annotations
+
+import atexit
+import base64
+import contextlib
+import functools
+import http.server
+import json
+import os
+import pathlib
+import re
+import socket
+import socketserver
+import subprocess
+import tempfile
+import threading
+import time
+import unittest
+import urllib.request
+from collections.abc import Callable, Iterable
+from typing import Any
+
+SCRIPT = pathlib.Path(__file__).resolve().parents[3] / "scripts" / "cluster.sh"
+
+
+@functools.cache
+def real_node() -> str:
+    """The URL of a cluster of one node, which all tests share."""
+    temporary = tempfile.TemporaryDirectory()
+    env = {**os.environ, "FENCEPOST_DIR": temporary.name + "/cluster", "BASE_HTTP": "auto", "READY_SECONDS": "120", "FENCEPOST_DISK_BOUND": "1h"}
+    atexit.register(temporary.cleanup)
+    atexit.register(subprocess.run, [SCRIPT, "stop"], env=env, stdout=subprocess.DEVNULL, check=True)
+    return subprocess.check_output([SCRIPT, "start", "1"], env=env, text=True).strip()
+
+
+def ask(path: str, **body: Any) -> Any:
+    """Calls the real node without the client."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(real_node() + path, json.dumps(body).encode() if body else None, timeout=60) as response:
+        return json.load(response)
+
+
+def eventually(what: str, done: Callable[[], Any]) -> Any:
+    end = time.monotonic() + 60
+    while time.monotonic() < end:
+        found = done()
+        if found:
+            return found
+        time.sleep(0.01)
+    raise AssertionError(f"not within a minute: {what}")
+
+
+def reply(status: int, body: bytes, headers: str = "") -> bytes:
+    return f"HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\nConnection: close\r\n{headers}\r\n".encode() + body
+
+
+def key(value: bytes, headers: str = "") -> bytes:
+    return reply(200, json.dumps({"version": 1, "value_base64": base64.b64encode(value).decode()}).encode(), headers)
+
+
+class Raw:
+    """Answers each connection's first request with the test's bytes."""
+
+    def __init__(self, test: unittest.TestCase, answer: Callable[[bytes], bytes | Iterable[bytes]]) -> None:
+        self.requests: list[bytes] = []  # without their bodies
+        requests = self.requests
+
+        class Handler(socketserver.StreamRequestHandler):
+            def handle(self) -> None:
+                with contextlib.suppress(OSError):
+                    head = b""
+                    while (line := self.rfile.readline()).strip():
+                        head += line
+                    length = re.search(rb"Content-Length: (\d+)", head)
+                    self.rfile.read(int(length[1]) if length else 0)
+                    requests.append(head)
+                    parts = answer(head)
+                    for part in [parts] if isinstance(parts, bytes) else parts:
+                        self.wfile.write(part)
+
+        server = socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler)
+        server.daemon_threads = True
+        test.addCleanup(server.server_close)
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        test.addCleanup(server.shutdown)
+        self.address = f"127.0.0.1:{server.server_address[1]}"
+        self.url = "http://" + self.address
+
+
+class Server(http.server.ThreadingHTTPServer):
+    def handle_error(self, *args: Any) -> None:
+        pass  # its client has gone
+
+
+class Node:
+    """Answers what the test says, else that all is well, and remembers what it was asked."""
+
+    def __init__(self, test: unittest.TestCase, answer: Callable[[str], tuple[int, str] | None] = lambda verb: None) -> None:
+        self.asked: list[str] = []  # the last parts of the paths
+        node = self
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"
+
+            def do_GET(self) -> None:
+                self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                verb = self.path.split("/")[-1]
+                node.asked.append(verb)
+                well = {"token": 7, "expires_in_ms": 10_000, "released": True, "cancelled": True, "version": 8}
+                status, text = answer(verb) or (200, json.dumps(well))
+                self.send_response(status)
+                self.send_header("Content-Length", str(len(text)))
+                self.end_headers()
+                self.wfile.write(text.encode())
+
+            do_POST = do_PUT = do_GET
+
+            def log_message(self, *args: Any) -> None:
+                pass
+
+        server = Server(("127.0.0.1", 0), Handler)
+        test.addCleanup(server.server_close)
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        test.addCleanup(server.shutdown)
+        self.url = f"http://127.0.0.1:{server.server_port}"
+
+
+class Hung:
+    """A node whose process is stopped: the system accepts connections, and nobody answers."""
+
+    def __init__(self, test: unittest.TestCase) -> None:
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.listener.setblocking(False)
+        test.addCleanup(self.listener.close)
+        self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
+
+    def was_asked(self) -> bool:
+        try:
+            self.listener.accept()[0].close()
+            return True
+        except BlockingIOError:
+            return False
