@@ -19,7 +19,7 @@ from ._lease import BaseLease
 from ._once import Run, Turn
 from ._watch import Event, Follower
 
-_CLOCK_SECONDS = 0.25  # between looks at the clocks: a timer doesn't notice that the machine has slept
+_CLOCK_SECONDS = 1.0  # between looks at the clocks: a timer doesn't notice that the machine has slept
 
 
 class AsyncClient(BaseClient):

@@ -61,8 +61,11 @@ class Background:
         """Starts the work, unless it runs, or last began less than so many seconds ago."""
         if self.running() or time.monotonic() < self._began + every:
             return
-        self._began = time.monotonic()
-        self._job = self._driver.spawn(work) or self._job
+        before, self._began = self._began, time.monotonic()
+        if job := self._driver.spawn(work):
+            self._job = job
+        else:
+            self._began = before
 
     def running(self) -> bool:
         return self._job is not None and self._job.running()

@@ -14,7 +14,7 @@ class Error(Exception):
 
     def __init_subclass__(cls) -> None:
         if cls.__module__ == __name__ and not cls.__name__.startswith("_"):
-            cls.__module__ = __package__ or __name__  # tracebacks show the name to import
+            cls.__module__ = __name__.rpartition(".")[0]  # tracebacks show the name to import
 
 
 class Refused(Error):

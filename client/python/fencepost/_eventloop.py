@@ -19,6 +19,7 @@ _BUFFER_BYTES = 1 << 18  # of unread data, above which a connection is not read
 class EventLoop:
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[None]] = set()
+        self._finishing: set[asyncio.Task[Any]] = set()
 
     async def connect(self, family: int, target: tuple[Any, ...], seconds: float) -> Socket:
         sock = _Socket()
@@ -48,7 +49,9 @@ class EventLoop:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    def spawn(self, work: Work[None]) -> Job:
+    def spawn(self, work: Work[None]) -> Job | None:
+        if asyncio.current_task() in self._finishing:
+            return None  # the program may be exiting, and would not end a new task
         task = asyncio.create_task(work(), name="fencepost finds nodes")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -58,6 +61,8 @@ class EventLoop:
         cancelled: asyncio.CancelledError | None = None
         for _ in range(2):  # a program that exits cancels all tasks, also this one
             task = asyncio.create_task(work(), name="fencepost finishes")
+            self._finishing.add(task)
+            task.add_done_callback(self._finishing.discard)
             while not task.done():
                 try:
                     await asyncio.wait([task])

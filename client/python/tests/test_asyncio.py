@@ -241,8 +241,9 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
 
 
 class Loops(unittest.TestCase):
+    @unittest.mock.patch.multiple(fencepost, MEMBERS_SECONDS=0.001, ATTEMPT_SECONDS=120)
     def test_a_program_that_exits_releases_its_leases(self):
-        client, tasks = AsyncClient(real_node().replace("127.0.0.1", "localhost")), []
+        client, tasks, loops = AsyncClient(real_node().replace("127.0.0.1", "localhost")), [], []
 
         async def hold(entered, work):
             async with AsyncLease(self.id(), ttl=600, client=client):
@@ -251,6 +252,7 @@ class Loops(unittest.TestCase):
 
         async def main(work, turns):
             entered = asyncio.Event()
+            loops.append(asyncio.get_running_loop())
             tasks.append(asyncio.create_task(hold(entered, work)))
             await asyncio.wait_for(entered.wait(), 120)
             for _ in range(turns):
@@ -259,3 +261,4 @@ class Loops(unittest.TestCase):
         for work, turns in [(forever, 0), *((lambda: asyncio.sleep(0), turns) for turns in range(12))]:  # also in the middle of the release
             asyncio.run(main(work, turns))
             self.assertFalse(ask("/v1/leases/" + self.id())["held"], turns)
+            self.assertEqual(asyncio.all_tasks(loops[-1]), set())
