@@ -30,6 +30,8 @@ func subjects() []subject {
 	}
 	return []subject{
 		{"go", func(t *testing.T) string { return buildGoAdapter(t) }},
+		{"python", script("python3", "-B client/python/conformance/adapter.py sync")},
+		{"asyncio", script("python3", "-B client/python/conformance/adapter.py async")},
 	}
 }
 
