@@ -125,7 +125,7 @@ class BaseLease:
 
         async def cancel() -> None:
             try:
-                await self._post("cancel", {}, key=key, expect="cancelled", patience=limits.ATTEMPT_SECONDS * 2)
+                await self._post("cancel", {}, key=key, expect="cancelled", patience=self._cleanup_seconds())
             except Error as e:
                 log.warning("an acquire of lease %s was not cancelled: %s", self.name, e)
 
@@ -170,11 +170,15 @@ class BaseLease:
     async def _release(self) -> bool:
         """Gives the lease back. False: it had ended before its time."""
         try:
-            answer = await self._post("release", {"token": self.token}, expect="released", patience=limits.ATTEMPT_SECONDS * 2)
+            answer = await self._post("release", {"token": self.token}, expect="released", patience=self._cleanup_seconds())
         except Error as e:
             log.warning("lease %s was not released, so it ends by its TTL: %s", self.name, e)
             return True
         return bool(answer.response.document["released"]) or self._left() <= 0
+
+    def _cleanup_seconds(self) -> float:
+        """For how long to retry a release or a cancel. After the TTL, the cluster has done it."""
+        return max(2 * limits.ATTEMPT_SECONDS, min(self._ttl, limits.CLEANUP_SECONDS))
 
     async def _write(self, request: Request) -> int:
         """Sends a write while the lease is held, and returns its version."""

@@ -5,6 +5,7 @@ CONNECT_SECONDS = 1.0  # for a connection: then the next address is asked
 ATTEMPT_SECONDS = 2.0  # for one whole answer, likewise
 SLOWEST_BYTES_PER_SECOND = 16 << 10  # a value that arrives faster than this may take longer, up to QUEUE_SECONDS
 PATIENCE_SECONDS = 30.0  # for all attempts of a call together, beside the time in a queue
+CLEANUP_SECONDS = 10.0  # likewise for a release or a cancel, which keeps a program from ending
 LONGEST_WAIT_SECONDS = 300.0  # that the cluster accepts in one request
 QUEUE_SECONDS = 20.0  # that one attempt stands in a queue, since proxies end silent requests; the next one keeps the place
 PROBE_SECONDS = 0.5  # between checks that the node works meanwhile: without a client, a place is kept for 2 s
