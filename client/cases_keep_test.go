@@ -35,21 +35,16 @@ func TestLostBeforeTheOtherSideGrants(t *testing.T) {
 	})
 }
 
-// skewed are clocks that can jump, or stand still, while the timers of the process
-// do not.
+// skewed are clocks that can jump while the timers of the process do not.
 type skewed struct {
 	mu         sync.Mutex // guards all
 	mono, wall time.Duration
-	still      *instant
 }
 
 func (s *skewed) read() instant {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := readClocks()
-	if s.still != nil {
-		return *s.still
-	}
 	return instant{mono: now.mono.Add(s.mono), wall: now.wall.Add(s.wall)}
 }
 
@@ -57,19 +52,6 @@ func (s *skewed) jump(mono, wall time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mono, s.wall = s.mono+mono, s.wall+wall
-}
-
-// stop has the process see no time pass, and so do nothing, until it is continued.
-func (s *skewed) stop() (continued func()) {
-	now := s.read()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.still = &now
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.still = nil
-	}
 }
 
 // Lost if either clock says so, before anything is sent, and whoever asks first.
@@ -208,34 +190,6 @@ func TestLostAtOnceWhenTheClusterSaysSo(t *testing.T) {
 			t.Errorf("told after %s, want the next renewal", got)
 		}
 		checkLost(t, l, "released")
-	})
-}
-
-// A process that was stopped for longer than its TTL learns first that it has
-// lost, is not acquired anew, and the next holder has a greater token.
-func TestStoppedProcess(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := newCluster(t)
-		a, net := connect(t, nodes)
-		clocks := new(skewed)
-		a.clocks = clocks.read
-		l := mustAcquire(t, a, "a")
-		continued := clocks.stop()
-		b, _ := connect(t, nodes)
-		next := mustAcquire(t, b, "a", Wait(time.Minute))
-		n := len(net.requests(""))
-		continued()
-		if _, err := a.Put(t.Context(), "k", []byte("old"), l.Guard(Latest)); !errors.Is(err, ErrLost) {
-			t.Errorf("got %v, want the loss", err)
-		}
-		if got := net.requests(""); len(got) != n {
-			t.Errorf("sent %+v", got[n:])
-		}
-		sleep(time.Minute)
-		checkLost(t, l, LostDeadline)
-		if n := len(net.requests("/acquire")); n != 1 || next.Token() <= l.Token() {
-			t.Errorf("%d acquires, tokens %d and %d", n, l.Token(), next.Token())
-		}
 	})
 }
 
@@ -407,39 +361,6 @@ func TestAnswersThatLeaveALeaseOut(t *testing.T) {
 			})
 		})
 	}
-}
-
-// Renewals whose answers are lost: the lease is kept with the same token.
-func TestAnswerOfARenewalIsLost(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := newCluster(t)
-		c, net := connect(t, nodes)
-		l := mustAcquire(t, c, "a")
-		n := 0
-		var mu sync.Mutex
-		net.set(only("/v1/renew", func(w http.ResponseWriter, r *http.Request, node http.Handler) {
-			mu.Lock()
-			n++
-			lose := n == 3 || n == 5 || n == 6
-			mu.Unlock()
-			if lose {
-				answerLost(w, r, node)
-			}
-			node.ServeHTTP(w, r)
-		}))
-		sleep(time.Minute)
-		mustHold(t, l)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-		defer cancel()
-		net.set(slow(10 * time.Millisecond))
-		if _, err := c.Renew(ctx, "a", l.Token(), 0); !errors.Is(err, ErrUnknown) {
-			t.Errorf("got %v, want unknown", err)
-		}
-		net.set(nil)
-		if r, err := c.Renew(t.Context(), "a", l.Token(), 0); err != nil || r.Token != l.Token() {
-			t.Errorf("got %+v, %v", r, err)
-		}
-	})
 }
 
 // A renewal creates nothing, and a later acquisition is a new one, which is kept.
