@@ -46,7 +46,7 @@ class Credentials(unittest.TestCase):
     def test_a_failed_call_does_not_show_the_token(self) -> None:
         client = Client(Raw(self, lambda request: b"").url, auth_token=SECRET, patience=0)
         self.assert_hidden(lambda: client.get("key"))
-        with unittest.mock.patch("socket.socket.settimeout", side_effect=[None, OSError]):
+        with unittest.mock.patch("socket.socket.sendall", side_effect=OSError):
             self.assert_hidden(lambda: client.get("key"))
         waiting = AsyncClient(Raw(self, lambda request: b"").url, auth_token=SECRET, patience=0)
         self.assert_hidden(lambda: asyncio.run(waiting.get("key")))

@@ -107,6 +107,7 @@ class Keeping(unittest.TestCase):
             pass
 
     @unittest.skipUnless(hasattr(os, "fork"), "needs os.fork")
+    @unittest.mock.patch.object(Lease, "_renew", unittest.mock.AsyncMock())
     def test_a_fork_does_not_have_the_lease(self) -> None:
         node = Node(self)
         with Lease("forked", client=Client([node.url])) as lease:

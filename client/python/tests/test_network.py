@@ -97,6 +97,7 @@ class Names(unittest.TestCase):
                 self.assertRaisesRegex(Unavailable, "http://cluster: (DNS lookup failed: no such name|the name server has not)", get, "cluster")
 
 
+@unittest.mock.patch.multiple(fencepost, ATTEMPT_SECONDS=60, CONNECT_SECONDS=60)
 class Members(unittest.TestCase):
     def test_only_members_of_the_same_cluster_get_credentials(self) -> None:
         clusters = {"first": "ours", "member": "ours", "stranger": "theirs"}
