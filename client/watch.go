@@ -179,7 +179,10 @@ func (f *follower) follow(ctx context.Context, n *endpoint) (sent bool, err erro
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		body, _ := io.ReadAll(io.LimitReader(resp.Body, maxStreamLine))
+		body, err := io.ReadAll(io.LimitReader(resp.Body, maxStreamLine))
+		if err != nil { // without its code, a refusal can't be judged
+			return true, because(ctx, err)
+		}
 		return true, f.c.problem(resp, body)
 	}
 	if f.w.Begun != nil {

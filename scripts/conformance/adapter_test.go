@@ -5,6 +5,7 @@ package conformance
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -40,7 +41,7 @@ func (l line) String() string { return strings.TrimSpace(l.Outcome + " " + l.Cod
 
 // adapter is a running adapter program.
 type adapter struct {
-	t   *testing.T
+	t   testing.TB
 	pid int
 	in  io.Writer
 
@@ -53,8 +54,7 @@ type adapter struct {
 
 // start runs the client's adapter, without connecting it.
 func (s *scene) start(env ...string) *adapter {
-	s.Helper()
-	a := &adapter{t: s.T, lines: map[int][]line{}}
+	a := &adapter{t: s.TB, lines: map[int][]line{}}
 	cmd := exec.Command("sh", "-c", s.command)
 	cmd.Dir = root
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), configuresClients), env...)
@@ -94,7 +94,6 @@ func configuresClients(variable string) bool {
 
 // connect starts an adapter whose client goes through the proxy and is patient, unless settings say otherwise.
 func (s *scene) connect(settings ...fields) *adapter {
-	s.Helper()
 	return s.start().connect(append([]fields{{"endpoints": s.proxy.endpoints()}}, settings...)...)
 }
 
@@ -102,7 +101,6 @@ func (s *scene) connect(settings ...fields) *adapter {
 func impatient() fields { return fields{"patience_ms": 1000} }
 
 func (a *adapter) connect(settings ...fields) *adapter {
-	a.t.Helper()
 	a.send("connect", append([]fields{{"patience_ms": patience.Milliseconds()}}, settings...)...).want("ok")
 	return a
 }
@@ -122,7 +120,7 @@ func (a *adapter) read(stdout io.Reader) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.broken = fmt.Errorf("the adapter has exited"); err != nil {
+	if a.broken = errors.New("the adapter has exited"); err != nil {
 		a.broken = fmt.Errorf("the adapter wrote an invalid line: %w", err)
 	}
 }
@@ -141,7 +139,6 @@ func (a *adapter) shows(text string) bool {
 }
 
 func (a *adapter) signal(sig syscall.Signal) {
-	a.t.Helper()
 	if err := syscall.Kill(-a.pid, sig); err != nil {
 		a.t.Fatal(err)
 	}
@@ -155,7 +152,6 @@ type call struct {
 }
 
 func (a *adapter) send(op string, all ...fields) *call {
-	a.t.Helper()
 	a.mu.Lock()
 	a.calls++
 	c := &call{adapter: a, id: a.calls}
@@ -181,7 +177,6 @@ const forever = -time.Millisecond
 
 // ask begins a hold.
 func (a *adapter) ask(name string, ttl, wait time.Duration) *call {
-	a.t.Helper()
 	return a.send("hold", acquisition(name, ttl, wait))
 }
 
@@ -191,7 +186,6 @@ func acquisition(name string, ttl, wait time.Duration) fields {
 
 // hold returns once the client works under the lease. A slow machine can use up a short TTL on the way, so it tries again.
 func (a *adapter) hold(name string, ttl time.Duration) *call {
-	a.t.Helper()
 	for try := 1; ; try++ {
 		c := a.ask(name, ttl, patience)
 		if l := c.next(0); l.Event == "held" {
@@ -202,25 +196,22 @@ func (a *adapter) hold(name string, ttl time.Duration) *call {
 	}
 }
 
-func (a *adapter) get(key string) *call { a.t.Helper(); return a.send("get", fields{"key": key}) }
+func (a *adapter) get(key string) *call { return a.send("get", fields{"key": key}) }
 
 // about sends a request that refers to this one.
 func (c *call) about(op string, all ...fields) *call {
-	c.t.Helper()
 	return c.send(op, append(all, fields{"call": c.id})...)
 }
 
 func (c *call) put(key, text string, more ...fields) *call {
-	c.t.Helper()
 	return c.about("put", append(more, fields{"key": key, "text": text})...)
 }
 
 // finish ends the work, which has to be a success.
-func (c *call) finish() line { c.t.Helper(); c.about("finish"); return c.want("ok") }
+func (c *call) finish() line { c.about("finish"); return c.want("ok") }
 
 // received is what the adapter has said about the call until now.
 func (c *call) received() []line {
-	c.t.Helper()
 	c.mu.Lock()
 	lines, broken := c.lines[c.id], c.broken
 	c.mu.Unlock()
@@ -232,7 +223,6 @@ func (c *call) received() []line {
 
 // next waits for the call's line with this index.
 func (c *call) next(i int) line {
-	c.t.Helper()
 	var lines []line
 	eventually(c.t, "the adapter answers "+c.what, func() bool {
 		lines = c.received()
@@ -244,7 +234,6 @@ func (c *call) next(i int) line {
 
 // event waits for the call's first line, which has to be this event.
 func (c *call) event(name string) line {
-	c.t.Helper()
 	l := c.next(0)
 	if l.Event != name {
 		c.t.Fatalf("%s: got %s%s, want the event %s", c.what, l.Event, l, name)
@@ -252,24 +241,21 @@ func (c *call) event(name string) line {
 	return l
 }
 
-func (c *call) token() uint64 { c.t.Helper(); return c.event("held").Token }
+func (c *call) token() uint64 { return c.event("held").Token }
 
 func (c *call) ended() bool {
-	c.t.Helper()
 	lines := c.received()
 	return len(lines) > 0 && lines[len(lines)-1].Outcome != ""
 }
 
 // running fails if the call has ended.
 func (c *call) running() {
-	c.t.Helper()
 	if c.ended() {
 		c.t.Fatalf("%s: it has ended: %s", c.what, c.result())
 	}
 }
 
 func (c *call) result() line {
-	c.t.Helper()
 	eventually(c.t, "the adapter ends "+c.what, c.ended)
 	lines := c.received()
 	return lines[len(lines)-1]
@@ -277,7 +263,6 @@ func (c *call) result() line {
 
 // want waits for the result, which has to be one of these.
 func (c *call) want(outcomes ...string) line {
-	c.t.Helper()
 	l := c.result()
 	if !l.is(outcomes...) {
 		c.t.Fatalf("%s: got %s, want %s", c.what, l, strings.Join(outcomes, " or "))

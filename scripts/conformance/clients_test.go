@@ -70,7 +70,10 @@ func cases() []testCase {
 		{"C3 lost answers", lostAnswers},
 		{"C3 duplicate requests", duplicateRequests},
 		{"C3 late request", lateRequest},
-		{"C4 every kind of bad node", everyKindOfBadNode},
+		{"C4 a node that resets", badNode(reset)},
+		{"C4 a node that hangs", badNode(hang)},
+		{"C4 a node that trickles", badNode(trickle)},
+		{"C4 a node without a leader", badNode(refuse("no_leader"))},
 		{"C4 every kind of bad address", everyKindOfBadAddress},
 		{"C4 a name moves to another address", nameMovesToAnotherAddress},
 		{"C4 leader kill", leaderKill},
@@ -124,7 +127,7 @@ func cases() []testCase {
 const programVariable = "FENCEPOST_TEST_PROGRAM"
 
 func TestMain(m *testing.M) {
-	flag.Set("test.parallel", "32") // most cases wait; the command line overrides this
+	flag.Set("test.parallel", "24") // most cases wait; the command line overrides this
 	if program := os.Getenv(programVariable); program != "" {
 		testtools.UseProgram(program)
 		m.Run()
@@ -138,6 +141,7 @@ func TestClients(t *testing.T) {
 	shared := newScene(t, "", nil)
 	shared.ownCluster()
 	shared.restore(0)
+	meter := shared.meterStalls()
 	for _, subject := range subjects() {
 		t.Run(subject.name, func(t *testing.T) {
 			t.Parallel()
@@ -145,7 +149,7 @@ func TestClients(t *testing.T) {
 			for _, c := range cases() {
 				t.Run(c.name, func(t *testing.T) {
 					t.Parallel()
-					c.run(newScene(t, command, shared.cluster))
+					meter.run(t, func(t testing.TB) { c.run(newScene(t, command, shared.cluster)) })
 				})
 			}
 		})

@@ -20,12 +20,11 @@ const secret = "made-up-s3cret"
 func (s *scene) secured() *nodes.TestCluster {
 	config := s.config()
 	config.TLS, config.Permissions = true, true
-	return nodes.Prepare(s.T, config)
+	return nodes.Prepare(s.TB, config)
 }
 
 // worksWithin checks that the client is the principal who may use the case's names, and no others.
 func (s *scene) worksWithin(a *adapter) {
-	s.Helper()
 	lease := a.hold(s.name("job"), time.Hour)
 	lease.put(s.name("k"), "v").want("ok")
 	equal(s, "the value", string(a.get(s.name("k")).want("ok").Value), "v")
@@ -58,7 +57,6 @@ func bearerTokens(s *scene) {
 }
 
 func (s *scene) refusesTheCertificate(a *adapter) {
-	s.Helper()
 	s.until("the error is about the certificate", func() bool {
 		return strings.Contains(strings.ToLower(a.ask(s.name("job"), time.Hour, 0).want("unavailable", "failed").Message), "certificate")
 	})

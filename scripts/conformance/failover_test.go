@@ -55,7 +55,7 @@ func placeOverAFailover(s *scene) {
 // No renewal is due, so nothing but their polls tells the holder and the waiter of the new nodes.
 func allNodesAreReplaced(s *scene) {
 	s.ownCluster()
-	name, old, other := s.name("job"), slices.Clone(s.cluster.Nodes), s.sub(s.T)
+	name, old, other := s.name("job"), slices.Clone(s.cluster.Nodes), newScene(s.TB, s.command, s.cluster)
 	lease := s.connect().hold(name, time.Hour)
 	waiter := other.connect().ask(name, time.Hour, forever)
 	tickets := s.queue(name, 1)
@@ -76,7 +76,7 @@ func allNodesAreReplaced(s *scene) {
 			other.toldOf(added)
 		}
 		s.observe()
-		eventually(s.T, n.Name+" is removed", func() bool {
+		eventually(s.TB, n.Name+" is removed", func() bool {
 			err := s.observer.RemoveMember(s.ctx(), n.Name, false)
 			return err == nil || errors.Is(err, client.ErrNotFound)
 		})
@@ -92,8 +92,7 @@ func allNodesAreReplaced(s *scene) {
 
 // toldOf waits for the client's second poll that lists the node. By then it has dealt with the first.
 func (s *scene) toldOf(n *nodes.Node) {
-	s.Helper()
-	eventually(s.T, "the client polls the members", func() bool {
+	eventually(s.TB, "the client polls the members", func() bool {
 		return len(s.proxy.seen(func(x *exchange) bool {
 			return members(x) && x.status.Load() == 200 && bytes.Contains(x.answer.Load().body, []byte(n.HTTP))
 		})) >= 2

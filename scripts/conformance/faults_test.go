@@ -39,15 +39,13 @@ func (f *fault) hits() []*exchange {
 
 // landed waits for the fault to meet a request.
 func (f *fault) landed() *exchange {
-	f.proxy.s.Helper()
-	eventually(f.proxy.s.T, "the fault lands", func() bool { return len(f.hits()) > 0 })
+	eventually(f.proxy.s.TB, "the fault lands", func() bool { return len(f.hits()) > 0 })
 	return f.hits()[0]
 }
 
 // applied waits for the node to answer 200 to a request that the fault has met.
 func (f *fault) applied() (a *answer) {
-	f.proxy.s.Helper()
-	eventually(f.proxy.s.T, "the fault lands on a request that succeeds", func() bool {
+	eventually(f.proxy.s.TB, "the fault lands on a request that succeeds", func() bool {
 		return slices.ContainsFunc(f.hits(), func(x *exchange) bool {
 			a = x.answer.Load()
 			return a != nil && a.status == http.StatusOK
@@ -170,9 +168,4 @@ func errorPage(status int) action {
 		page := fmt.Sprintf("<html>%s. You sent: %s</html>", http.StatusText(status), x.Header.Get("Authorization"))
 		x.reply(&answer{status, http.Header{"Content-Type": {"text/html"}}, []byte(page)})
 	}
-}
-
-// badNodeKinds are the ways in which a node that accepts connections can be of no use.
-func badNodeKinds() map[string]action {
-	return map[string]action{"resets": reset, "hangs": hang, "trickles": trickle, "has no leader": refuse(wire.CodeNoLeader)}
 }

@@ -40,7 +40,7 @@ func lateGrant(s *scene) {
 		s.take(name)
 		late.remove()
 		close(deliver)
-		eventually(s.T, "the client gives up, or queues again", func() bool { return len(lease.received()) > 0 || s.lease(name).QueueLength > 0 })
+		eventually(s.TB, "the client gives up, or queues again", func() bool { return len(lease.received()) > 0 || s.lease(name).QueueLength > 0 })
 		if got := lease.received(); len(got) > 0 && got[0].Event == "held" {
 			s.Fatal("work has started under a lease that somebody else holds")
 		}
@@ -100,9 +100,8 @@ func waitIsNotCounted(s *scene) {
 
 // renewed waits until the client has sent a renewal that succeeds, and shows that it still holds the lease.
 func (s *scene) renewed(lease *call) {
-	s.Helper()
 	since := time.Now()
-	eventually(s.T, "the lease is renewed", func() bool {
+	eventually(s.TB, "the lease is renewed", func() bool {
 		lease.running()
 		return len(s.proxy.seen(func(x *exchange) bool {
 			return renewals(x) && x.arrived.After(since) && x.status.Load() == http.StatusOK
@@ -136,7 +135,6 @@ func twoHungNodes(s *scene) {
 
 // stayLost checks that the client neither uses nor revives a lease that somebody else holds.
 func (s *scene) stayLost(lease *call, name string, successor uint64) {
-	s.Helper()
 	key := s.name("k")
 	lease.put(key, "late").want("lost")
 	lease.about("delete", fields{"key": key}).want("lost")
@@ -173,7 +171,7 @@ func pausedProcess(s *scene) {
 		x.reply(answer)
 	})
 	lease := a.hold(name, 2*shortTTL)
-	eventually(s.T, "a renewal is sent", func() bool { return len(renewal.hits()) > 0 || lease.ended() })
+	eventually(s.TB, "a renewal is sent", func() bool { return len(renewal.hits()) > 0 || lease.ended() })
 	a.signal(syscall.SIGSTOP)
 	close(paused)
 	successor := s.take(name)

@@ -45,7 +45,7 @@ func everyKindOfBadAddress(s *scene) {
 		s.until("the client tries a bad address", func() bool { use(); return rule.Packets() > 0 })
 		rule.Remove()
 	}
-	for _, do := range badNodeKinds() {
+	for _, do := range []action{hang, trickle, refuse("no_leader")} {
 		bad := s.proxy.inject(badNodes(1, acquires), do)
 		use()
 		bad.landed()
@@ -92,7 +92,7 @@ func allNameServersAreSilent(s *scene) {
 	hung := s.proxy.inject(badNodes(1, renewals), hang)
 	s.renewed(lease)
 	hung.landed()
-	eventually(s.T, "a lookup gets no answer", func() bool { return s.network.DNS[0].Unanswered() > 0 })
+	eventually(s.TB, "a lookup gets no answer", func() bool { return s.network.DNS[0].Unanswered() > 0 })
 	lease.finish()
 }
 

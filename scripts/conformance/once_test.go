@@ -11,13 +11,11 @@ import (
 )
 
 func (a *adapter) once(name string, when fields) *call {
-	a.t.Helper()
 	return a.send("once", acquisition(name, time.Hour, patience), when)
 }
 
 // ran lets a job succeed if it starts, and says whether it did.
 func (c *call) ran() bool {
-	c.t.Helper()
 	started := c.next(0).Event == "held"
 	if started {
 		c.about("finish")
@@ -30,7 +28,6 @@ func (c *call) ran() bool {
 
 // runsHere says whether the Go client, and so the fencepost program, runs the job.
 func (s *scene) runsHere(name string, once client.Once) bool {
-	s.Helper()
 	_, ran, err := s.observer.DoOnce(s.ctx(), name, once, func(context.Context, *client.Lease, client.OnceRun) error { return nil }, client.TTL(time.Hour))
 	s.must(err)
 	return ran
@@ -60,7 +57,6 @@ func onceForAValue(s *scene) {
 
 // lastRun reads a job's record.
 func (s *scene) lastRun(name string) client.OnceRun {
-	s.Helper()
 	var record struct{ Runs []client.OnceRun }
 	s.must(json.Unmarshal([]byte(s.value(name+"/once")), &record))
 	if len(record.Runs) == 0 {

@@ -23,7 +23,6 @@ type trial struct {
 
 // try runs trials side by side, and returns their results.
 func (s *scene) try(trials ...trial) (results []line) {
-	s.Helper()
 	for round := 1; len(trials) > 0; round++ {
 		calls, faults := make([]*call, len(trials)), make([]*fault, len(trials))
 		for i, t := range trials {

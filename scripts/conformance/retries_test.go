@@ -4,7 +4,6 @@ package conformance
 
 import (
 	"context"
-	"testing"
 	"time"
 
 	"fencepost/client"
@@ -19,7 +18,6 @@ func (s *scene) everyChangeOnce(do func() action) {
 	from := s.index()
 	keys := map[string]bool{}
 	under := func(m match, change func()) *answer {
-		s.Helper()
 		f := s.proxy.inject(m, do())
 		change()
 		answer, attempts := f.applied(), f.hits()
@@ -67,22 +65,21 @@ func lateRequest(s *scene) {
 	equal(s, "the value", s.value(key), "new")
 }
 
-func everyKindOfBadNode(s *scene) {
-	for kind, do := range badNodeKinds() {
+// badNode is the case for one kind of bad node.
+func badNode(do action) func(*scene) {
+	return func(s *scene) {
 		for _, wait := range []time.Duration{0, forever} {
-			s.Run(kind+map[bool]string{true: " while waiting"}[wait == forever], func(t *testing.T) {
-				t.Parallel()
-				s := s.sub(t)
-				bad := s.proxy.inject(badNodes(1, acquires), do)
-				lease := s.connect().ask(s.name("job"), time.Hour, wait)
-				lease.token()
-				bad.landed()
-				bad.remove()
+			name := s.name(wait.String())
+			bad := s.proxy.inject(badNodes(1, acquires), do)
+			lease := s.connect().ask(name, time.Hour, wait)
+			lease.token()
+			bad.landed()
+			bad.remove()
 
-				bad = s.proxy.inject(badNodes(2, to(s.name("k"))), do)
-				lease.put(s.name("k"), "v").want("ok")
-				bad.landed()
-			})
+			bad = s.proxy.inject(badNodes(2, to(name)), do)
+			lease.put(name, "v").want("ok")
+			bad.landed()
+			bad.remove()
 		}
 	}
 }

@@ -29,7 +29,7 @@ const (
 
 // scene is what one case works with.
 type scene struct {
-	*testing.T
+	testing.TB
 	command  string // that runs the adapter
 	prefix   string // of all names, which keeps the cases of one cluster apart
 	cluster  *nodes.TestCluster
@@ -39,16 +39,13 @@ type scene struct {
 	trials   int
 }
 
-func newScene(t *testing.T, command string, cluster *nodes.TestCluster) *scene {
-	s := &scene{T: t, command: command, prefix: rand.Text()[:8] + "/"}
+func newScene(t testing.TB, command string, cluster *nodes.TestCluster) *scene {
+	s := &scene{TB: t, command: command, prefix: rand.Text()[:8] + "/"}
 	if cluster != nil {
 		s.use(cluster)
 	}
 	return s
 }
-
-// sub is a scene on the same cluster, with a proxy and names of its own.
-func (s *scene) sub(t *testing.T) *scene { return newScene(t, s.command, s.cluster) }
 
 func (s *scene) use(cluster *nodes.TestCluster) {
 	s.cluster, s.proxy = cluster, s.newProxy()
@@ -71,7 +68,7 @@ func (s *scene) config(flags ...string) nodes.Config {
 }
 
 // ownCluster is for a case that harms its nodes, or needs other flags.
-func (s *scene) ownCluster(flags ...string) { s.use(nodes.Start(s.T, s.config(flags...))) }
+func (s *scene) ownCluster(flags ...string) { s.use(nodes.Start(s.TB, s.config(flags...))) }
 
 // restore makes the tokens jump to 15 digits, or above a number.
 func (s *scene) restore(above uint64) {
@@ -95,26 +92,22 @@ func (s *scene) ctx() context.Context {
 }
 
 func (s *scene) must(err error) {
-	s.Helper()
 	if err != nil {
 		s.Fatal(err)
 	}
 }
 
 func equal[V comparable](s *scene, what string, got, want V) {
-	s.Helper()
 	if got != want {
 		s.Fatalf("%s: got %v, want %v", what, got, want)
 	}
 }
 
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
+func eventually(t testing.TB, what string, done func() bool) {
 	within(t, patience, what, done)
 }
 
-func within(t *testing.T, limit time.Duration, what string, done func() bool) {
-	t.Helper()
+func within(t testing.TB, limit time.Duration, what string, done func() bool) {
 	pause := time.Millisecond
 	for end := time.Now().Add(limit); !done(); pause = min(2*pause, 50*time.Millisecond) {
 		if time.Now().After(end) {
@@ -126,7 +119,6 @@ func within(t *testing.T, limit time.Duration, what string, done func() bool) {
 
 // until repeats a step that says whether its fault has landed. What the step checks must hold each time.
 func (s *scene) until(what string, step func() bool) {
-	s.Helper()
 	for range tries {
 		if step() {
 			return
@@ -137,21 +129,18 @@ func (s *scene) until(what string, step func() bool) {
 
 // take waits for a lease, and holds it for the rest of the case.
 func (s *scene) take(name string) (token uint64) {
-	s.Helper()
 	g, err := s.observer.Grant(s.ctx(), name, client.TTL(time.Hour), client.Wait(patience), client.Holder("suite"))
 	s.must(err)
 	return g.Token
 }
 
 func (s *scene) release(name string, token uint64) {
-	s.Helper()
 	released, err := s.observer.Release(s.ctx(), name, token)
 	s.must(err)
 	equal(s, "the suite has released "+name, released, true)
 }
 
 func (s *scene) lease(name string) *wire.Lease {
-	s.Helper()
 	l, err := s.observer.GetLease(s.ctx(), name)
 	if errors.Is(err, client.ErrNotFound) {
 		return new(wire.Lease)
@@ -162,14 +151,12 @@ func (s *scene) lease(name string) *wire.Lease {
 
 // free waits until nobody holds the lease or waits for it.
 func (s *scene) free(name string) {
-	s.Helper()
-	eventually(s.T, name+" is free", func() bool { l := s.lease(name); return !l.Held && l.QueueLength == 0 })
+	eventually(s.TB, name+" is free", func() bool { l := s.lease(name); return !l.Held && l.QueueLength == 0 })
 }
 
 // queue waits until so many wait for the lease.
 func (s *scene) queue(name string, length int) (tickets []uint64) {
-	s.Helper()
-	eventually(s.T, fmt.Sprint(length, " wait for ", name), func() bool {
+	eventually(s.TB, fmt.Sprint(length, " wait for ", name), func() bool {
 		tickets = nil
 		for _, w := range s.lease(name).Waiters {
 			tickets = append(tickets, w.Ticket)
@@ -180,21 +167,19 @@ func (s *scene) queue(name string, length int) (tickets []uint64) {
 }
 
 func (s *scene) value(key string) string {
-	s.Helper()
 	k, err := s.observer.Get(s.ctx(), key)
 	s.must(err)
 	return string(k.Value)
 }
 
 // mark makes an event that is none of the case's, and returns its index.
-func (s *scene) mark() uint64 { s.Helper(); return s.take("marks/" + rand.Text()) }
+func (s *scene) mark() uint64 { return s.take("marks/" + rand.Text()) }
 
 // index is above that of all events so far, and not above that of the next.
-func (s *scene) index() uint64 { s.Helper(); return s.mark() + 1 }
+func (s *scene) index() uint64 { return s.mark() + 1 }
 
 // events lists the case's events from an index until now.
 func (s *scene) events(from uint64) (events []*client.Event) {
-	s.Helper()
 	end := s.mark()
 	for e, err := range s.observer.Watch(s.ctx(), client.Watch{From: from}) {
 		if s.must(err); e.Index >= end {
@@ -209,7 +194,6 @@ func (s *scene) events(from uint64) (events []*client.Event) {
 
 // story is the kinds of the case's events.
 func (s *scene) story(from uint64) string {
-	s.Helper()
 	var kinds []string
 	for _, e := range s.events(from) {
 		kinds = append(kinds, e.Kind)

@@ -82,7 +82,6 @@ func heldByAnother(s *scene) {
 
 // lineUp puts three waiters into the queue.
 func (s *scene) lineUp(a *adapter, name string) (waiters []*call, tickets []uint64) {
-	s.Helper()
 	for i := range 3 {
 		waiters = append(waiters, a.ask(name, time.Hour, forever))
 		tickets = s.queue(name, i+1)
@@ -92,7 +91,6 @@ func (s *scene) lineUp(a *adapter, name string) (waiters []*call, tickets []uint
 
 // servedInTurn checks that the waiters get the lease in order, each by its first ticket.
 func (s *scene) servedInTurn(waiters []*call, tickets []uint64, release func()) {
-	s.Helper()
 	from := s.index()
 	release()
 	var tokens []uint64
@@ -128,7 +126,7 @@ func longWait(s *scene) {
 	waiter := s.connect().ask(name, time.Hour, forever)
 	tickets := s.queue(name, 1)
 	// A slow machine can make the client leave a node, and then the overlap comes later.
-	within(s.T, 3*patience, "the next request is sent before the last is closed", func() bool {
+	within(s.TB, 3*patience, "the next request is sent before the last is closed", func() bool {
 		waiter.running()
 		for _, x := range s.proxy.seen(acquires) {
 			if !x.closed.Load() && time.Since(x.arrived) > proxyTimeout {
@@ -151,7 +149,7 @@ func waitAtAHungNode(s *scene) {
 		at := sent[len(sent)-1].front
 		hung := s.proxy.inject(func(x *exchange) bool { return x.front == at }, hang)
 		defer hung.remove()
-		eventually(s.T, "the client waits at another node", func() bool {
+		eventually(s.TB, "the client waits at another node", func() bool {
 			waiter.running()
 			return slices.ContainsFunc(s.proxy.seen(acquires)[len(sent):], func(x *exchange) bool { return x.front != at })
 		})
@@ -212,14 +210,14 @@ http {
 	s.must(nginx.Start())
 	s.Cleanup(func() { nginx.Process.Kill(); nginx.Wait() })
 	read := func(file string) string { text, _ := os.ReadFile(filepath.Join(dir, file)); return string(text) }
-	eventually(s.T, "nginx listens", func() bool { return read("pid") != "" })
+	eventually(s.TB, "nginx listens", func() bool { return read("pid") != "" })
 
 	s.proxy.inject(members, errorPage(http.StatusNotFound)) // so that the client stays with nginx
 	a, name := s.connect(fields{"endpoints": "http://" + address + "/fencepost/"}), s.name("job")
 	token := s.take(name)
 	other := a.hold(s.name("other"), longTTL)
 	waiters, tickets := s.lineUp(a, name)
-	eventually(s.T, "the client, and not nginx, has ended each waiter's request", func() bool {
+	eventually(s.TB, "the client, and not nginx, has ended each waiter's request", func() bool {
 		return strings.Count(read("access"), "499 /fencepost/v1/leases/"+name+"/acquire") >= len(waiters)
 	})
 	s.servedInTurn(waiters, tickets, func() { s.release(name, token) })

@@ -14,7 +14,6 @@ import (
 
 // write puts these keys in one entry.
 func (s *scene) write(token uint64, keys ...string) {
-	s.Helper()
 	txn := client.TxnRequest{Token: token}
 	for _, key := range keys {
 		txn.Ops = append(txn.Ops, client.PutOp(s.name(key), nil))
@@ -25,7 +24,6 @@ func (s *scene) write(token uint64, keys ...string) {
 
 // sawAll checks that the watch has seen exactly the case's events from this index on.
 func (s *scene) sawAll(watch *call, from uint64) {
-	s.Helper()
 	for i, e := range s.events(from) {
 		got := watch.next(i)
 		if got.Event != "seen" || got.Index != e.Index || got.Kind != e.Kind || got.Name != e.Key && e.Key != "" {
@@ -71,7 +69,7 @@ func brokenStreams(s *scene) {
 	s.sawAll(watch, from)
 	watch.about("cancel")
 	watch.want("cancelled")
-	eventually(s.T, "the stream is closed", func() bool {
+	eventually(s.TB, "the stream is closed", func() bool {
 		return len(s.proxy.seen(func(x *exchange) bool { return watches(x) && !x.closed.Load() })) == 0
 	})
 }
@@ -92,7 +90,7 @@ func compacted(s *scene) {
 		s.write(token, strings.Split("abcdefghijklmnop", "")...)
 	}
 	// A node that lags would still have the events.
-	eventually(s.T, "all nodes have dropped the events", func() bool {
+	eventually(s.TB, "all nodes have dropped the events", func() bool {
 		for _, f := range s.proxy.all() {
 			resp, err := http.Get(fmt.Sprintf("http://%s/v1/watch?from=%d&follow=false", f.node, from))
 			if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusGone {
@@ -102,7 +100,9 @@ func compacted(s *scene) {
 		return true
 	})
 	a := s.connect()
+	cut := s.proxy.inject(first(watches), cutAfter(`{"`, false, reset)) // within the refusal
 	a.send("watch", fields{"prefix": s.name(""), "from": from}).want("refused compacted")
+	cut.landed()
 
 	slow := s.proxy.inject(first(watches), func(x *exchange) {
 		x.reply(&answer{200, http.Header{"Content-Type": {wire.ContentTypeEvents}, wire.HeaderNode: {"n1"}},

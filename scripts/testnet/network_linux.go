@@ -51,6 +51,7 @@ func New(t testing.TB) *Network {
 				f()
 			}
 		}
+		select {} // the end of the thread would kill each child with a Pdeathsig that it ever started, for any test
 	}()
 	if err := <-entered; err != nil {
 		testtools.Missing(t, "needs a network namespace: "+err.Error())
