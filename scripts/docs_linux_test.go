@@ -88,7 +88,7 @@ func prepareFor(t *testing.T, page string) string {
 	t.Helper()
 	name := filepath.Base(page)
 	ownCluster := slices.ContainsFunc(pasted(t, page), func(b block) bool { return strings.Contains(b.commands, "make cluster") })
-	if testing.Short() && (ownCluster || name == "databases.md" || name == "terraform.md" || name == "go.md") {
+	if testing.Short() && (ownCluster || name == "databases.md" || name == "terraform.md" || name == "go.md" || name == "partitions.md") {
 		t.Skip("slow: starts several servers, or the compiler")
 	}
 	switch {

@@ -28,6 +28,7 @@ rename() {
   printf 'go %s\n\nuse (\n\t.\n\t..\n)\n' "$(go list -m -f '{{.GoVersion}}')" >integrations/go.work
   # Packages are "MODULE/...", in code, documentation and patches. The rest is what go.mod files and
   # 'go mod edit' say. The other languages' packages keep their names.
+  # shellcheck disable=SC2016 # the variables are Perl's
   grep -rlIFZ --exclude-dir={.git,bin,dist,.cluster,node_modules} --include={'*.go',go.mod,'*.md','*.patch','*.sh'} "$old" . |
     OLD=$old NEW=$new xargs -0 perl -pi -e '
       s{"\Q$ENV{OLD}\E/}{"$ENV{NEW}/}g;
