@@ -200,20 +200,3 @@ type refusing struct{}
 func (refusing) RoundTrip(*http.Request) (*http.Response, error) {
 	return nil, errors.New("connection refused")
 }
-
-// mute answers with a stream that says its position and then nothing more.
-type mute struct{ asked []time.Time }
-
-func (m *mute) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL.Path != "/v1/watch" {
-		return nil, errors.ErrUnsupported
-	}
-	m.asked = append(m.asked, time.Now())
-	in, out := io.Pipe()
-	go func() {
-		io.WriteString(out, "id: 3\n\n")
-		<-r.Context().Done()
-		out.CloseWithError(r.Context().Err())
-	}()
-	return &http.Response{StatusCode: 200, Header: http.Header{}, Body: in}, nil
-}
