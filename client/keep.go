@@ -30,6 +30,7 @@ type keeper struct {
 	mu      sync.Mutex // guards what follows and the state of each lease; never held over I/O or user code
 	leases  map[*Lease]struct{}
 	running bool
+	wakesAt time.Time // of the running goroutine, at the latest
 	closed  bool
 }
 
@@ -81,7 +82,10 @@ func (k *keeper) add(l *Lease) error {
 		k.running = true
 		k.c.errand.Go(k.run)
 	}
-	k.nudge()
+	// A step visits all leases, so one for each new lease would take quadratic time.
+	if now := k.c.clocks(); now.mono.Add(l.idleFor(now)).Before(k.wakesAt) {
+		k.nudge()
+	}
 	return nil
 }
 
@@ -129,7 +133,9 @@ func (k *keeper) drop(l *Lease, cause error) {
 	if cause != ErrReleased {
 		l.writes.stop(cause)
 	}
-	k.nudge()
+	if len(k.leases) == 0 {
+		k.nudge()
+	}
 }
 
 func (l *Lease) lossBy(reason string) *LostError {
@@ -208,10 +214,17 @@ func (k *keeper) step() (next time.Duration, more bool) {
 	k.begin(now)
 	next = maxLook
 	for l := range k.leases {
-		next = min(next, now.until(l.deadline), max(l.ttl/lookParts, minMargin))
-		if !l.renewing {
-			next = min(next, l.due.Sub(now.mono))
-		}
+		next = min(next, l.idleFor(now))
 	}
+	k.wakesAt = now.mono.Add(next)
 	return max(next, 0), true
+}
+
+// idleFor is how long the keeper has nothing to do for this lease.
+func (l *Lease) idleFor(now instant) time.Duration {
+	idle := min(now.until(l.deadline), max(l.ttl/lookParts, minMargin))
+	if !l.renewing {
+		idle = min(idle, l.due.Sub(now.mono))
+	}
+	return idle
 }
