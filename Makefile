@@ -3,11 +3,13 @@ GO ?= go
 BIN := bin/fencepost
 NODES ?= 3
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-# Tests that drive Terraform or Debian's tools: `make integrations` runs them.
-TOOL_TESTS := ^Test(Terraform|P4_TerraformWhileLeadersAreKilled|DebianPackage|ReleaseIsReproducible)$$
+# Tests that drive Terraform, git or Debian's tools: `make integrations` runs them.
+TOOL_TESTS := ^Test(Terraform|P4_TerraformWhileLeadersAreKilled|DebianPackage|ReleaseIsReproducible|ModulesInstallOutsideTheCheckout)$$
+# Build tags of the suites that have their own target.
+TAGS := compat,conformance,edges,partitions,python
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 
-.PHONY: help build run cluster kill-leaders test test-long race lint lint-all fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations edges compat
+.PHONY: help build run cluster kill-leaders test test-long race lint lint-all fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations edges compat conformance partitions cross
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -36,6 +38,7 @@ databases: ## the guard with PostgreSQL, MariaDB, MySQL and SQLite: 10,000 trans
 
 integrations: build ## the Python client, Kubernetes controllers, gocron, goose, storage recipes, Terraform, the web page and the packages
 	cd client/python && FENCEPOST_TEST_TOOLS=all python3 -m unittest
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags python -vet=off -count 1 -timeout 20m ./scripts/python
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
 	FENCEPOST_TEST_TOOLS=all $(GO) test -count 1 -timeout 20m -run '$(TOOL_TESTS)' ./cmd/fencepost ./scripts
 	cd scripts/browser && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 -timeout 20m
@@ -44,18 +47,28 @@ integrations: build ## the Python client, Kubernetes controllers, gocron, goose,
 edges: ## clients and recipes with nginx, DNS and a packet filter, in network namespaces (needs root)
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags edges -count 1 -vet=off -ldflags=-w -parallel 10 -timeout 20m -run '^TestEdge' ./cmd/fencepost
 
+conformance: ## the Go, Python and TypeScript clients against three nodes behind a fault proxy (needs root)
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags conformance -count 1 -vet=off -ldflags=-w -timeout 20m ./scripts/conformance
+
+partitions: build ## 256 partitions with PostgreSQL through 100 joins, kills and pauses; 10,000 on one worker
+	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags partitions -vet=off -count 1 -timeout 20m -run Partitions
+	$(GO) test -tags partitions -vet=off -count 1 -run TenThousand ./client/partition
+
+cross: ## compile and vet the product for macOS and Windows
+	GO=$(GO) scripts/cross.sh
+
 race: ## all tests at full size, with the race detector wherever there is concurrency (slow)
 	GO=$(GO) scripts/test.sh race -skip '$(TOOL_TESTS)' $(TESTFLAGS)
 
 lint: ## gofmt, go vet, staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go' | grep -v '\.pb\.go$$')); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
-	$(GO) vet -tags compat,edges ./...
-	cd guard/databases && $(GO) vet -tags compat
+	$(GO) vet -tags $(TAGS) ./...
+	cd guard/databases && $(GO) vet -tags $(TAGS)
 	cd deploy/schemas && $(GO) vet
-	$(GO) run $(STATICCHECK) -tags compat,edges ./...
+	$(GO) run $(STATICCHECK) -tags $(TAGS) ./...
 
 lint-all: lint ## also shellcheck, ruff, mypy and eslint, which have to be installed
-	STATICCHECK=$(STATICCHECK) scripts/lint.sh
+	STATICCHECK=$(STATICCHECK) TAGS=$(TAGS) scripts/lint.sh
 
 fuzz: ## fuzz the parsers of untrusted input, a minute for each target (FUZZTIME=10m)
 	scripts/fuzz.sh $(FUZZTIME)

@@ -17,6 +17,6 @@ on '\.[cm]?js$' eslint --config scripts/eslint.config.cjs
 for module in $(git ls-files '*/go.mod'); do
   dir=${module%/go.mod}
   if [[ -n $(git ls-files "$dir/*.go") ]]; then # a module may only pin a tool
-    (cd "$dir" && go vet -tags compat,edges ./... && go run "$staticcheck" -tags compat,edges ./...)
+    (cd "$dir" && go vet -tags "$TAGS" ./... && go run "$staticcheck" -tags "$TAGS" ./...)
   fi
 done
