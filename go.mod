@@ -2,6 +2,9 @@ module fencepost
 
 go 1.26.0
 
+// One of the npm packages in client/typescript contains Go files.
+ignore node_modules
+
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
 	github.com/anishathalye/porcupine v1.3.1

@@ -64,7 +64,7 @@ func sources(t *testing.T) (files []string) {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && slices.Contains([]string{".git", ".cluster", ".venv", "bin", "dist"}, d.Name()):
+		case d.IsDir() && slices.Contains([]string{".git", ".cluster", ".venv", "bin", "dist", "node_modules"}, d.Name()):
 			return fs.SkipDir
 		case d.Type().IsRegular():
 			files = append(files, path)

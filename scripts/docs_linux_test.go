@@ -254,7 +254,7 @@ func copySources(t *testing.T) string {
 			return err
 		}
 		name, _ := filepath.Rel("..", path)
-		if name == ".git" || name == "bin" || name == "dist" || name == ".cluster" {
+		if name == ".git" || name == "bin" || name == "dist" || name == ".cluster" || d.Name() == "node_modules" {
 			if d.IsDir() {
 				return fs.SkipDir
 			}

@@ -48,7 +48,7 @@ func TestImportsPointOneWay(t *testing.T) {
 			return err
 		}
 		if d.IsDir() && file != ".." {
-			if _, err := os.Stat(filepath.Join(file, "go.mod")); err == nil || d.Name()[0] == '.' {
+			if _, err := os.Stat(filepath.Join(file, "go.mod")); err == nil || d.Name()[0] == '.' || d.Name() == "node_modules" {
 				return filepath.SkipDir // another module, or no sources
 			}
 		}

@@ -13,7 +13,9 @@ on '\.sh$' shellcheck
 on '^(?!client/python/).*\.py$' ruff check --no-cache
 on '^(?!client/python/|.*/(test_|testdata/)).*\.py$' mypy --strict --cache-dir /dev/null
 (cd client/python && ruff check --no-cache . && mypy --cache-dir /dev/null fencepost conformance)
-on '\.[cm]?js$' eslint --config scripts/eslint.config.cjs
+on '^(?!client/typescript/).*\.[cm]?js$' eslint --config scripts/eslint.config.cjs
+# tsc, eslint, and whether the types match the OpenAPI document ('npm run generate' renews them).
+(cd client/typescript && npm ci --prefer-offline --ignore-scripts && npm run lint)
 for module in $(git ls-files '*/go.mod'); do
   dir=${module%/go.mod}
   if grep -q "^$dir/.*\.go$" <<<"$added"; then

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"fencepost/scripts/testtools"
+	"fencepost/scripts/typescript"
 )
 
 // root is the repository's, where adapters run.
@@ -32,6 +33,9 @@ func subjects() []subject {
 		{"go", func(t *testing.T) string { return buildGoAdapter(t) }},
 		{"python", script("python3", "-B client/python/conformance/adapter.py sync")},
 		{"asyncio", script("python3", "-B client/python/conformance/adapter.py async")},
+		{"typescript", func(t *testing.T) string {
+			return "exec node '" + typescript.Build(t, root) + "/dist/conformance/adapter.js'"
+		}},
 	}
 }
 

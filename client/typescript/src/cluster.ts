@@ -1,0 +1,120 @@
+import { randomUUID } from "node:crypto";
+import { describe, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
+import { Members } from "./members.js";
+import { type Answer, type Message, NetworkError, type Node } from "./node.js";
+import { Pool } from "./pool.js";
+import { Scope } from "./scope.js";
+import type { Settings } from "./settings.js";
+import { backoffMs, sleep, Stopwatch } from "./time.js";
+import { judge, type Verdict } from "./verdict.js";
+import { parse } from "./wire.js";
+
+/** One call of the API, which is sent as often as it takes. */
+export interface Call<T> extends Message {
+  /** For errors, such as "put report". */
+  what: string;
+  /** A field of the answer, by which it is told from a proxy's. */
+  expect: keyof T;
+  /** The Idempotency-Key. Default: a new one. A read or renewal has none, and its outcome is never unknown. */
+  key?: string | null;
+  /** They are read before each attempt, so a lease's signal reads the clock then. */
+  signals?: (AbortSignal | undefined)[];
+  patienceMs?: number;
+  maxPauseMs?: number;
+  /** Replaces Node.exchange. The result is undefined if the request waits in a queue, and has to be sent again. */
+  exchange?: (node: Node, message: Message, limitMs: number, signal: AbortSignal) => Promise<Answer | undefined>;
+}
+
+export interface Reply<T> {
+  document: T;
+  /** Started before the attempt that was answered. */
+  sent: Stopwatch;
+}
+
+type Failure = { verdict: Verdict | "queued" | "unsent"; error: Error; silent?: boolean };
+
+export function post(path: string, document: object): Message {
+  return { method: "POST", path, headers: { "content-type": "application/json" }, body: Buffer.from(JSON.stringify(document)) };
+}
+
+/** Makes calls, with retries and failover. */
+export class Cluster {
+  readonly pool: Pool;
+  readonly members: Members;
+
+  constructor(readonly settings: Settings) {
+    this.pool = new Pool(settings);
+    this.members = new Members(this.pool, settings);
+  }
+
+  /** The limit of an attempt. It doubles once each node has been silent, since the network may just be slow. */
+  attemptMs(timeouts: number): number {
+    return Math.min(2000 * 2 ** Math.floor(timeouts / Math.max(3, this.pool.nodes.length)), 8000);
+  }
+
+  async call<T extends object>(call: Call<T>): Promise<Reply<T>> {
+    const { key = randomUUID(), signals = [] } = call;
+    const headers = { ...call.headers, ...this.settings.credentials, ...(key && { "idempotency-key": key }) };
+    const scope = new Scope(...signals);
+    const unfollow = this.members.follow();
+    try {
+      return await this.#retry({ ...call, key, signals, headers }, scope.signal);
+    } finally {
+      scope.abort();
+      unfollow();
+    }
+  }
+
+  async #retry<T extends object>(call: Call<T>, signal: AbortSignal): Promise<Reply<T>> {
+    const { patienceMs = this.settings.patienceMs } = call;
+    const began = new Stopwatch();
+    let [unknown, queued, failures, timeouts] = [false, false, 0, 0];
+    let last: Failure | undefined;
+    const giveUp = (cause: unknown) =>
+      unknown
+        ? new OutcomeUnknownError(`${call.what}: outcome unknown: ${describe(cause)}`, { cause })
+        : new UnavailableError(`${call.what}: unavailable: ${describe(cause)}`, { cause });
+
+    for (;;) {
+      const result = await this.#attempt(call, this.attemptMs(timeouts), signal);
+      if ("document" in result) return result;
+      const { verdict, error } = result;
+      if (verdict === "refused") throw error;
+      // A waiter that has a place can meet a limit because its last request still counts.
+      if (verdict === "rejected" && !(queued && error instanceof RefusedError && error.status === 429)) throw unknown ? giveUp(error) : error;
+      unknown ||= call.key !== null && (verdict === "unknown" || verdict === "queued");
+      if (verdict === "queued") {
+        [queued, failures] = [true, 0];
+        continue;
+      }
+      if (verdict !== "unsent" || !last || last.verdict === "unsent") last = result; // an answer says more than that another node is down
+      if (result.silent) timeouts++;
+      const untried = ++failures < this.pool.nodes.length && verdict === "unsent";
+      if (!untried) await sleep(backoffMs(failures, call.maxPauseMs), signal);
+      if (signal.aborted) throw unknown ? giveUp(signal.reason) : signal.reason;
+      if (began.elapsedMs >= patienceMs && (!untried || unknown)) throw giveUp(last.error);
+    }
+  }
+
+  async #attempt<T extends object>(call: Call<T>, limitMs: number, signal: AbortSignal): Promise<Reply<T> | Failure> {
+    let node: Node | undefined;
+    try {
+      node = await this.pool.pick(signal);
+      if (call.signals?.some((s) => s?.aborted)) return { verdict: "unsent", error: new Error("aborted") };
+      const sent = new Stopwatch();
+      const answer = await (call.exchange ? call.exchange(node, call, limitMs, signal) : node.exchange(call, limitMs, signal));
+      if (!answer) return { verdict: "queued", error: new Error("still waiting") };
+      const document = answer.status === 200 ? parse<T>(answer.body, call.expect) : undefined;
+      const result = document ? { document, sent } : judge(call.what, node, answer);
+      if ("document" in result || result.verdict === "refused") this.pool.answered(node);
+      else this.pool.failed(node, false);
+      return result;
+    } catch (error) {
+      if (!(error instanceof NetworkError)) throw error;
+      // A caller's short timeout must not keep the client at a silent node.
+      const cancelled = signal.aborted && (signal.reason as Error | null)?.name !== "TimeoutError";
+      if (node && !cancelled) this.pool.failed(node, error.silent);
+      return { verdict: error.sent ? "unknown" : "unsent", error, silent: error.silent };
+    }
+  }
+}

@@ -1,0 +1,46 @@
+import { lookup } from "node:dns/promises";
+import { isIP } from "node:net";
+import type { SecureContext } from "node:tls";
+import { hostOf, Node } from "./node.js";
+
+const MAX_ADDRESSES = 32;
+
+/** A URL, with a node for each of its addresses. It keeps the last good ones while DNS fails. */
+export class Endpoint {
+  readonly url: URL;
+  nodes: Node[] = [];
+  /** Why the last lookup failed. */
+  error: unknown;
+  readonly #tls: SecureContext | undefined;
+  #lookup: Promise<void> | undefined;
+  #lookedUp = -Infinity;
+
+  constructor(
+    readonly base: string,
+    tls: SecureContext | undefined,
+  ) {
+    this.url = new URL(base);
+    this.#tls = tls;
+    if (isIP(hostOf(this.url))) this.nodes = [new Node(this.url, hostOf(this.url), tls)];
+  }
+
+  /** Looks the name up, unless the last lookup is younger than this. It returns the lookup that runs, which never rejects. */
+  refresh(maxAgeMs: number): Promise<void> | undefined {
+    if (!this.#lookup && !isIP(hostOf(this.url)) && performance.now() - this.#lookedUp >= maxAgeMs) {
+      this.#lookup = this.#lookUp();
+    }
+    return this.#lookup;
+  }
+
+  async #lookUp(): Promise<void> {
+    try {
+      const found = await lookup(this.url.hostname, { all: true });
+      const addresses = [...new Set(found.map(({ address }) => address))].slice(0, MAX_ADDRESSES);
+      this.nodes = addresses.map((address) => this.nodes.find((node) => node.address === address) ?? new Node(this.url, address, this.#tls));
+    } catch (error) {
+      this.error = error;
+    }
+    this.#lookedUp = performance.now();
+    this.#lookup = undefined;
+  }
+}

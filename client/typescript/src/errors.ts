@@ -1,0 +1,67 @@
+import type { Code, Problem } from "./wire.js";
+
+/** The base of this package's errors. A bad argument is a TypeError or RangeError instead. */
+export class FencepostError extends Error {
+  override name = "FencepostError";
+}
+
+/** The request was refused, and nothing changed. */
+export class RefusedError extends FencepostError {
+  override name = "RefusedError";
+  /** Why, such as "lease_held". It is undefined if a proxy refused. */
+  readonly code: Code | undefined;
+
+  constructor(
+    message: string,
+    readonly status: number,
+    /** The node's answer, with details such as the holder. */
+    readonly problem?: Problem,
+  ) {
+    super(message);
+    this.code = problem?.code;
+  }
+}
+
+/** No node could serve the request, and nothing changed. */
+export class UnavailableError extends FencepostError {
+  override name = "UnavailableError";
+}
+
+/** The change may have been made, or may still be. Read before you repeat it. */
+export class OutcomeUnknownError extends FencepostError {
+  override name = "OutcomeUnknownError";
+}
+
+/** The lease has ended, so somebody else may have it. */
+export class LeaseLostError extends FencepostError {
+  override name = "LeaseLostError";
+
+  constructor(
+    readonly lease: string,
+    readonly token: number,
+    /** "deadline" if it could not be renewed in time; else the API's reason, such as "released". */
+    readonly reason: string,
+    cause?: unknown,
+  ) {
+    const why = reason === "deadline" ? "it could not be renewed in time" : reason;
+    super(`lease ${lease} (token ${token}) is lost: ${why}${cause ? ` (${describe(cause)})` : ""}`, cause ? { cause } : {});
+  }
+}
+
+/** The job of `once` has succeeded, but its run may not be recorded. So it may be repeated. */
+export class NotRecordedError extends FencepostError {
+  override name = "NotRecordedError";
+}
+
+export function refusedAs(error: unknown, ...codes: Code[]): error is RefusedError {
+  return error instanceof RefusedError && codes.some((code) => code === error.code);
+}
+
+export function describe(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** Reports a failure that must not replace the result of the caller's work. */
+export function warn(message: string, error: unknown): void {
+  process.emitWarning(`${message}: ${describe(error)}`, "FencepostWarning");
+}

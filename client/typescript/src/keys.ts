@@ -1,0 +1,80 @@
+import { type Call, type Cluster, post } from "./cluster.js";
+import { refusedAs } from "./errors.js";
+import { escape, type Schemas, wellFormed } from "./wire.js";
+
+/** Bytes, or text that is stored as UTF-8. */
+export type Value = Uint8Array | string;
+
+export interface Condition {
+  /** The key must have this version. 0: it must have no value. */
+  ifVersion?: number | undefined;
+}
+
+export interface PutOptions extends Condition {
+  /** Stored with the value. */
+  contentType?: string | undefined;
+  /** If this creates the key, it belongs to no lease. */
+  open?: boolean | undefined;
+}
+
+/** One step of a transaction. No key may occur twice. */
+export type Operation =
+  | ({ op: "put"; key: string; value: Value } & PutOptions)
+  | ({ op: "delete" | "fence"; key: string } & Condition)
+  | { op: "check"; key: string; ifVersion: number };
+
+/** A key that has a value. */
+export type Entry = Omit<Schemas["Key"], "value_base64"> & { value: Buffer };
+
+type Writer = Pick<Schemas["Acquired"], "name" | "token">;
+
+export async function get(cluster: Cluster, key: string, signal?: AbortSignal): Promise<Entry | undefined> {
+  try {
+    const call = { ...keyCall("GET", key), headers: { accept: "application/json" }, key: null, signals: [signal] };
+    const { value_base64, ...rest } = (await cluster.call<Schemas["Key"]>({ ...call, expect: "watermark" })).document;
+    return { ...rest, value: Buffer.from(value_base64 ?? "", "base64") };
+  } catch (error) {
+    if (refusedAs(error, "not_found")) return undefined;
+    throw error;
+  }
+}
+
+export function putCall(writer: Writer, key: string, value: Value, { contentType, open, ifVersion }: PutOptions): Call<Schemas["Put"]> {
+  const headers = { ...guard(writer, ifVersion), ...(contentType && { "content-type": contentType }), ...(open && { "fencing-open": "true" }) };
+  return { ...keyCall("PUT", key), headers, body: bytes(value), expect: "watermark" };
+}
+
+export function deleteCall(writer: Writer, key: string, { ifVersion }: Condition): Call<Schemas["Deleted"]> {
+  return { ...keyCall("DELETE", key), headers: guard(writer, ifVersion), expect: "watermark" };
+}
+
+export function txnCall({ name, token }: Writer, operations: readonly Operation[]): Call<Schemas["Txn"]> {
+  const ops = operations.map((o): Schemas["TxnOp"] => ({
+    op: o.op,
+    key: wellFormed(o.key),
+    if_version: o.ifVersion,
+    ...(o.op === "put" && { value_base64: bytes(o.value).toString("base64"), content_type: o.contentType, open: o.open }),
+  }));
+  const request: Schemas["TxnRequest"] = { lease: name, token, guard: "held", ops };
+  return { ...post("/v1/txn", request), what: "transaction", expect: "results" };
+}
+
+function keyCall(method: "GET" | "PUT" | "DELETE", key: string) {
+  return { method, path: `/v1/kv/${escape(key)}`, what: `${method.toLowerCase()} ${key}` };
+}
+
+function guard({ name, token }: Writer, ifVersion: number | undefined): Record<string, string> {
+  return {
+    "fencing-token": String(token),
+    "fencing-guard": "held",
+    "fencing-lease": Buffer.from(name).toString("latin1"), // Node writes one byte for each character of a header
+    ...(ifVersion !== undefined && (ifVersion === 0 ? { "if-none-match": "*" } : { "if-match": `"${ifVersion}"` })),
+  };
+}
+
+/** A copy, so that each retry sends the same. */
+function bytes(value: Value): Buffer {
+  if (typeof value === "string") return Buffer.from(wellFormed(value));
+  if (value instanceof Uint8Array) return Buffer.from(value);
+  throw new TypeError("a value must be a string or a Uint8Array");
+}

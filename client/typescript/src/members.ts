@@ -1,0 +1,123 @@
+import { Endpoint } from "./endpoint.js";
+import type { Answer, Node } from "./node.js";
+import type { Pool } from "./pool.js";
+import { Scope } from "./scope.js";
+import { baseUrl, type Settings } from "./settings.js";
+import { sleep } from "./time.js";
+import { parse, type Schemas } from "./wire.js";
+
+const MAX_MEMBERS = 64;
+const REQUEST_MS = 5000;
+// A program that makes one quick call needs no members. And polling goes on for this long after the last call.
+const SHORT_USE_MS = 100;
+
+/** Pauses that double. */
+class Schedule {
+  next = 0;
+  #pauseMs = 250;
+
+  constructor(readonly maxMs: number) {}
+
+  advance(): void {
+    this.#pauseMs = Math.min(2 * this.#pauseMs, this.maxMs);
+    this.next = performance.now() + this.#pauseMs;
+  }
+}
+
+/** Follows the cluster's members while the client is in use, so that it outlives the nodes that it was given. */
+export class Members {
+  readonly #pool: Pool;
+  readonly #settings: Settings;
+  readonly #polls = new Schedule(5000);
+  #probes = new Schedule(600_000);
+  #told = { cluster: "", index: 0, urls: [] as string[] };
+  #anyLeft = false;
+  #users = 0;
+  #polling: Scope | undefined;
+  #linger: NodeJS.Timeout | undefined;
+
+  constructor(pool: Pool, settings: Settings) {
+    this.#pool = pool;
+    this.#settings = settings;
+  }
+
+  /** Polls until the returned function is called. An idle client sends nothing. */
+  follow(): () => void {
+    this.#users++;
+    clearTimeout(this.#linger);
+    if (!this.#polling) {
+      this.#polling = new Scope();
+      this.#polls.next ||= performance.now() + SHORT_USE_MS;
+      void this.#run(this.#polling.signal);
+    }
+    return () => {
+      if (--this.#users > 0) return;
+      this.#linger = setTimeout(() => {
+        this.#polling?.abort();
+        this.#polling = undefined;
+      }, SHORT_USE_MS).unref();
+    };
+  }
+
+  async #run(signal: AbortSignal): Promise<void> {
+    for (;;) {
+      await sleep(this.#polls.next - performance.now(), signal, { ref: false });
+      if (signal.aborted) return;
+      await this.#poll(signal).catch(() => undefined); // the next poll may go better
+      this.#polls.advance();
+    }
+  }
+
+  async #poll(signal: AbortSignal): Promise<void> {
+    const node = await this.#pool.pick(signal);
+    const answer = await ask(node, "/v1/cluster?consistency=stale", signal, { ...this.#settings.credentials, prefer: "return=minimal" });
+    const cluster = answer?.status === 200 ? parse<Schemas["Cluster"]>(answer.body, "nodes") : undefined;
+    if (signal.aborted) return;
+    // Between renewals, nothing else would leave this node.
+    if (!answer || answer.status >= 500 || cluster?.removed) return this.#pool.failed(node, !answer);
+    if (!cluster?.cluster_id || cluster.nodes.length === 0) return;
+    if (cluster.cluster_id === this.#told.cluster && cluster.index < this.#told.index) return; // this node lags
+
+    const urls = cluster.nodes.slice(0, MAX_MEMBERS).map((member) => baseUrl(`${node.url.protocol}//${member.http_addr}`)).sort();
+    if (urls.join() !== this.#told.urls.join()) this.#probes = new Schedule(this.#probes.maxMs);
+    this.#anyLeft ||= this.#told.urls.some((url) => !urls.includes(url));
+    this.#told = { cluster: cluster.cluster_id, index: cluster.index, urls };
+
+    // Several endpoints of which none is a member are gateways. The client stays with them until a member leaves.
+    const { configured } = this.#pool;
+    const strangers = configured.flatMap((endpoint) => endpoint.nodes.filter((n) => !urls.includes(endpoint.base) && !urls.includes(addressUrl(n))));
+    const gateways = configured.length > 1 && strangers.length === configured.flatMap((endpoint) => endpoint.nodes).length;
+    if ((gateways && !this.#anyLeft) || performance.now() < this.#probes.next) return;
+    const [members] = await Promise.all([
+      Promise.all(urls.map((url) => this.#meet(url, signal))),
+      ...(this.#anyLeft ? strangers : []).map((stranger) => this.#demoteIfGone(stranger, signal)),
+    ]);
+    if (!signal.aborted) this.#probes.advance();
+    this.#pool.members = members.flat();
+  }
+
+  /** An address inside a private network can be nobody's from here, or somebody else's. So it gets no credentials until it has named our cluster. */
+  async #meet(url: string, signal: AbortSignal): Promise<Endpoint[]> {
+    if (this.#pool.configured.some(({ base }) => base === url)) return [];
+    const known = this.#pool.members.filter(({ base }) => base === url);
+    if (known.length > 0) return known;
+    const endpoint = new Endpoint(url, this.#settings.tls);
+    await endpoint.refresh(0);
+    const answers = await Promise.all(endpoint.nodes.map((node) => ask(node, "/livez", signal)));
+    return answers.some((answer) => answer?.headers["fencepost-cluster"] === this.#told.cluster) ? [endpoint] : [];
+  }
+
+  /** So that a renewal loses no time with it. */
+  async #demoteIfGone(node: Node, signal: AbortSignal): Promise<void> {
+    const answer = await ask(node, "/readyz", signal);
+    if (!signal.aborted && (!answer || answer.status >= 500)) this.#pool.failed(node, true);
+  }
+}
+
+function ask(node: Node, path: string, signal: AbortSignal, headers = {}): Promise<Answer | undefined> {
+  return node.exchange({ method: "GET", path, headers }, REQUEST_MS, signal).catch(() => undefined);
+}
+
+function addressUrl({ url, address }: Node): string {
+  return new URL(`${url.protocol}//${address.includes(":") ? `[${address}]` : address}:${url.port}`).origin;
+}

@@ -1,0 +1,27 @@
+import { STATUS_CODES } from "node:http";
+import { RefusedError } from "./errors.js";
+import type { Answer, Node } from "./node.js";
+import { type Code, parse, type Problem } from "./wire.js";
+
+/** What a failed attempt says about its call (P10). */
+export type Verdict =
+  | "refused" // no attempt has changed anything
+  | "rejected" // this attempt changed nothing, and a retry would fare no better
+  | "unavailable" // this attempt changed nothing
+  | "unknown"; // this attempt may have been applied
+
+const NOT_ACCEPTED: readonly string[] = ["no_leader", "shutting_down", "overloaded", "not_ready", "not_live"] satisfies Code[];
+
+/** Judges an answer that is not the document that was asked for. The error quotes no foreign page, which could show our credentials. */
+export function judge(what: string, node: Node, { status, headers, body }: Answer): { verdict: Verdict; error: Error } {
+  const problem = headers["content-type"]?.startsWith("application/problem+json") ? parse<Problem>(body, "code") : undefined;
+  const ours = status >= 400 && problem && (status !== 503 || NOT_ACCEPTED.includes(problem.code)) ? problem : undefined;
+  const text = ours
+    ? `${ours.code}: ${ours.detail ?? ours.title}`
+    : `${status} ${STATUS_CODES[status] ?? ""} from a proxy or other server at ${node.toString()}, not from fencepost`;
+  if (status < 300 || status >= 500 || ours?.code === "key_expired") {
+    return { verdict: ours && status === 503 ? "unavailable" : "unknown", error: new Error(text) };
+  }
+  const verdict = ours && [404, 409, 412, 422].includes(status) ? "refused" : "rejected";
+  return { verdict, error: new RefusedError(`${what}: ${text}`, status, ours) };
+}

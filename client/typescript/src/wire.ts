@@ -1,0 +1,35 @@
+// The API's documents, under short names. `npm run generate` writes openapi.ts.
+import type { components } from "./openapi.js";
+
+export type Schemas = components["schemas"];
+
+/** An error document. Its `code` decides which other fields it has. */
+export type Problem = Schemas[Extract<keyof Schemas, `${string}Problem`>];
+export type Code = Problem["code"];
+export type WatchEvent = Schemas["Event"];
+export type TxnResult = Schemas["Txn"];
+
+/** Parses a JSON object. The result is undefined for anything else, and if the object lacks the field. */
+export function parse<T extends object>(text: Buffer | string, field: keyof T): T | undefined {
+  try {
+    const document = JSON.parse(text.toString()) as T;
+    return field in document ? document : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Refuses text that UTF-8 would change. */
+export function wellFormed(text: string): string {
+  if (/\p{Surrogate}/u.test(text)) throw new TypeError("the text has half of a surrogate pair, which UTF-8 can't encode");
+  return text;
+}
+
+/** Escapes a name for a path. It refuses what a proxy could clean into another name; the cluster checks the rest. */
+export function escape(name: string): string {
+  const segments = wellFormed(name).split("/");
+  if (segments.some((segment) => ["", ".", ".."].includes(segment))) {
+    throw new TypeError(`the name ${JSON.stringify(name)} has an empty, "." or ".." segment`);
+  }
+  return segments.map(encodeURIComponent).join("/");
+}
