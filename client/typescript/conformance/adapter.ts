@@ -1,7 +1,15 @@
 // The adapter for scripts/conformance. docs/reference/clients.md describes its protocol.
 import { existsSync, readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { Client, type Lease, LeaseLostError, type Operation, OutcomeUnknownError, RefusedError, UnavailableError } from "../src/index.js";
+import {
+  Client,
+  type Lease,
+  LeaseLostError,
+  type Operation,
+  OutcomeUnknownError,
+  RefusedError,
+  UnavailableError,
+} from "../src/index.js";
 
 interface Write {
   op: string;
@@ -103,7 +111,11 @@ async function use(r: Request, lease: Lease | undefined): Promise<object | void>
     case "delete":
       return { deleted: await lease.delete(r.key, { ifVersion: r.if_version }) };
     case "txn":
-      return { version: (await lease.txn(r.ops.map((o) => ({ op: o.op, key: o.key, value: valueOf(o), ifVersion: o.if_version }) as Operation))).version };
+      return {
+        version: (
+          await lease.txn(r.ops.map((o) => ({ op: o.op, key: o.key, value: valueOf(o), ifVersion: o.if_version }) as Operation))
+        ).version,
+      };
     default:
       throw new Error(`unknown op ${r.op}`);
   }

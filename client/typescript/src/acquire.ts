@@ -34,7 +34,8 @@ const MAX_REQUEST_WAIT_MS = 300_000;
 /** Gets a lease. A waiter that has lost its place queues again, for what is left of its wait. */
 export async function acquire(cluster: Cluster, name: string, options: LeaseOptions): Promise<Grant> {
   const { signal, slots, take, metadata, holder = `${hostname()}/${process.pid}` } = options;
-  if (![slots, take].every((count) => count === undefined || Number.isInteger(count))) throw new RangeError("slots and take must be whole numbers");
+  if (![slots, take].every((count) => count === undefined || Number.isInteger(count)))
+    throw new RangeError("slots and take must be whole numbers");
   const ttl_ms = duration("ttlMs", options.ttlMs ?? 10_000, 100, 86_400_000);
   const grace_ms = duration("graceMs", options.graceMs ?? 0, 0, 60_000);
   const waitMs = duration("waitMs", options.waitMs ?? 0, 0, Infinity);
@@ -63,7 +64,8 @@ export async function acquire(cluster: Cluster, name: string, options: LeaseOpti
       if (error instanceof OutcomeUnknownError) await cancel(cluster, name, key);
       signal?.throwIfAborted();
       // During an outage, the cluster can end a wait that is longer than it was told, or grant and expire the lease.
-      const placeLost = refusedAs(error, "cancelled", "lease_lost") || (refusedAs(error, "lease_held") && waitMs > MAX_REQUEST_WAIT_MS);
+      const placeLost =
+        refusedAs(error, "cancelled", "lease_lost") || (refusedAs(error, "lease_held") && waitMs > MAX_REQUEST_WAIT_MS);
       if (!placeLost || leftMs() === 0) throw error;
       await sleep(backoffMs(places), signal);
     }
@@ -74,7 +76,13 @@ export async function acquire(cluster: Cluster, name: string, options: LeaseOpti
 async function cancel(cluster: Cluster, name: string, key: string): Promise<void> {
   try {
     const message = post(`/v1/leases/${escape(name)}/cancel`, {});
-    await cluster.call<Schemas["Cancelled"]>({ ...message, what: `cancel ${name}`, expect: "cancelled", key, patienceMs: CLEANUP_MS });
+    await cluster.call<Schemas["Cancelled"]>({
+      ...message,
+      what: `cancel ${name}`,
+      expect: "cancelled",
+      key,
+      patienceMs: CLEANUP_MS,
+    });
   } catch (error) {
     warn("could not cancel an abandoned acquire, so its lease may be held until its TTL ends", error);
   }

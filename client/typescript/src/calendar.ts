@@ -48,7 +48,7 @@ export class Calendar {
 
   /** When the period of an instant began. */
   #start(instant: number): number {
-    for (let t = Math.floor(instant); ; ) {
+    for (let t = Math.floor(instant); ;) {
       const wall = this.#wall(t);
       const into = (wall - ORIGIN) % this.#lengthMs;
       const start = t - into;

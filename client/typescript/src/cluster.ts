@@ -81,7 +81,8 @@ export class Cluster {
       const { verdict, error } = result;
       if (verdict === "refused") throw error;
       // A waiter that has a place can meet a limit because its last request still counts.
-      if (verdict === "rejected" && !(queued && error instanceof RefusedError && error.status === 429)) throw unknown ? giveUp(error) : error;
+      if (verdict === "rejected" && !(queued && error instanceof RefusedError && error.status === 429))
+        throw unknown ? giveUp(error) : error;
       unknown ||= call.key !== null && (verdict === "unknown" || verdict === "queued");
       if (verdict === "queued") {
         [queued, failures] = [true, 0];

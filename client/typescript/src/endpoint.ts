@@ -36,7 +36,9 @@ export class Endpoint {
     try {
       const found = await lookup(this.url.hostname, { all: true });
       const addresses = [...new Set(found.map(({ address }) => address))].slice(0, MAX_ADDRESSES);
-      this.nodes = addresses.map((address) => this.nodes.find((node) => node.address === address) ?? new Node(this.url, address, this.#tls));
+      this.nodes = addresses.map(
+        (address) => this.nodes.find((node) => node.address === address) ?? new Node(this.url, address, this.#tls),
+      );
     } catch (error) {
       this.error = error;
     }

@@ -1,6 +1,13 @@
 export type { LeaseOptions } from "./acquire.js";
 export { Client, withLease } from "./client.js";
-export { FencepostError, LeaseLostError, NotRecordedError, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
+export {
+  FencepostError,
+  LeaseLostError,
+  NotRecordedError,
+  OutcomeUnknownError,
+  RefusedError,
+  UnavailableError,
+} from "./errors.js";
 export type { Condition, Entry, Operation, PutOptions, Value } from "./keys.js";
 export type { Abortable, Lease, Work } from "./lease.js";
 export type { Job, OnceOptions, OnceResult } from "./once.js";

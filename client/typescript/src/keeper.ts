@@ -44,7 +44,11 @@ export class Keeper {
     const throwIfAborted = () => {
       if (signal.aborted) throw signal.reason;
     };
-    return Object.defineProperties(signal, { aborted: { get: read("aborted") }, reason: { get: read("reason") }, throwIfAborted: { value: throwIfAborted } });
+    return Object.defineProperties(signal, {
+      aborted: { get: read("aborted") },
+      reason: { get: read("reason") },
+      throwIfAborted: { value: throwIfAborted },
+    });
   }
 
   end(reason: string, cause?: unknown): LeaseLostError {
@@ -117,7 +121,12 @@ export class Keeper {
       patienceMs: this.#lastFailure ? this.#leftMs / 2 : 0, // it returns now and then, so that a loss can name its cause
       maxPauseMs: Math.min(sixthMs / 2, 500),
       // The last attempt that fits gets all the time that is left.
-      exchange: (node, message, limitMs, signal) => node.exchange(message, this.#leftMs < 2 * sixthMs ? Math.min(this.#leftMs, 4 * limitMs) : Math.min(limitMs, sixthMs), signal),
+      exchange: (node, message, limitMs, signal) =>
+        node.exchange(
+          message,
+          this.#leftMs < 2 * sixthMs ? Math.min(this.#leftMs, 4 * limitMs) : Math.min(limitMs, sixthMs),
+          signal,
+        ),
     });
     if (this.ended) return;
     this.#term = { sent, ms: document.expires_in_ms };

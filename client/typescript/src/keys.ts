@@ -39,8 +39,17 @@ export async function get(cluster: Cluster, key: string, signal?: AbortSignal): 
   }
 }
 
-export function putCall(writer: Writer, key: string, value: Value, { contentType, open, ifVersion }: PutOptions): Call<Schemas["Put"]> {
-  const headers = { ...guard(writer, ifVersion), ...(contentType && { "content-type": contentType }), ...(open && { "fencing-open": "true" }) };
+export function putCall(
+  writer: Writer,
+  key: string,
+  value: Value,
+  { contentType, open, ifVersion }: PutOptions,
+): Call<Schemas["Put"]> {
+  const headers = {
+    ...guard(writer, ifVersion),
+    ...(contentType && { "content-type": contentType }),
+    ...(open && { "fencing-open": "true" }),
+  };
   return { ...keyCall("PUT", key), headers, body: bytes(value), expect: "watermark" };
 }
 

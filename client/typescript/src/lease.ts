@@ -29,7 +29,13 @@ export class Lease {
 
   /** @internal */
   constructor(cluster: Cluster, keeper: Keeper, writes: Set<Promise<unknown>>) {
-    ({ name: this.name, holder: this.holder, token: this.token, previous_token: this.previousToken, oldest_token: this.oldestToken } = keeper.granted);
+    ({
+      name: this.name,
+      holder: this.holder,
+      token: this.token,
+      previous_token: this.previousToken,
+      oldest_token: this.oldestToken,
+    } = keeper.granted);
     this.#cluster = cluster;
     this.#keeper = keeper;
     this.#writes = writes;

@@ -70,7 +70,10 @@ export class Members {
 
   async #poll(signal: AbortSignal): Promise<void> {
     const node = await this.#pool.pick(signal);
-    const answer = await ask(node, "/v1/cluster?consistency=stale", signal, { ...this.#settings.credentials, prefer: "return=minimal" });
+    const answer = await ask(node, "/v1/cluster?consistency=stale", signal, {
+      ...this.#settings.credentials,
+      prefer: "return=minimal",
+    });
     const cluster = answer?.status === 200 ? parse<Schemas["Cluster"]>(answer.body, "nodes") : undefined;
     if (signal.aborted) return;
     // Between renewals, nothing else would leave this node.
@@ -78,14 +81,19 @@ export class Members {
     if (!cluster?.cluster_id || cluster.nodes.length === 0) return;
     if (cluster.cluster_id === this.#told.cluster && cluster.index < this.#told.index) return; // this node lags
 
-    const urls = cluster.nodes.slice(0, MAX_MEMBERS).map((member) => baseUrl(`${node.url.protocol}//${member.http_addr}`)).sort();
+    const urls = cluster.nodes
+      .slice(0, MAX_MEMBERS)
+      .map((member) => baseUrl(`${node.url.protocol}//${member.http_addr}`))
+      .sort();
     if (urls.join() !== this.#told.urls.join()) this.#probes = new Schedule(this.#probes.maxMs);
     this.#anyLeft ||= this.#told.urls.some((url) => !urls.includes(url));
     this.#told = { cluster: cluster.cluster_id, index: cluster.index, urls };
 
     // Several endpoints of which none is a member are gateways. The client stays with them until a member leaves.
     const { configured } = this.#pool;
-    const strangers = configured.flatMap((endpoint) => endpoint.nodes.filter((n) => !urls.includes(endpoint.base) && !urls.includes(addressUrl(n))));
+    const strangers = configured.flatMap((endpoint) =>
+      endpoint.nodes.filter((n) => !urls.includes(endpoint.base) && !urls.includes(addressUrl(n))),
+    );
     const gateways = configured.length > 1 && strangers.length === configured.flatMap((endpoint) => endpoint.nodes).length;
     if ((gateways && !this.#anyLeft) || performance.now() < this.#probes.next) return;
     const [members] = await Promise.all([

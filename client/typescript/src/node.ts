@@ -112,7 +112,11 @@ export class Node {
   }
 
   failure(error: unknown, sent: boolean, signal: AbortSignal): NetworkError {
-    return new NetworkError(`${this.toString()}: ${describe(signal.aborted ? signal.reason : error).trim()}`, sent, signal.aborted);
+    return new NetworkError(
+      `${this.toString()}: ${describe(signal.aborted ? signal.reason : error).trim()}`,
+      sent,
+      signal.aborted,
+    );
   }
 
   closeIdleConnections(): void {

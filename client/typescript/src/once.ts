@@ -69,7 +69,9 @@ class Turn {
     if (typeof when === "string") {
       const last = find(this.#record, when);
       if (!last && forgot(this.#record, when)) {
-        throw new FencepostError(`can't tell whether ${this.name} has run for ${when}: key ${this.#key} has the last ${MAX_VALUES} values, and none up to ${this.#record.forgotten}`);
+        throw new FencepostError(
+          `can't tell whether ${this.name} has run for ${when}: key ${this.#key} has the last ${MAX_VALUES} values, and none up to ${this.#record.forgotten}`,
+        );
       }
       return last ?? { value: when, started };
     }
@@ -96,7 +98,8 @@ class Turn {
 
   async #read(signal: AbortSignal | undefined): Promise<void> {
     const entry = await get(this.cluster, this.#key, signal);
-    if (entry?.lease && entry.lease !== this.name) throw new FencepostError(`${this.name} can't record its runs: key ${this.#key} belongs to the lease ${entry.lease}`);
+    if (entry?.lease && entry.lease !== this.name)
+      throw new FencepostError(`${this.name} can't record its runs: key ${this.#key} belongs to the lease ${entry.lease}`);
     const record = entry ? parseRecord(entry.value) : { runs: [] };
     if (!record) throw new FencepostError(`key ${this.#key} is no record of runs, so delete it or give the job another name`);
     this.#record = record;
@@ -113,23 +116,30 @@ export async function once<T>(cluster: Cluster, name: string, options: OnceOptio
 
   let settled: OnceResult<T> | undefined;
   try {
-    return await hold(cluster, name, { ...options, slots: 1, take: 1, waitMs: options.waitMs ?? options.perMs ?? DAY_MS }, async (lease, signal) => {
-      const next = await turn.check(signal);
-      if ("state" in next) return (settled = { ran: false, run: next });
-      let run: Run = { ...next, holder: lease.holder, token: lease.token, state: options.atMostOnce ? "started" : "trying" };
-      // This shows that the run can be recorded. The quota counts a write on top of the value that it replaces.
-      if ((await turn.write(lease, run)) && run.state === "trying") await turn.write(lease, run);
-      lease.check();
-      const result = await job(lease, signal, { ...run });
-      signal.throwIfAborted(); // the job may have returned because of that
-      if (run.state === "trying") {
-        run = { ...run, state: "done" };
-        await turn.write(lease, run).catch((cause: unknown) => {
-          throw new NotRecordedError(`the run of ${name} may not be recorded, so it may be repeated: ${describe(cause)}`, { cause });
-        });
-      }
-      return (settled = { ran: true, run, result });
-    });
+    return await hold(
+      cluster,
+      name,
+      { ...options, slots: 1, take: 1, waitMs: options.waitMs ?? options.perMs ?? DAY_MS },
+      async (lease, signal) => {
+        const next = await turn.check(signal);
+        if ("state" in next) return (settled = { ran: false, run: next });
+        let run: Run = { ...next, holder: lease.holder, token: lease.token, state: options.atMostOnce ? "started" : "trying" };
+        // This shows that the run can be recorded. The quota counts a write on top of the value that it replaces.
+        if ((await turn.write(lease, run)) && run.state === "trying") await turn.write(lease, run);
+        lease.check();
+        const result = await job(lease, signal, { ...run });
+        signal.throwIfAborted(); // the job may have returned because of that
+        if (run.state === "trying") {
+          run = { ...run, state: "done" };
+          await turn.write(lease, run).catch((cause: unknown) => {
+            throw new NotRecordedError(`the run of ${name} may not be recorded, so it may be repeated: ${describe(cause)}`, {
+              cause,
+            });
+          });
+        }
+        return (settled = { ran: true, run, result });
+      },
+    );
   } catch (error) {
     if (settled) return settled; // losing the lease after that changes nothing
     throw error;

@@ -32,7 +32,9 @@ export class Pool {
 
   /** It waits for DNS only while no name has ever had an address. */
   async pick(signal: AbortSignal): Promise<Node> {
-    const lookups = this.#endpoints.flatMap((endpoint) => endpoint.refresh(endpoint.nodes.length > 0 ? LOOKUP_EVERY_MS : LOOKUP_AFTER_FAILURE_MS) ?? []);
+    const lookups = this.#endpoints.flatMap(
+      (endpoint) => endpoint.refresh(endpoint.nodes.length > 0 ? LOOKUP_EVERY_MS : LOOKUP_AFTER_FAILURE_MS) ?? [],
+    );
     if (!this.#current && this.nodes.length === 0 && lookups.length > 0) {
       const waiting = new Scope(signal);
       await Promise.race([...lookups, sleep(LOOKUP_WAIT_MS, waiting.signal)]);

@@ -13,11 +13,19 @@ const PROBE_MS = 1000;
  * Sends an acquire that waits. The result is undefined when it is time to send it again. The old request's
  * answer is then ignored: under the same key, the new one gets that answer, too.
  */
-export async function stand(node: Node, message: Message, waitMs: number, limitMs: number, signal: AbortSignal): Promise<Answer | undefined> {
+export async function stand(
+  node: Node,
+  message: Message,
+  waitMs: number,
+  limitMs: number,
+  signal: AbortSignal,
+): Promise<Answer | undefined> {
   const request = new Scope(signal);
   const watching = new Scope(request.signal);
   const long = waitMs > RESEND_MS;
-  const answer = node.exchange(message, long ? RESEND_MS + OVERLAP_MS : waitMs + limitMs, request.signal).finally(() => request.abort());
+  const answer = node
+    .exchange(message, long ? RESEND_MS + OVERLAP_MS : waitMs + limitMs, request.signal)
+    .finally(() => request.abort());
   void abortIfHung(node, request, watching.signal);
   try {
     // If the request ends first, it aborts the sleep, and its answer counts.
@@ -31,7 +39,7 @@ export async function stand(node: Node, message: Message, waitMs: number, limitM
 /** A waiting request is silent as long as all is well, so only another request can tell whether the node hangs. */
 async function abortIfHung(node: Node, request: Scope, signal: AbortSignal): Promise<void> {
   await sleep(PROBE_MS, signal);
-  for (let missed = 0; !signal.aborted; ) {
+  for (let missed = 0; !signal.aborted;) {
     const pause = sleep(PROBE_MS, signal);
     missed = (await alive(node, signal)) ? 0 : missed + 1;
     if (missed === 2 && !signal.aborted) request.abort(new Error("the node has stopped answering"));

@@ -71,10 +71,14 @@ function comparable(value = ""): string {
 
 /** Spells an RFC 3339 time the same way for every zone, to the nanosecond. */
 function inUtc(text: string): string | undefined {
-  const [, seconds, fraction = "", zone] = /^(.{10}T(?:[01]\d|2[0-3]):\d\d:\d\d)(?:[.,](\d+))?(Z|[-+]\d\d:\d\d)$/.exec(text) ?? [];
+  const [, seconds, fraction = "", zone] =
+    /^(.{10}T(?:[01]\d|2[0-3]):\d\d:\d\d)(?:[.,](\d+))?(Z|[-+]\d\d:\d\d)$/.exec(text) ?? [];
   const instant = Date.parse(`${seconds}${zone}`);
   if (!seconds || !beginsWithDate(seconds) || Number.isNaN(instant)) return undefined;
-  return new Date(instant).toISOString().replace(/\.000Z$/, `.${fraction.slice(0, 9)}`).replace(/\.?0*$/, "Z");
+  return new Date(instant)
+    .toISOString()
+    .replace(/\.000Z$/, `.${fraction.slice(0, 9)}`)
+    .replace(/\.?0*$/, "Z");
 }
 
 function beginsWithDate(text: string): boolean {

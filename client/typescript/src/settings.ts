@@ -29,7 +29,11 @@ export function settings(options: ClientOptions): Settings {
   const { env } = process;
   const listed = [options.endpoints ?? (env.FENCEPOST_ENDPOINTS?.trim() || LOCAL_NODES)].flat().join(",");
   if (listed.includes("@")) throw new TypeError("an endpoint must not have a user or password; use a bearer token");
-  const endpoints = listed.split(",").map((text) => text.trim()).filter(Boolean).map(baseUrl);
+  const endpoints = listed
+    .split(",")
+    .map((text) => text.trim())
+    .filter(Boolean)
+    .map(baseUrl);
   if (endpoints.length === 0) throw new TypeError("no endpoints");
 
   const token = (options.authToken ?? env.FENCEPOST_AUTH_TOKEN ?? "").trim();
@@ -63,7 +67,9 @@ export function baseUrl(endpoint: string): string {
   if (/[?#]/.test(endpoint)) throw new TypeError("an endpoint must not have a query or fragment");
   const text = endpoint.includes("://") ? endpoint : `http://${endpoint}`;
   if (!/^https?:\/\/[^/\s]*[^/\s:](\/[^\s:]*)?$/i.test(text) || !URL.canParse(text)) {
-    throw new TypeError(`the endpoint ${JSON.stringify(endpoint)} is not one URL like http://host:port; separate several by commas`);
+    throw new TypeError(
+      `the endpoint ${JSON.stringify(endpoint)} is not one URL like http://host:port; separate several by commas`,
+    );
   }
   const url = new URL(text);
   const path = url.pathname.replace(/\/+$/, "");

@@ -18,12 +18,14 @@ export class StreamParser {
     for (const line of lines) {
       const [, field, value = ""] = /^(event|id|data): ?(.*?)\r?$/s.exec(line) ?? [];
       if (field === "event" || field === "id") this.#message[field] = value;
-      else if (field === "data") this.#message.data = this.#message.data === undefined ? value : `${this.#message.data}\n${value}`;
+      else if (field === "data")
+        this.#message.data = this.#message.data === undefined ? value : `${this.#message.data}\n${value}`;
       else if (line === "" || line === "\r") {
         yield this.#message;
         this.#message = {};
       }
     }
-    if (this.#rest.length + (this.#message.data?.length ?? 0) > MAX_MESSAGE_LENGTH) throw new Error("an event is too long to be fencepost's");
+    if (this.#rest.length + (this.#message.data?.length ?? 0) > MAX_MESSAGE_LENGTH)
+      throw new Error("an event is too long to be fencepost's");
   }
 }

@@ -56,9 +56,18 @@ function compacted(data = ""): RefusedError {
   return new RefusedError(`watch: compacted: ${title}`, 410, { code: "compacted", status: 410, title, oldest });
 }
 
+export async function* watch(cluster: Cluster, options: WatchOptions): AsyncGenerator<WatchEvent, void> {
+  // Not yield*: an error that the consumer throws in, as Readable.from does, must not count as a broken stream.
+  for await (const event of follow(cluster, options)) yield event;
+}
+
 /** Follows one stream after another, at any node. */
-export async function* watch(cluster: Cluster, { prefix, kinds = [], from, renewals, signal }: WatchOptions): AsyncGenerator<WatchEvent, void> {
-  if (from !== undefined && !(Number.isSafeInteger(from) && from >= 0)) throw new RangeError(`from must be an index, not ${from}`);
+async function* follow(
+  cluster: Cluster,
+  { prefix, kinds = [], from, renewals, signal }: WatchOptions,
+): AsyncGenerator<WatchEvent, void> {
+  if (from !== undefined && !(Number.isSafeInteger(from) && from >= 0))
+    throw new RangeError(`from must be an index, not ${from}`);
   const query = new URLSearchParams(kinds.map((kind): [string, string] => ["kind", kind]));
   if (prefix) query.set("prefix", wellFormed(prefix));
   if (renewals) query.set("renewals", "true");
@@ -84,7 +93,9 @@ export async function* watch(cluster: Cluster, { prefix, kinds = [], from, renew
         } else if (error instanceof RefusedError && error.status !== 429) {
           throw error;
         } else if (position.messages === 0 && performance.now() - began >= cluster.settings.patienceMs) {
-          throw error instanceof RefusedError ? error : new UnavailableError(`watch: unavailable: ${describe(error)}`, { cause: error });
+          throw error instanceof RefusedError
+            ? error
+            : new UnavailableError(`watch: unavailable: ${describe(error)}`, { cause: error });
         }
         if (node) cluster.pool.failed(node, error instanceof NetworkError && error.silent);
       }
@@ -97,9 +108,20 @@ export async function* watch(cluster: Cluster, { prefix, kinds = [], from, renew
 }
 
 /** Yields the new events of one stream. It always ends by an error. */
-async function* stream(cluster: Cluster, node: Node, path: string, position: Position, limitMs: number, signal: AbortSignal): AsyncGenerator<WatchEvent, never> {
+async function* stream(
+  cluster: Cluster,
+  node: Node,
+  path: string,
+  position: Position,
+  limitMs: number,
+  signal: AbortSignal,
+): AsyncGenerator<WatchEvent, never> {
   const scope = new Scope(signal).timeout(limitMs);
-  const headers = { ...cluster.settings.credentials, accept: "text/event-stream", ...(position.done !== undefined && { "last-event-id": position.done }) };
+  const headers = {
+    ...cluster.settings.credentials,
+    accept: "text/event-stream",
+    ...(position.done !== undefined && { "last-event-id": position.done }),
+  };
   try {
     const response = await node.open({ method: "GET", path, headers }, scope.signal);
     if (response.statusCode !== 200 || !response.headers["content-type"]?.startsWith("text/event-stream")) {

@@ -19,7 +19,9 @@ async function queued(name: string, from: number, count: number): Promise<void> 
 for (const [way, ask] of Object.entries<(lease: Lease, signal: AbortSignal) => void>({
   "lease.check": (lease) => lease.check(),
   "signal.throwIfAborted": (_, signal) => signal.throwIfAborted(),
-  "signal.aborted": (_, signal) => assert.ifError(signal.aborted ? signal.reason : undefined),
+  "signal.aborted": (_, signal) => {
+    if (signal.aborted) throw signal.reason;
+  },
 })) {
   test(`${way} sees a suspended machine without yielding`, async (t) => {
     let told = false;
@@ -38,21 +40,29 @@ for (const [way, ask] of Object.entries<(lease: Lease, signal: AbortSignal) => v
 
 test("withLease returns the result, and passes on the work's own error", async () => {
   const [name, error] = [randomUUID(), new Error("mine")];
-  await assert.rejects(client.withLease(name, long, () => Promise.reject(error)), (thrown) => thrown === error);
+  await assert.rejects(
+    client.withLease(name, long, () => Promise.reject(error)),
+    (thrown) => thrown === error,
+  );
   assert.equal(await client.withLease(name, long, () => 42), 42);
 });
 
 test("an AbortError of Node's is unwrapped", async () => {
   const [controller, reason] = [new AbortController(), new Error("stop")];
   const held = client.withLease(randomUUID(), { ...long, signal: controller.signal }, async (_, signal) => {
-    await Promise.all([setTimeout(HOUR_MS, undefined, { signal }), controller.abort(reason)]);
+    const sleeping = setTimeout(HOUR_MS, undefined, { signal });
+    controller.abort(reason);
+    await sleeping;
   });
   await assert.rejects(held, (thrown) => thrown === reason);
 });
 
 test("an aborted signal starts nothing", async () => {
   const [name, signal] = [randomUUID(), AbortSignal.abort()];
-  await assert.rejects(client.withLease(name, { signal }, () => assert.fail()), { name: "AbortError" });
+  await assert.rejects(
+    client.withLease(name, { signal }, () => assert.fail()),
+    { name: "AbortError" },
+  );
   await client.withLease(name, long, async (lease) => {
     assert.equal(lease.previousToken, 0);
     await assert.rejects(lease.put(name, "v", { signal }), { name: "AbortError" });
@@ -76,9 +86,20 @@ test("a shared lease has as many holders as slots", async () => {
   await client.withLease(name, shared, (first) =>
     client.withLease(name, shared, async (second) => {
       assert.equal(second.oldestToken, first.token);
-      await assert.rejects(client.withLease(name, shared, () => assert.fail()), { code: "lease_held" });
+      await first.put(`${name}/first`, "the older holder can still write");
+      await assert.rejects(
+        client.withLease(name, shared, () => assert.fail()),
+        { code: "lease_held" },
+      );
     }),
   );
+});
+
+test("an error that is thrown into a watch ends it", async () => {
+  const [name, error] = [randomUUID(), new Error("mine")];
+  const events = client.watch({ prefix: name, from: await client.withLease(name, long, (lease) => lease.token) });
+  assert.equal((await events.next()).value?.kind, "granted");
+  await assert.rejects(events.throw(error), (thrown) => thrown === error);
 });
 
 test("many waiters share one signal, and leave nothing that keeps the process alive", async () => {
@@ -86,7 +107,12 @@ test("many waiters share one signal, and leave nothing that keeps the process al
   process.on("warning", (warning) => warnings.push(warning));
   await client.withLease(name, long, async (lease) => {
     const options = { ...long, waitMs: Infinity, signal: controller.signal };
-    const waiters = Array.from({ length: 20 }, () => assert.rejects(client.withLease(name, options, () => assert.fail()), { name: "AbortError" }));
+    const waiters = Array.from({ length: 20 }, () =>
+      assert.rejects(
+        client.withLease(name, options, () => assert.fail()),
+        { name: "AbortError" },
+      ),
+    );
     await queued(name, lease.token, waiters.length);
     assert.equal(getEventListeners(controller.signal, "abort").length, 1);
     controller.abort();
@@ -97,17 +123,34 @@ test("many waiters share one signal, and leave nothing that keeps the process al
   // Timers fire in order: the first lets the client stop polling, and the second lets that socket close.
   await setTimeout(200);
   await setTimeout(10);
-  assert.deepEqual(process.getActiveResourcesInfo().filter((kind) => /Timeout|TCP|Connect/.test(kind)), []);
+  assert.deepEqual(
+    process.getActiveResourcesInfo().filter((kind) => /Timeout|TCP|Connect/.test(kind)),
+    [],
+  );
   assert.deepEqual(warnings, []);
 });
 
 test("bad arguments are refused before anything is sent", async () => {
   const nowhere = new Client({ endpoints: "127.0.0.1:0", patienceMs: 0 });
   for (const options of [{ ttlMs: NaN }, { ttlMs: 60 }, { waitMs: -1 }, { waitMs: "5" as never }, { slots: NaN }]) {
-    await assert.rejects(nowhere.withLease("job", options, () => assert.fail()), RangeError);
+    await assert.rejects(
+      nowhere.withLease("job", options, () => assert.fail()),
+      RangeError,
+    );
   }
-  for (const options of [{}, { for: "" }, { for: "a\n" }, { for: "a", perMs: 1000 }, { for: "a", zone: "UTC" }, { perMs: 999 }, { perMs: 1000, zone: "Nowhere" }]) {
-    await assert.rejects(nowhere.once("job", options as never, () => assert.fail()), /TypeError|RangeError/);
+  for (const options of [
+    {},
+    { for: "" },
+    { for: "a\n" },
+    { for: "a", perMs: 1000 },
+    { for: "a", zone: "UTC" },
+    { perMs: 999 },
+    { perMs: 1000, zone: "Nowhere" },
+  ]) {
+    await assert.rejects(
+      nowhere.once("job", options as never, () => assert.fail()),
+      /TypeError|RangeError/,
+    );
   }
   await assert.rejects(nowhere.withLease("job", (() => undefined) as never, undefined as never), TypeError);
   await assert.rejects(nowhere.watch({ from: NaN }).next(), RangeError);

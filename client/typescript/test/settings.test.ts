@@ -7,7 +7,15 @@ import { settings } from "../src/settings.js";
 test("endpoints are read as people type them", () => {
   const { endpoints } = settings({ endpoints: [" a:7001, HTTP://A:7001/,", "http://[::1]:7001/sub/path/\r\n"] });
   assert.deepEqual(endpoints, ["http://a:7001", "http://[::1]:7001/sub/path"]);
-  for (const endpoints of ["", "ftp://a", "http://a:1 http://b:1", "http:/a", "http://a:port", "http://a/v1/", "http://a/http://b"]) {
+  for (const endpoints of [
+    "",
+    "ftp://a",
+    "http://a:1 http://b:1",
+    "http:/a",
+    "http://a:port",
+    "http://a/v1/",
+    "http://a/http://b",
+  ]) {
     assert.throws(() => settings({ endpoints }), TypeError, endpoints);
   }
 });
@@ -17,6 +25,9 @@ test("neither a client nor an error shows a secret", () => {
   assert.ok(hidden(new Client({ endpoints: "a", authToken: "s3cret" })));
   process.env.FENCEPOST_TLS_KEY = "-----BEGIN s3cret";
   for (const endpoints of ["https://a", "http://a?token=s3cret", "http://u:s3,cret@a"]) {
-    assert.throws(() => new Client({ endpoints }), (error) => error instanceof TypeError && hidden(error));
+    assert.throws(
+      () => new Client({ endpoints }),
+      (error) => error instanceof TypeError && hidden(error),
+    );
   }
 });
