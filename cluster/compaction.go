@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/machine"
 )
 
@@ -34,19 +35,12 @@ type compactor struct {
 // Each snapshot comes at random after half to all of that. The nodes apply the same entries at the
 // same time, and would otherwise all be busy with a snapshot in the same second.
 func (c *compactor) compact(ctx context.Context, mb *member) {
-	t := time.NewTicker(compactLook)
-	defer t.Stop()
 	last := time.Now()
 	var missed missedSnapshots
 	warned := false
 	var lastEntries, lastBytes uint64 // as of the last snapshot
 	early := 1 + rand.Float64()       // of the next one
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
+	for ticks := time.Tick(compactLook); await.Next(ctx, ticks); {
 		kept := c.noteLog(mb)
 		nowEntries, nowBytes := c.machine.Entries.Load(), mb.store.Written()
 		entries, bytes := nowEntries-lastEntries, nowBytes-lastBytes
@@ -57,10 +51,7 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 		if !full && missed.count == 0 {
 			missed.next = time.Time{} // the pause after a snapshot on a full disk
 		}
-		if entries == 0 || !due && !old && !full {
-			continue
-		}
-		if !missed.again(time.Now()) {
+		if entries == 0 || !due && !old && !full || time.Now().Before(missed.next) {
 			continue
 		}
 		mean := bytes / entries
@@ -146,9 +137,6 @@ type missedSnapshots struct {
 	next, told time.Time
 	wait       time.Duration
 }
-
-// again says whether it is time for another try.
-func (m *missedSnapshots) again(now time.Time) bool { return !now.Before(m.next) }
 
 // note takes a failure. It is said at the first, and then every ten minutes:
 // without snapshots the log grows for ever.

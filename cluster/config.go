@@ -1,11 +1,13 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -150,12 +152,7 @@ func (c *Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-func (c *Config) advertiseRaft() string {
-	if c.AdvertiseRaft != "" {
-		return c.AdvertiseRaft
-	}
-	return c.RaftAddr
-}
+func (c *Config) advertiseRaft() string { return cmp.Or(c.AdvertiseRaft, c.RaftAddr) }
 
 // httpURL is where others reach this node's API.
 func (c *Config) httpURL() string { return c.url(c.HTTPAddr) }
@@ -187,13 +184,8 @@ func (c *Config) ownRecord(id datadir.Identity) *fsmpb.Node {
 }
 
 // certificates are those that this node has.
-func (c *Config) certificates() (list []*certs.Source) {
-	for _, cert := range []*certs.Source{c.RaftTLS, c.HTTPTLS} {
-		if cert != nil {
-			list = append(list, cert)
-		}
-	}
-	return list
+func (c *Config) certificates() []*certs.Source {
+	return slices.DeleteFunc([]*certs.Source{c.RaftTLS, c.HTTPTLS}, func(s *certs.Source) bool { return s == nil })
 }
 
 // certificateError says that one of the node's certificates has expired, or is about to.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"fencepost/cluster/internal/await"
 )
@@ -112,17 +111,6 @@ func (c *Config) warnOfOpenPort() {
 		return
 	}
 	c.Logger.Warn("Raft listens without TLS: whoever reaches this port can change everything; keep it in a network that you trust, or see --raft-tls-cert", "raft", c.RaftAddr)
-}
-
-// expiry is until when the certificates are valid, for the metrics.
-func (c *Config) expiry() (list []prometheus.Collector) {
-	for _, cert := range c.certificates() {
-		list = append(list, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "fencepost_certificate_expires_seconds", Help: "Seconds until this node's certificate expires; negative once it has.",
-			ConstLabels: prometheus.Labels{"use": cert.Use},
-		}, func() float64 { return cert.Left().Seconds() }))
-	}
-	return list
 }
 
 // unfitness is why this node should not lead; "": it can.

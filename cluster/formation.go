@@ -88,7 +88,7 @@ type registrar struct {
 	life     *lifecycle
 	machine  *machine.Machine
 	peers    *peers
-	report   statusSource
+	report   *reporter
 	ready    *readiness
 	join     func(context.Context, *fsmpb.Node) error // if this node leads
 }
@@ -139,12 +139,10 @@ func (rg *registrar) formOnce(ctx context.Context) (id datadir.Identity, why str
 	formed := false // a peer has a cluster
 	others := map[string]PeerStatus{}
 	for _, f := range answers {
-		if f.ID != id.ID {
-			others[f.ID] = f
+		if f.ID == id.ID {
+			continue
 		}
-	}
-	for _, f := range answers {
-		if f.ClusterID == "" || f.ID == id.ID {
+		if others[f.ID] = f; f.ClusterID == "" {
 			continue
 		}
 		formed = true

@@ -68,12 +68,9 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 				continue
 			}
 			term, cancel := context.WithCancel(ctx)
-			ended := make(chan struct{})
-			go func() {
-				defer close(ended)
-				w.serve(term, mb)
-			}()
-			stop = func() { cancel(); <-ended }
+			var serving sync.WaitGroup
+			serving.Go(func() { w.serve(term, mb) })
+			stop = func() { cancel(); serving.Wait() }
 		}
 	}
 }
@@ -204,10 +201,7 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 		}
 		return time.Duration(int64(ms)*int64(time.Millisecond) - now)
 	}
-	if d := until(expiry); d <= 0 {
-		return advance(), 0
-	}
-	if many || until(removal) <= 0 && time.Since(lastRemoval) >= removeEvery {
+	if until(expiry) <= 0 || many || until(removal) <= 0 && time.Since(lastRemoval) >= removeEvery {
 		return advance(), 0
 	}
 	if deadlines && r.Age() >= tickEvery || time.Since(lastTick) >= digestEvery {

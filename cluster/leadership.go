@@ -29,7 +29,7 @@ type leadership struct {
 
 func newLeadership(life *lifecycle, leaderLease time.Duration) *leadership {
 	return &leadership{
-		life: life, ready: newReadiness(), confirmations: newConfirmations(), pauses: newPauses(leaderLease),
+		life: life, ready: newReadiness(), confirmations: &confirmations{wake: make(chan struct{}, 1)}, pauses: newPauses(leaderLease),
 		reprove: make(chan struct{}, 1), clock: time.Now,
 	}
 }
@@ -48,15 +48,8 @@ func newPauses(bound time.Duration) *pauses { return &pauses{bound: bound, start
 
 // watch stamps the time, and calls paused after each pause.
 func (p *pauses) watch(ctx context.Context, paused func()) {
-	t := time.NewTicker(p.bound / 4)
-	defer t.Stop()
 	p.stamp.Store(int64(time.Since(p.start)))
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
+	for ticks := time.Tick(p.bound / 4); await.Next(ctx, ticks); {
 		now := time.Since(p.start)
 		if now-time.Duration(p.stamp.Load()) >= p.bound {
 			p.count.Add(1)
@@ -136,8 +129,6 @@ type confirmation struct {
 	err  error // set before done is closed
 }
 
-func newConfirmations() *confirmations { return &confirmations{wake: make(chan struct{}, 1)} }
-
 func (c *confirmations) confirm(ctx, closed context.Context) error {
 	c.mu.Lock()
 	if c.next == nil {
@@ -187,12 +178,7 @@ func (l *leadership) awaitReady(ctx context.Context) (term uint64, err error) {
 
 // runConfirms serves confirmations until the node closes.
 func (l *leadership) runConfirms(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.confirmations.wake:
-		}
+	for await.Next(ctx, l.confirmations.wake) {
 		if c := l.confirmations.take(); c != nil {
 			c.err = l.verifyLeader(ctx)
 			close(c.done)
@@ -209,15 +195,13 @@ func (l *leadership) verifyLeader(ctx context.Context) error {
 	}
 	answer := make(chan error, 1)
 	go func() { answer <- mb.raft.VerifyLeader().Error() }()
-	t := time.NewTimer(readBound)
-	defer t.Stop()
 	select {
 	case err := <-answer:
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrNoLeader, err)
 		}
 		return nil
-	case <-t.C:
+	case <-time.After(readBound):
 		return errNotProven
 	case <-ctx.Done():
 		return ErrShuttingDown

@@ -38,19 +38,12 @@ type membership struct {
 	life      *lifecycle
 	machine   *machine.Machine
 	peers     *peers
-	report    statusSource
+	report    *reporter
 	roster    *roster
 	transfers *transfers
 	propose   proposeFunc
 	read      func(context.Context, func(*fsm.State)) (ReadInfo, error)
 	changing  chan struct{} // holds one while the members are being changed
-}
-
-// statusSource is what the parts that deal with other nodes need of a reporter.
-type statusSource interface {
-	Status() Status
-	PeerStatus() PeerStatus
-	Ready() error
 }
 
 // registered says that the state has a node as it is.
@@ -180,13 +173,8 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 		if s.Suffrage != raft.Nonvoter {
 			continue
 		}
-		var want *fsmpb.Node
-		for _, m := range ms.machine.Members() {
-			if m.Id == string(s.ID) {
-				want = m
-			}
-		}
-		if want == nil || !want.Voter {
+		want := ms.machine.Member(string(s.ID))
+		if !want.GetVoter() {
 			continue
 		}
 		f, err := ms.peers.ask(ctx, ms.cfg.url(want.HttpAddr))
@@ -209,7 +197,7 @@ type roster struct {
 	life     *lifecycle
 	machine  *machine.Machine
 	peers    *peers
-	report   statusSource
+	report   *reporter
 }
 
 // knownMembers are the nodes on record, and those that only Raft's configuration has. After a
@@ -247,12 +235,12 @@ func WithoutProbes(ctx context.Context) context.Context {
 }
 
 // Members lists the nodes of the cluster. A leader asks each how far it is.
-func (n *Node) Members(ctx context.Context) ([]Member, error) { return n.roster.Members(ctx) }
+func (n *Node) Members(ctx context.Context) ([]Member, error) { return n.roster.Members(ctx), nil }
 
-func (ro *roster) Members(ctx context.Context) ([]Member, error) {
+func (ro *roster) Members(ctx context.Context) []Member {
 	mb := ro.life.member.Load()
 	if mb == nil {
-		return nil, nil
+		return nil
 	}
 	status := ro.report.Status()
 	nodes := ro.knownMembers(ctx, mb)
@@ -275,8 +263,7 @@ func (ro *roster) Members(ctx context.Context) ([]Member, error) {
 		wg.Go(func() {
 			f, err := ro.peers.ask(ctx, ro.cfg.url(node.HttpAddr))
 			if err != nil || f.ID != node.Id || f.Removed {
-				var bad *tls.CertificateVerificationError
-				list[i].Unfit = errors.As(err, &bad)
+				_, list[i].Unfit = errors.AsType[*tls.CertificateVerificationError](err)
 				return
 			}
 			list[i].AppliedIndex, list[i].LastContact = f.Index, time.Duration(f.LastContactMS)*time.Millisecond
@@ -287,7 +274,7 @@ func (ro *roster) Members(ctx context.Context) ([]Member, error) {
 		})
 	}
 	wg.Wait()
-	return list, nil
+	return list
 }
 
 // ErrUnproven says that a member did not answer at the addresses that it is to have.
@@ -347,21 +334,17 @@ func (ms *membership) answersRaft(mb *member, id raft.ServerID, at raft.ServerAd
 //
 // A leader that has just taken over has not heard of everybody. So it looks again for as
 // long as an election may take, until it finds those that are needed.
-func (ro *roster) aliveVoters(ctx context.Context, mb *member, enough func(map[string]Member) bool) (map[string]Member, error) {
+func (ro *roster) aliveVoters(ctx context.Context, mb *member, enough func(map[string]Member) bool) map[string]Member {
 	self := ro.identity.get().ID
 	for since := time.Now(); ; {
-		list, err := ro.Members(ctx)
-		if err != nil {
-			return nil, err
-		}
-		alive := make(map[string]Member, len(list))
-		for _, m := range list {
+		alive := map[string]Member{}
+		for _, m := range ro.Members(ctx) {
 			if m.Voter && (m.ID == self || m.Healthy && mb.health.healthy(m.ID)) {
 				alive[m.ID] = m
 			}
 		}
 		if enough(alive) || time.Since(since) >= ro.cfg.Election || !await.Sleep(ctx, ro.cfg.Heartbeat/4) {
-			return alive, nil
+			return alive
 		}
 	}
 }

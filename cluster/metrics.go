@@ -3,6 +3,7 @@ package cluster
 import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"fencepost/cluster/backup"
 )
@@ -22,111 +23,88 @@ type metrics struct {
 }
 
 func newMetrics() *metrics {
-	m := &metrics{
-		registry: prometheus.NewRegistry(),
-		commit: prometheus.NewHistogram(prometheus.HistogramOpts{
+	registry := prometheus.NewRegistry()
+	register := promauto.With(registry)
+	return &metrics{
+		registry: registry,
+		commit: register.NewHistogram(prometheus.HistogramOpts{
 			Name: "fencepost_commit_seconds", Help: "Time from a proposal to its outcome, on the leader.",
 			Buckets: []float64{.0005, .001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5},
 		}),
-		append: prometheus.NewHistogram(prometheus.HistogramOpts{
+		append: register.NewHistogram(prometheus.HistogramOpts{
 			Name: "fencepost_log_append_seconds", Help: "Time to make entries durable in this node's log, the disk's flush included.",
 			Buckets: []float64{.0001, .0002, .0005, .001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5},
 		}),
-		leaderChanges: prometheus.NewCounter(prometheus.CounterOpts{
+		leaderChanges: register.NewCounter(prometheus.CounterOpts{
 			Name: "fencepost_leader_changes_total", Help: "Leaders that this node has seen since it started.",
 		}),
-		pauses: prometheus.NewCounter(prometheus.CounterOpts{
+		pauses: register.NewCounter(prometheus.CounterOpts{
 			Name: "fencepost_pauses_total", Help: "Times that this process was paused for as long as the leader lease.",
 		}),
-		diskFull: prometheus.NewGauge(prometheus.GaugeOpts{
+		diskFull: register.NewGauge(prometheus.GaugeOpts{
 			Name: "fencepost_disk_full", Help: "1 while this node finds no room on its disk for the log.",
 		}),
-		snapshotsMissed: prometheus.NewCounter(prometheus.CounterOpts{
+		snapshotsMissed: register.NewCounter(prometheus.CounterOpts{
 			Name: "fencepost_snapshots_failed_total", Help: "Snapshots that this node could not take; until it can, its log grows.",
 		}),
-		logEntries: prometheus.NewGauge(prometheus.GaugeOpts{
+		logEntries: register.NewGauge(prometheus.GaugeOpts{
 			Name: "fencepost_log_entries", Help: "Entries in this node's log.",
 		}),
 	}
-	m.registry.MustRegister(m.commit, m.append, m.leaderChanges, m.pauses, m.diskFull, m.snapshotsMissed, m.logEntries)
-	return m
 }
 
 // Metrics gathers what this node counts.
 func (n *Node) Metrics() prometheus.Gatherer { return n.metrics.registry }
 
-// gauges tell, at the time of a scrape, how many more nodes may fail and how full this one is.
-type gauges struct {
-	cfg                       *Config
-	identity                  *identity
-	life                      *lifecycle
-	spare, rejected, diskFree *prometheus.Desc
+// collectorFunc measures at the time of a scrape. It describes no metric, since some may be missing.
+type collectorFunc func(chan<- prometheus.Metric)
+
+func (collectorFunc) Describe(chan<- *prometheus.Desc)      {}
+func (f collectorFunc) Collect(ch chan<- prometheus.Metric) { f(ch) }
+
+func gaugeNow(name, help string, v float64, labels prometheus.Labels) prometheus.Metric {
+	return prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue, v)
 }
 
-func newGauges(cfg *Config, id *identity, life *lifecycle) *gauges {
-	return &gauges{
-		cfg: cfg, identity: id, life: life,
-		spare:    prometheus.NewDesc("fencepost_spare_voters", "How many more voters may fail before the cluster stops. Only the leader tells it.", nil, nil),
-		rejected: prometheus.NewDesc("fencepost_file_rejected", "1 while this node cannot reload its permissions or TLS files, and keeps the last good version.", []string{"use"}, nil),
-		diskFree: prometheus.NewDesc("fencepost_disk_free_bytes", "Room on the file system of this node's data directory.", nil, nil),
+// collect tells how many more nodes may fail, and what this one lacks.
+func (rp *reporter) collect(ch chan<- prometheus.Metric) {
+	if mb := rp.life.member.Load(); mb != nil && mb.raft.State() == raft.Leader {
+		ch <- gaugeNow("fencepost_spare_voters", "How many more voters may fail before the cluster stops. Only the leader tells it.", float64(rp.spareVoters(mb)), nil)
 	}
-}
-
-func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
-	ch <- g.spare
-	ch <- g.rejected
-	ch <- g.diskFree
-}
-
-func (g *gauges) Collect(ch chan<- prometheus.Metric) {
-	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
+	if free, known := backup.DiskFree(rp.cfg.DataDir); known {
+		ch <- gaugeNow("fencepost_disk_free_bytes", "Room on the file system of this node's data directory.", float64(free), nil)
 	}
-	if mb := g.life.member.Load(); mb != nil && mb.raft.State() == raft.Leader {
-		gauge(g.spare, float64(g.spareVoters(mb)))
+	for _, f := range rp.cfg.reloadedFiles() {
+		rejected := map[bool]float64{true: 1}[f.Rejected != ""]
+		ch <- gaugeNow("fencepost_file_rejected", "1 while this node cannot reload its permissions or TLS files, and keeps the last good version.",
+			rejected, prometheus.Labels{"use": f.Use})
 	}
-	if free, known := backup.DiskFree(g.cfg.DataDir); known {
-		gauge(g.diskFree, float64(free))
-	}
-	for _, f := range g.cfg.reloadedFiles() {
-		rejected := 0.0
-		if f.Rejected != "" {
-			rejected = 1
-		}
-		gauge(g.rejected, rejected, f.Use)
+	for _, cert := range rp.cfg.certificates() {
+		ch <- gaugeNow("fencepost_certificate_expires_seconds", "Seconds until this node's certificate expires; negative once it has.", cert.Left().Seconds(), prometheus.Labels{"use": cert.Use})
 	}
 }
 
 // UsageCollector reports limits as fencepost_limit_used_ratio.
 func UsageCollector(usages func() []Usage) prometheus.Collector {
-	return &usageGauges{usages, prometheus.NewDesc("fencepost_limit_used_ratio",
-		"How much of a limit is used, from 0 to 1. The label is the flag that sets the limit.", []string{"limit"}, nil)}
-}
-
-type usageGauges struct {
-	usages func() []Usage
-	desc   *prometheus.Desc
-}
-
-func (g *usageGauges) Describe(ch chan<- *prometheus.Desc) { ch <- g.desc }
-
-func (g *usageGauges) Collect(ch chan<- prometheus.Metric) {
-	for _, u := range g.usages() {
-		if u.Max > 0 {
-			ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, float64(u.Used)/float64(u.Max), u.Name)
+	return collectorFunc(func(ch chan<- prometheus.Metric) {
+		for _, u := range usages() {
+			if u.Max > 0 {
+				ch <- gaugeNow("fencepost_limit_used_ratio", "How much of a limit is used, from 0 to 1. The label is the flag that sets the limit.",
+					float64(u.Used)/float64(u.Max), prometheus.Labels{"limit": u.Name})
+			}
 		}
-	}
+	})
 }
 
 // spareVoters is how many more voters than a majority are up and have caught up with this leader.
-func (g *gauges) spareVoters(mb *member) int {
+func (rp *reporter) spareVoters(mb *member) int {
 	var voters, up int
 	for _, s := range mb.configuration().Servers {
 		if s.Suffrage != raft.Voter {
 			continue
 		}
 		voters++
-		if id := string(s.ID); id == g.identity.get().ID || mb.transport.IsUpToDate(id, 3*g.cfg.Heartbeat) {
+		if id := string(s.ID); id == rp.identity.get().ID || mb.transport.IsUpToDate(id, 3*rp.cfg.Heartbeat) {
 			up++
 		}
 	}

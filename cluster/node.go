@@ -56,8 +56,7 @@ type Node struct {
 
 	close     context.CancelFunc
 	wg        sync.WaitGroup
-	closeOnce sync.Once
-	closeErr  error
+	closeOnce func() error // shutDown
 }
 
 // Open starts a node and returns at once; it finds or forms its cluster in the
@@ -104,6 +103,7 @@ func newNode(settings Config) *Node {
 	n := &Node{cfg: settings, metrics: newMetrics(), identity: &identity{}, life: &lifecycle{}}
 	cfg, id, life := &n.cfg, n.identity, n.life
 	life.closed, n.close = context.WithCancel(context.Background())
+	n.closeOnce = sync.OnceValue(n.shutDown)
 	lead := newLeadership(life, cfg.LeaderLease)
 	var waiting *waits.Waits // made last: it needs the machine and the proposer, which both tell it of decisions
 	m := machine.New(func(term uint64, decided []fsm.Decision) {
@@ -134,8 +134,7 @@ func newNode(settings Config) *Node {
 		cfg: cfg, identity: id, life: life, machine: m, lead: lead, propose: p.propose, room: n.quotas.room, askPeer: n.peers.ask,
 		wall: time.Now, backups: make(chan struct{}, backupsAtOnce),
 	}
-	n.metrics.registry.MustRegister(cfg.expiry()...)
-	n.metrics.registry.MustRegister(newGauges(cfg, id, life), UsageCollector(n.quotas.usages))
+	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.usages))
 	return n
 }
 
@@ -225,10 +224,7 @@ func (n *Node) run(p *parts) error {
 
 // Close hands leadership over if it can, ends what is in flight as unknown, and
 // closes the stores. It may be called again.
-func (n *Node) Close() error {
-	n.closeOnce.Do(func() { n.closeErr = n.shutDown() })
-	return n.closeErr
-}
+func (n *Node) Close() error { return n.closeOnce() }
 
 func (n *Node) shutDown() error {
 	n.life.closing.Store(true)
@@ -250,7 +246,7 @@ func (n *Node) shutDown() error {
 		if err := mb.raft.Shutdown().Error(); err != nil {
 			errs = append(errs, fmt.Errorf("shut down raft: %w", err))
 		}
-		mb.health.stop(mb.raft)
+		mb.raft.DeregisterObserver(mb.health.observer)
 		errs = append(errs, mb.close())
 	}
 	if n.identity.dir != nil {

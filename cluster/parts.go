@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -114,10 +115,7 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	if s.schema != nil {
 		n.proposer.schema = *s.schema
 	}
-	if s.Peers == nil {
-		s.Peers = noPeers{}
-	}
-	n.peers.client = &http.Client{Transport: s.Peers}
+	n.peers.client = &http.Client{Transport: cmp.Or[http.RoundTripper](s.Peers, noPeers{})}
 	n.start()
 	store := storage.New(s.Logs, s.Stable, s.Snapshots, s.HasRoom, storage.Options{Exit: cfg.Exit, Log: cfg.Logger, DiskFull: n.metrics.diskFull})
 	stopWatching := store.Watch(cfg.DiskBound, cfg.Exit)

@@ -108,7 +108,7 @@ func (ms *membership) mayRemove(ctx context.Context, mb *member, id string, forc
 		return nil
 	}
 	voters, up := 0, 0
-	_, err := ms.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
+	ms.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
 		voters, up = 0, 0
 		for _, s := range mb.configuration().Servers {
 			if s.Suffrage != raft.Voter || string(s.ID) == id {
@@ -121,9 +121,6 @@ func (ms *membership) mayRemove(ctx context.Context, mb *member, id string, forc
 		}
 		return force || up >= voters/2+1
 	})
-	if err != nil {
-		return err
-	}
 	switch {
 	case voters == 0:
 		return fmt.Errorf("%w: it is the last voter", ErrLosesQuorum)
@@ -176,12 +173,11 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
 	self := rg.cfg.ownRecord(rg.identity.get())
 	server, member := mb.server(self.Id)
 	right := registered(rg.machine, self) && member && string(server.Address) == self.RaftAddr
-	leads := rg.report.Status().IsLeader
 	switch {
 	case right && mb.inTouch():
 		rg.rememberOthers()
 		return nil
-	case leads:
+	case rg.report.Status().IsLeader:
 		err := rg.join(ctx, self)
 		if err != nil {
 			rg.cfg.Logger.Debug("registering this node failed", "error", err)

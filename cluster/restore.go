@@ -115,10 +115,7 @@ func (rs *restores) Restore(ctx context.Context, s *backup.Spool, o RestoreOptio
 	if err := commitError(r.Outcome); err != nil {
 		return done, err
 	}
-	done.Index = r.Index
-	if at := r.Outcome.Index; at < r.Index { // done before, under the same key
-		done.Index = at
-	}
+	done.Index = min(r.Index, r.Outcome.Index) // less if it was done before, under the same key
 	rs.cfg.Logger.Info("restored a backup", "staging", id, "floor", done.Index, "took", time.Since(began))
 	return done, nil
 }
@@ -276,8 +273,7 @@ func (rs *restores) Spool(upload io.Reader, id *fsmpb.Request) (*backup.Spool, e
 		dir = rs.identity.dir.Path
 	}
 	s, err := backup.NewSpool(dir, int64(min(rs.cfg.MaxDataBytes, 1<<62))+fsm.BackupOverheadBytes, upload, rs.diskFree)
-	var large *backup.TooLargeError
-	if (errors.Is(err, backup.ErrDiskFull) || errors.As(err, &large)) && (rs.restoring.runs(id) || rs.knowsRestore(id)) {
+	if _, large := errors.AsType[*backup.TooLargeError](err); (large || errors.Is(err, backup.ErrDiskFull)) && (rs.restoring.runs(id) || rs.knowsRestore(id)) {
 		return nil, fmt.Errorf("%w: it is under way: %w", ErrOutcomeUnknown, err)
 	}
 	return s, err

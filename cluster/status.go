@@ -102,16 +102,10 @@ func (rp *reporter) Status() Status {
 	}
 	_, leader := mb.raft.LeaderWithID()
 	s.LeaderID = string(leader)
-	for _, m := range rp.machine.Members() {
-		if m.Id == s.LeaderID {
-			s.LeaderURL = rp.cfg.url(m.HttpAddr)
-		}
+	if m := rp.machine.Member(s.LeaderID); m != nil {
+		s.LeaderURL = rp.cfg.url(m.HttpAddr)
 	}
-	last := mb.raft.LastContact()
-	if last.IsZero() {
-		last = rp.started // not heard of since this node started
-	}
-	s.LastContact = time.Since(last)
+	s.LastContact = time.Since(cmp.Or(mb.raft.LastContact(), rp.started)) // it may not have been heard of since then
 	return s
 }
 
@@ -175,8 +169,6 @@ func (h *health) healthy(id string) bool {
 	defer h.mu.Unlock()
 	return !h.silent[raft.ServerID(id)]
 }
-
-func (h *health) stop(r *raft.Raft) { r.DeregisterObserver(h.observer) }
 
 // ErrCatchingUp means that this node has not applied all that the cluster has committed.
 var ErrCatchingUp = errors.New("this node is still catching up with the log")

@@ -11,6 +11,7 @@ import (
 
 	"fencepost/cluster/internal/await"
 	"fencepost/fsm"
+	"fencepost/fsm/fsmpb"
 )
 
 // ErrNotEligible says that leadership cannot be handed to a node now: it has no vote,
@@ -32,17 +33,12 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 		return "", err
 	}
 	defer done()
-	id := ""
-	if _, err := ms.read(ctx, func(s *fsm.State) {
-		id = ""
-		if node, ok := s.Node(to); ok {
-			id = node.Id
-		}
-	}); err != nil {
+	var node *fsmpb.Node
+	if _, err := ms.read(ctx, func(s *fsm.State) { node, _ = s.Node(to) }); err != nil {
 		return "", err
 	}
 	mb := ms.life.member.Load()
-	self := ms.identity.get()
+	id, self := node.GetId(), ms.identity.get()
 	switch {
 	case to == "":
 		if err := ms.transfers.handOverToAny(ctx, mb); err != nil {
@@ -54,10 +50,7 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 	case id == self.ID:
 		return self.Name, nil
 	}
-	alive, err := ms.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool { _, ok := alive[id]; return ok })
-	if err != nil {
-		return "", err
-	}
+	alive := ms.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool { _, ok := alive[id]; return ok })
 	target, ok := alive[id]
 	if !ok {
 		return "", fmt.Errorf("%w: %s has no vote, does not answer, or should not lead now", ErrNotEligible, to)
@@ -84,12 +77,10 @@ type transfers struct {
 // handOverToAny makes the healthy voter that is furthest the leader.
 func (tr *transfers) handOverToAny(ctx context.Context, mb *member) error {
 	self := tr.identity.get().ID
-	if _, err := tr.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
+	tr.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
 		delete(alive, self)
 		return len(alive) > 0
-	}); err != nil {
-		return err
-	}
+	})
 	err := fmt.Errorf("%w: no other voter is up and fit to lead", ErrNotEligible)
 	for tried := map[string]int{}; errors.Is(err, ErrNotEligible); {
 		to, ok := tr.successor(ctx, mb, tried)
@@ -110,10 +101,7 @@ func (tr *transfers) handOverToAny(ctx context.Context, mb *member) error {
 // certificate has expired may be unable to ask anybody. It takes the next one in the order of the
 // configuration. So leadership goes round until it reaches a node that is fit.
 func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string]int) (to Member, ok bool) {
-	list, err := tr.roster.Members(ctx)
-	if err != nil {
-		return Member{}, false
-	}
+	list := tr.roster.Members(ctx)
 	servers, self := mb.configuration().Servers, tr.identity.get().ID
 	at := func(id string) int {
 		return slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
@@ -125,14 +113,9 @@ func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string
 	if len(list) == 0 {
 		return Member{}, false
 	}
-	silent := func(m Member) int {
-		if m.Healthy {
-			return 0
-		}
-		return 1
-	}
+	rank := map[bool]int{true: 0, false: 1}
 	return slices.MinFunc(list, func(a, b Member) int {
-		return cmp.Or(cmp.Compare(silent(a), silent(b)), cmp.Compare(tried[a.ID], tried[b.ID]), cmp.Compare(b.AppliedIndex, a.AppliedIndex), cmp.Compare(next(a), next(b)))
+		return cmp.Or(cmp.Compare(rank[a.Healthy], rank[b.Healthy]), cmp.Compare(tried[a.ID], tried[b.ID]), cmp.Compare(b.AppliedIndex, a.AppliedIndex), cmp.Compare(next(a), next(b)))
 	}), true
 }
 
@@ -235,11 +218,5 @@ func (tr *transfers) handOver(mb *member) {
 
 // leaderName is the name of the node that leads, as far as this one knows.
 func (ms *membership) leaderName() string {
-	id := ms.report.Status().LeaderID
-	for _, m := range ms.machine.Members() {
-		if m.Id == id {
-			return m.Name
-		}
-	}
-	return ""
+	return ms.machine.Member(ms.report.Status().LeaderID).GetName()
 }

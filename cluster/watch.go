@@ -48,8 +48,7 @@ func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
 // tendWatches tells watchers what is new, and ends their watches when the node
 // has been without a leader.
 func tendWatches(ctx context.Context, events *feed.Feed, knowsLeader func() bool) {
-	look := time.NewTicker(leaderLook)
-	defer look.Stop()
+	look := time.Tick(leaderLook)
 	known := time.Now()
 	for {
 		select {
@@ -61,7 +60,7 @@ func tendWatches(ctx context.Context, events *feed.Feed, knowsLeader func() bool
 			if !await.Sleep(ctx, max(announcePace, time.Since(began))) {
 				return
 			}
-		case <-look.C:
+		case <-look:
 			if knowsLeader() {
 				known = time.Now()
 			} else if time.Since(known) >= leaderless {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"fencepost/cluster/certs"
 	"fencepost/fsm"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
@@ -33,10 +34,7 @@ func (o *origins) check(x *exchange) error {
 	if o.guarded || x.r.TLS != nil || o.address == "" {
 		return nil
 	}
-	host := x.r.Host
-	if h, _, err := net.SplitHostPort(host); err == nil {
-		host = h
-	}
+	host := certs.HostOf(x.r.Host)
 	own, _, _ := net.SplitHostPort(o.address)
 	if host == own || !strings.Contains(host, ".") || net.ParseIP(host) != nil {
 		return nil

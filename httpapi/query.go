@@ -96,8 +96,8 @@ func (q *query) set(name, value string, l *Limits) error {
 		return must(isNumber, index)
 	case "kind":
 		for part := range strings.SplitSeq(strings.ReplaceAll(value, ", ", ","), ",") {
-			kind, ok := eventKindsOf(part)
-			if q.watch.kinds |= kind; !ok {
+			kind := eventKindsOf(part)
+			if q.watch.kinds |= kind; kind == 0 {
 				return problem.Invalid(name, `must be "lease", "kv" or "refused"`)
 			}
 		}

@@ -52,7 +52,7 @@ type paced struct {
 
 func (p paced) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Body != nil && r.Body != http.NoBody {
-		body := &pacedBody{body: r.Body, control: http.NewResponseController(w), began: time.Now()}
+		body := &pacedBody{ReadCloser: r.Body, control: http.NewResponseController(w), began: time.Now()}
 		body.setDeadline() // after a refusal, net/http reads the rest of the body; this bounds that
 		own := *r          // r itself stays as it is, because net/http looks at the type of its body
 		own.Body = body
@@ -65,7 +65,7 @@ func (p paced) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 type pacedBody struct {
-	body    io.ReadCloser
+	io.ReadCloser
 	control *http.ResponseController
 	began   time.Time
 	read    int64
@@ -82,7 +82,7 @@ func (b *pacedBody) setDeadline() {
 
 func (b *pacedBody) Read(p []byte) (int, error) {
 	b.setDeadline()
-	n, err := b.body.Read(p)
+	n, err := b.ReadCloser.Read(p)
 	b.read += int64(n)
 	if err == io.EOF {
 		// net/http goes on reading to notice a client that leaves; an old
@@ -91,8 +91,6 @@ func (b *pacedBody) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
-
-func (b *pacedBody) Close() error { return b.body.Close() }
 
 // Yielding is a listener that lets others have a turn between some connections and the next.
 // Thousands that connect at once would otherwise all want the processor together, and Raft's

@@ -1,10 +1,12 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,10 +15,10 @@ import (
 	"fencepost/cluster"
 	"fencepost/cluster/feed"
 	"fencepost/fsm"
-	"fencepost/httpapi/internal/connection"
 	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/internal/forward"
 	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
 )
 
@@ -90,7 +92,7 @@ func (ws watches) watch(x *exchange) error {
 	if beginWatch(x); x.r.Method == http.MethodHead {
 		return nil
 	}
-	s := &stream{x: x, watcher: w, control: http.NewResponseController(&x.w)}
+	s := &stream{x: x, watcher: w}
 	if err := s.run(x.r.Context()); err != nil {
 		ws.log.Debug("a watch has ended", "request_id", x.id, "reached", w.Reached(), "error", err)
 		if _, told := errors.AsType[*feed.CompactedError](err); !q.follow && !told {
@@ -108,7 +110,10 @@ func beginWatch(x *exchange) {
 	h["Connection"] = []string{"close"}     // its buffers are not those of an ordinary one
 	x.w.WriteHeader(http.StatusOK)
 	x.w.began = time.Now()
-	boundSendBuffer(x.r.Context())
+	// Else the kernel buffers megabytes for a reader that has stopped: it would be noticed late, and thousands would be costly.
+	if c, ok := x.ticket.Conn.(interface{ SetWriteBuffer(bytes int) error }); ok {
+		_ = c.SetWriteBuffer(watchSendBuffer) // it works without
+	}
 	x.ticket.Leave()
 	x.w.bound = watchWriteBound
 }
@@ -134,7 +139,6 @@ func (f forwardedWatch) Write(b []byte) (int, error) {
 type stream struct {
 	x       *exchange
 	watcher *feed.Watcher
-	control *http.ResponseController
 	b       []byte
 	event   wire.Event // that is being written
 	wrote   time.Time  // when the last chunk was
@@ -211,7 +215,8 @@ func (s *stream) end(why error) error {
 	var compacted *feed.CompactedError
 	switch {
 	case errors.As(why, &compacted):
-		s.appendCompacted(compacted.Oldest)
+		s.appendMessage(wire.EventCompacted, &wire.Compacted{Code: wire.CodeCompacted, Reached: s.watcher.Reached(), Oldest: compacted.Oldest})
+		s.b = append(s.b, '\n')
 	case errors.Is(why, cluster.ErrNoLeader), errors.Is(why, cluster.ErrShuttingDown):
 		s.b = append(append(append(s.b, ": "...), why.Error()...), "; resume at another node\n\n"...)
 	}
@@ -229,7 +234,7 @@ func (s *stream) flush() error {
 	if cap(s.b) > watchIdleBytes {
 		s.b = nil
 	}
-	return s.control.Flush()
+	return http.NewResponseController(&s.x.w).Flush()
 }
 
 func (s *stream) write() error {
@@ -238,10 +243,74 @@ func (s *stream) write() error {
 	return err
 }
 
-// boundSendBuffer keeps the kernel from buffering megabytes for a reader that
-// has stopped: it would be noticed late, and thousands would be costly.
-func boundSendBuffer(ctx context.Context) {
-	if c, ok := connection.TCP(ctx).(interface{ SetWriteBuffer(bytes int) error }); ok {
-		_ = c.SetWriteBuffer(watchSendBuffer) // it works without
+// eventKinds is a set of what a watch may be narrowed to; 0: everything.
+type eventKinds uint8
+
+const (
+	leaseEvents eventKinds = 1 << iota
+	keyEvents
+	refusals
+)
+
+// eventKindsOf is 0 for a name that is none.
+func eventKindsOf(name string) eventKinds {
+	return map[string]eventKinds{wire.WatchLease: leaseEvents, wire.WatchKV: keyEvents, wire.WatchRefused: refusals}[wire.CanonicalWatchKind(name)]
+}
+
+// kindsOf an event is the set that it is in. What concerns everything, such as
+// a restore, is in all.
+func kindsOf(k fsm.EventKind) eventKinds {
+	switch k {
+	case fsm.EventGranted, fsm.EventRenewed, fsm.EventQueued, fsm.EventDequeued, fsm.EventReleased, fsm.EventExpired:
+		return leaseEvents
+	case fsm.EventPut, fsm.EventDeleted, fsm.EventFenced, fsm.EventMoved:
+		return keyEvents
+	case fsm.EventRefused:
+		return refusals
 	}
+	return leaseEvents | keyEvents | refusals
+}
+
+// appendEvent writes one event of a stream. The last one of its entry carries
+// the id, so that a resume repeats an entry whole or not at all.
+func (s *stream) appendEvent(e *fsm.Event, at string, last bool) {
+	s.event = eventDocument(e)
+	s.event.Time = at
+	s.appendMessage(string(e.Kind), &s.event)
+	if last {
+		s.b = append(strconv.AppendUint(append(s.b, "id: "...), e.Index, 10), '\n')
+	}
+	s.b = append(s.b, '\n')
+}
+
+// appendMessage writes the name of an event and its document.
+func (s *stream) appendMessage(kind string, document any) {
+	s.b = append(append(append(s.b, "event: "...), kind...), "\ndata: "...)
+	s.b = append(s.x.encoder.Append(s.b, document), '\n')
+}
+
+// appendPosition writes a line that moves the reader on without an event.
+func appendPosition(b []byte, index uint64) []byte {
+	return append(strconv.AppendUint(append(b, "id: "...), index, 10), "\n\n"...)
+}
+
+// eventDocument is an event as watchers are told of it.
+func eventDocument(e *fsm.Event) wire.Event {
+	d := wire.Event{
+		Index: e.Index, Kind: string(e.Kind), Holder: e.Holder, Token: e.Token, PreviousHolder: e.PreviousHolder, PreviousToken: e.PreviousToken,
+		Ticket: e.Ticket, Slots: e.Slots, Take: e.Take, TTLMS: e.TTLMS, GraceMS: e.GraceMS, QueueLength: uint64(max(0, e.QueueLength)), Metadata: service.Metadata(e.Metadata),
+		Lease: e.Lease, Watermark: e.Watermark, Version: e.Version, Reason: service.ReasonOf(e.Reason), Principal: e.Principal,
+	}
+	switch kindsOf(e.Kind) {
+	case leaseEvents:
+		d.Name = e.Name
+	case keyEvents:
+		d.Key = e.Name
+	case refusals:
+		d.Key, d.Reason = e.Name, cmp.Or(d.Reason, string(wire.CodeTokenNotIssued))
+	}
+	if e.Kind == fsm.EventPut { // by definition
+		d.Version = e.Index
+	}
+	return d
 }

@@ -18,13 +18,15 @@ import (
 var layers = map[string][]string{
 	"fsm": {},
 
+	"cluster/internal/await": {},
+
 	"cluster/datadir":   {},
 	"cluster/certs":     {},
-	"cluster/transport": {"cluster/certs"},
-	"cluster/storage":   {"cluster/datadir", "fsm"},
+	"cluster/transport": {"cluster/internal/await", "cluster/certs"},
+	"cluster/storage":   {"cluster/internal/await", "cluster/datadir", "fsm"},
 	"cluster/backup":    {"fsm"},
 	"cluster/recovery":  {"cluster/storage", "cluster/datadir", "fsm"},
-	"cluster/feed":      {"fsm"},
+	"cluster/feed":      {"cluster/internal/await", "fsm"},
 	"cluster":           {"cluster", "fsm"},
 
 	"httpapi/wire":                {},

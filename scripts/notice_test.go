@@ -43,7 +43,7 @@ func notice(t *testing.T) string {
 		goCommand(t, "linux", "env", "GOROOT") + " The Go standard library",
 		"../httpapi/ui/static/preact HTM 3.1.1 and Preact 10.7 (in the web page)",
 	}
-	for _, system := range []string{"linux", "darwin"} {
+	for _, system := range []string{"linux", "darwin", "windows"} {
 		list := goCommand(t, system, "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Dir}} {{.Path}} {{.Version}}{{end}}{{end}}", "../cmd/fencepost")
 		modules = append(modules, strings.Split(list, "\n")...)
 	}

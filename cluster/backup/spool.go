@@ -141,11 +141,10 @@ func (s *Spool) Close() error {
 }
 
 // ClearSpools removes what a process that ended in the middle of an upload left in a directory.
-func ClearSpools(dir string) error {
+func ClearSpools(dir string) (err error) {
 	left, _ := filepath.Glob(filepath.Join(dir, spoolPattern)) // an error is of the pattern
-	var errs []error
 	for _, path := range left {
-		errs = append(errs, os.Remove(path))
+		err = errors.Join(err, os.Remove(path))
 	}
-	return errors.Join(errs...)
+	return err
 }

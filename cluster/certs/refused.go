@@ -7,12 +7,11 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/hashicorp/go-hclog"
 )
 
 const (
@@ -23,16 +22,10 @@ const (
 
 // refusals tells which check a handshake failed, without a flood.
 type refusals struct {
-	use string
-	log hclog.Logger
-	now func() time.Time
+	Options
 
 	mu   sync.Mutex // guards told
 	told map[string]time.Time
-}
-
-func (r *refusals) init(o Options) {
-	r.use, r.log, r.now, r.told = o.Use, o.Logger, o.Now, make(map[string]time.Time)
 }
 
 func (r *refusals) note(peer string, err error) {
@@ -42,19 +35,15 @@ func (r *refusals) note(peer string, err error) {
 
 func (r *refusals) tell(peer, check, detail string) {
 	if r.due(HostOf(peer) + " " + check) {
-		r.log.Warn("a TLS connection was refused", "use", r.use, "peer", peer, "check", check, "detail", detail)
+		r.Logger.Warn("a TLS connection was refused", "use", r.Use, "peer", peer, "check", check, "detail", detail)
 	}
 }
 
 func (r *refusals) due(key string) bool {
-	now := r.now()
+	now := r.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for k, at := range r.told {
-		if now.Sub(at) >= refusalEvery {
-			delete(r.told, k)
-		}
-	}
+	maps.DeleteFunc(r.told, func(_ string, at time.Time) bool { return now.Sub(at) >= refusalEvery })
 	if _, told := r.told[key]; told || len(r.told) >= maxRefusals {
 		return false
 	}
@@ -69,7 +58,7 @@ func (r *refusals) why(err error) (check, detail string) {
 	var name x509.HostnameError
 	var record tls.RecordHeaderError
 	var op *net.OpError
-	switch now := r.now(); {
+	switch now := r.Now(); {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && now.Before(invalid.Cert.NotBefore):
 		return "not yet valid", fmt.Sprintf("the certificate of %s is valid from %s on, and the clock here says %s: one of the two clocks may be wrong",
 			invalid.Cert.Subject, stamp(invalid.Cert.NotBefore), stamp(now))

@@ -8,6 +8,7 @@ package certs
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -15,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,14 +80,12 @@ type set struct {
 // Open reads the files. The error names the one that is wrong. A certificate that is
 // not valid at this time is no error: what refuses it says so.
 func Open(f Files, o Options) (*Source, error) {
-	if o.Logger == nil {
-		o.Logger = hclog.NewNullLogger()
-	}
+	o.Logger = cmp.Or(o.Logger, hclog.NewNullLogger())
 	if o.Now == nil {
 		o.Now = time.Now
 	}
 	s := &Source{files: f, Options: o}
-	s.refused.init(o)
+	s.refused = refusals{Options: o, told: map[string]time.Time{}}
 	raw, err := f.read()
 	if err != nil {
 		return nil, err
@@ -138,11 +138,9 @@ func (s *Source) look() *set {
 		defer s.reading.Store(nil)
 		s.update(have, now)
 	}()
-	late := time.NewTimer(lookBound)
-	defer late.Stop()
 	select {
 	case <-read:
-	case <-late.C:
+	case <-time.After(lookBound):
 		s.Logger.Warn("certificate files cannot be read in time: what was read before stays meanwhile", "use", s.Use, "file", s.files.Cert)
 	}
 	return s.current.Load()
@@ -171,7 +169,7 @@ func (s *Source) readAnew(have *set, now time.Time) (*set, error) {
 	defer func() { s.rejected.Store(&err) }()
 	var next *set
 	if err == nil {
-		if equal(raw, have.raw) {
+		if slices.EqualFunc(raw[:], have.raw[:], bytes.Equal) {
 			s.broken = [sha256.Size]byte{}
 			return nil, nil
 		}
@@ -197,15 +195,6 @@ func (s *Source) readAnew(have *set, now time.Time) (*set, error) {
 
 func (s *set) valid(now time.Time) bool {
 	return s.pair == nil || !now.Before(s.begins) && !now.After(s.ends)
-}
-
-func equal(a, b [4][]byte) bool {
-	for i := range a {
-		if !bytes.Equal(a[i], b[i]) {
-			return false
-		}
-	}
-	return true
 }
 
 func (f *Files) read() (raw [4][]byte, err error) {
@@ -299,12 +288,7 @@ func (s *Source) acceptable(p *set) error {
 // endOf is until when one of the chains holds.
 func endOf(chains [][]*x509.Certificate) (end time.Time) {
 	for _, chain := range chains {
-		first := chain[0].NotAfter
-		for _, c := range chain[1:] {
-			if c.NotAfter.Before(first) {
-				first = c.NotAfter
-			}
-		}
+		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
 		if first.After(end) {
 			end = first
 		}
@@ -314,11 +298,7 @@ func endOf(chains [][]*x509.Certificate) (end time.Time) {
 
 func authorities(file string, text []byte) (*x509.CertPool, error) {
 	pool, found := x509.NewCertPool(), false
-	for {
-		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
-			break
-		}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
 			continue
 		}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fencepost/cluster/internal/await"
 	"fencepost/fsm"
 )
 
@@ -99,13 +100,8 @@ func split(index uint64, events []fsm.Event) (others, renewed Entry) {
 			n++
 		}
 	}
-	others, renewed = Entry{Index: index}, Entry{Index: index}
-	if n > 0 {
-		renewed.Events = make([]fsm.Event, 0, n)
-	}
-	if n < len(events) {
-		others.Events = make([]fsm.Event, 0, len(events)-n)
-	}
+	others = Entry{Index: index, Events: make([]fsm.Event, 0, len(events)-n)}
+	renewed = Entry{Index: index, Events: make([]fsm.Event, 0, n)}
 	for _, e := range events {
 		e.Decided = nil // for the leader alone, and not small
 		own(&e)
@@ -133,10 +129,7 @@ func (f *Feed) note(s *signal) {
 		return
 	}
 	s.due = true
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	await.Signal(f.wake)
 }
 
 // Reset forgets all events: the state is now that of a snapshot at this index,
@@ -177,10 +170,7 @@ func (f *Feed) Announce() {
 	woken := 0
 	for _, waiting := range told {
 		for w := range waiting {
-			select {
-			case w.wake <- struct{}{}:
-			default: // it was woken for this already
-			}
+			await.Signal(w.wake)
 			if woken++; woken%wakeAtOnce == 0 {
 				runtime.Gosched()
 			}
@@ -260,9 +250,7 @@ func (w *Watcher) Next(ctx context.Context, quiet time.Duration) ([]Entry, error
 			return entries, err
 		}
 		if timeout == nil {
-			t := time.NewTimer(quiet)
-			defer t.Stop()
-			timeout = t.C
+			timeout = time.After(quiet)
 		}
 		select {
 		case <-w.wake:

@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -70,15 +71,7 @@ func (r *ring) clear(oldest uint64) {
 // from is what is kept from an index on.
 func (r *ring) from(index uint64) []Entry {
 	kept := r.entries[r.head:]
-	at, _ := slices.BinarySearchFunc(kept, index, func(e Entry, index uint64) int {
-		switch {
-		case e.Index < index:
-			return -1
-		case e.Index > index:
-			return 1
-		}
-		return 0
-	})
+	at, _ := slices.BinarySearchFunc(kept, index, func(e Entry, index uint64) int { return cmp.Compare(e.Index, index) })
 	return kept[at:]
 }
 

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -72,11 +73,8 @@ func (r *Recovery) writeSnapshot(draft string) error {
 	if err != nil {
 		return err
 	}
-	addr := raft.ServerAddress(r.addr)
-	if addr == "" { // it never was recorded; the node corrects it when it starts
-		addr = "unknown.invalid:1"
-	}
-	_, transport := raft.NewInmemTransport(addr) // which only spells the address
+	addr := raft.ServerAddress(cmp.Or(r.addr, "unknown.invalid:1")) // if it never was recorded, the node corrects it when it starts
+	_, transport := raft.NewInmemTransport(addr)                    // which only spells the address
 	defer transport.Close()
 	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(r.id.ID), Address: addr}}}
 	sink, err := snaps.Create(raft.SnapshotVersionMax, r.log.Index, r.log.Term, members, r.log.Index, transport)
@@ -141,11 +139,7 @@ func finish(path string, after func(string) error) error {
 	from, to := filepath.Join(path, datadir.Recovered), path
 	move := func(name string) func() error {
 		return func() error {
-			err := os.Rename(filepath.Join(from, name), filepath.Join(to, name))
-			if errors.Is(err, fs.ErrNotExist) { // it was moved before
-				return nil
-			}
-			return err
+			return ignoreMissing(os.Rename(filepath.Join(from, name), filepath.Join(to, name))) // it may have been moved before
 		}
 	}
 	steps := []step{

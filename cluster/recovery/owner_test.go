@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"fencepost/cluster/datadir"
 )
 
 // As on a mounted volume, the directory is root's and the files are the service user's.
@@ -32,8 +34,8 @@ func TestRecoveryKeepsOwnerGroupAndMode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := ownerOf(info); int(got.Uid) != uid || int(got.Gid) != gid || info.Mode() != mode {
-			t.Errorf("%s: got %d:%d %v, want %d:%d %v", name, got.Uid, got.Gid, info.Mode(), uid, gid, mode)
+		if got := datadir.StatOf(info); got.UID != uid || got.GID != gid || info.Mode() != mode {
+			t.Errorf("%s: got %d:%d %v, want %d:%d %v", name, got.UID, got.GID, info.Mode(), uid, gid, mode)
 		}
 	}
 }

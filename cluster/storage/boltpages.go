@@ -45,11 +45,11 @@ func checkPages(path string) error {
 		return err // a new file, or one that could not be begun
 	}
 	w := &pageWalk{f: f, size: info.Size()}
-	if err := w.meta(); err != nil {
-		return fmt.Errorf("%s is damaged: %w", path, err)
+	if err = w.meta(); err == nil {
+		w.seen = make([]bool, w.pages)
+		err = w.tree(w.root, 0)
 	}
-	w.seen = make([]bool, w.pages)
-	if err := w.tree(w.root, 0); err != nil {
+	if err != nil {
 		return fmt.Errorf("%s is damaged: %w", path, err)
 	}
 	return nil

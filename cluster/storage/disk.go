@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"fencepost/cluster/internal/await"
 )
 
 // disk is what a node knows of the disk that its log is on. There are two kinds of failure.
@@ -84,10 +86,7 @@ func (d *disk) noteFull(err error) {
 	}
 	d.gauge.Set(1)
 	d.log.Error("the disk of the log is full: this node gives leadership away, and acknowledges nothing that it cannot store", "error", err)
-	select {
-	case d.filled <- struct{}{}:
-	default:
-	}
+	await.Signal(d.filled)
 }
 
 func (d *disk) noteRoom() {

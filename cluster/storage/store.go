@@ -68,11 +68,8 @@ func Open(o Options) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(err, s.journal.close(), bolt.Close())
 	}
-	s.watched = watchStore(s.journal, values)
-	s.watched.fail = s.disk.fail
+	s.stack(s.journal, values, s.journal.hasRoom)
 	s.journal.progress = s.watched.noteProgress
-	s.AsyncLog = newAsyncLog(s.watched, s.watched, s.journal.hasRoom, o.Exit)
-	s.trackSnapshots()
 	return s, nil
 }
 
@@ -84,11 +81,17 @@ func New(logs raft.LogStore, stable raft.StableStore, snaps raft.SnapshotStore, 
 		hasRoom = func([]*raft.Log) bool { return true }
 	}
 	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit)}
-	s.watched = watchStore(notedLogs{logs, s.disk}, stable)
-	s.watched.fail = s.disk.fail
-	s.AsyncLog = newAsyncLog(s.watched, s.watched, hasRoom, o.Exit)
-	s.trackSnapshots()
+	s.stack(notedLogs{logs, s.disk}, stable, hasRoom)
 	return s
+}
+
+// stack puts the layers between Raft and the stores.
+func (s *Store) stack(logs raft.LogStore, stable raft.StableStore, hasRoom func([]*raft.Log) bool) {
+	s.watched = watchStore(logs, stable)
+	s.watched.fail = s.disk.fail
+	s.AsyncLog = newAsyncLog(s.watched, s.watched, hasRoom, s.disk.exit)
+	s.newest = &newestSnapshot{SnapshotStore: s.Snapshots}
+	s.Snapshots = s.newest
 }
 
 // notedLogs tells disk how its writes ended, as the journal does.

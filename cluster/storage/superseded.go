@@ -32,12 +32,6 @@ func (s *Store) dropIfSuperseded(snapshot *raft.SnapshotMeta) error {
 	return s.DeleteRange(first, snapshot.Index) // Raft has deleted the rest
 }
 
-// trackSnapshots keeps the position of the newest snapshot in memory.
-func (s *Store) trackSnapshots() {
-	s.newest = &newestSnapshot{SnapshotStore: s.Snapshots}
-	s.Snapshots = s.newest
-}
-
 // newestSnapshot notes the newest snapshot that was opened. Raft opens the newest one when it starts,
 // and each one that it has received.
 type newestSnapshot struct {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"fencepost/cluster/internal/await"
 )
 
 // watchedStore times the writes of a store. A leader whose write to the log hangs goes on sending
@@ -106,15 +108,8 @@ const looks = 10
 // watch calls exit once a write has taken longer than bound. It must have seen the write for as
 // long: a process that was stopped during a write, and goes on, gets time to finish it.
 func (s *watchedStore) watch(ctx context.Context, bound time.Duration, exit func(why string)) {
-	t := time.NewTicker(bound / looks)
-	defer t.Stop()
 	var seen sightings
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
+	for ticks := time.Tick(bound / looks); await.Next(ctx, ticks); {
 		if s.stalled(&seen, int64(time.Since(s.started)), bound) {
 			exit(fmt.Sprintf("a write to the log has taken longer than %s: the disk is stalled", bound))
 			return

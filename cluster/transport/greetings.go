@@ -51,9 +51,7 @@ func (g *greetings) dispensable() (index int) {
 func (g *greetings) done(c net.Conn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if i := slices.Index(g.open, c); i >= 0 {
-		g.open = slices.Delete(g.open, i, i+1)
-	}
+	g.open = slices.DeleteFunc(g.open, func(other net.Conn) bool { return other == c })
 }
 
 // close ends all of them, and lets no more in.

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"sync"
 	"time"
@@ -41,30 +42,25 @@ func newTLSLayer(c *certs.Source) *tlsLayer {
 func (s *tlsLayer) accepted(raw net.Conn, bound time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), bound)
 	defer cancel()
-	c, end, err := s.certs.Server(ctx, raw)
-	if err != nil {
-		return nil, err
-	}
-	return s.keep(c, raw, end), nil
+	return s.keep(s.certs.Server(ctx, raw))
 }
 
 // dialled makes the handshake on a connection to the node at this address.
 func (s *tlsLayer) dialled(raw net.Conn, address string, bound time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), bound)
 	defer cancel()
-	c, end, err := s.certs.Client(ctx, raw, certs.HostOf(address))
+	return s.keep(s.certs.Client(ctx, raw, certs.HostOf(address)))
+}
+
+func (s *tlsLayer) keep(c *tls.Conn, end time.Time, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.keep(c, raw, end), nil
-}
-
-func (s *tlsLayer) keep(c, raw net.Conn, end time.Time) *expiringConn {
-	t := &expiringConn{Conn: c, raw: raw, end: end, of: s}
+	t := &expiringConn{Conn: c, raw: c.NetConn(), end: end, of: s}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open[t] = struct{}{}
-	return t
+	return t, nil
 }
 
 func (t *expiringConn) Close() error {
@@ -77,13 +73,11 @@ func (t *expiringConn) Close() error {
 // sweep closes connections whose certificates have expired, until done is closed. Raft then opens
 // others, with new certificates.
 func (s *tlsLayer) sweep(done <-chan struct{}) {
-	t := time.NewTicker(expiredLook)
-	defer t.Stop()
-	for {
+	for ticks := time.Tick(expiredLook); ; {
 		select {
 		case <-done:
 			return
-		case <-t.C:
+		case <-ticks:
 		}
 		now := s.certs.Now()
 		var expired []*expiringConn

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"fencepost/cluster/internal/await"
 )
 
 // Network carries the messages of Raft.
@@ -204,15 +206,7 @@ func (t *Transport) awaitContact(id raft.ServerID, term uint64, since time.Time)
 
 // pause waits, unless this node no longer replicates to the other in this term.
 func (t *Transport) pause(id raft.ServerID, term uint64, d time.Duration) (waited bool) {
-	if t.hasResigned(term) || !t.node.Leads(term, id) {
-		return false
-	}
-	select {
-	case <-t.ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
+	return !t.hasResigned(term) && t.node.Leads(term, id) && await.Sleep(t.ctx, d)
 }
 
 // commitLimiter announces no commit beyond what this node has written itself (see

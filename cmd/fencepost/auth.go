@@ -171,13 +171,11 @@ The actions are read, acquire, write, watch and admin.`,
 				return exit.UsageError(fmt.Errorf("%q is none of %v", args[1], access.Actions()))
 			}
 			allowed := p.Allows(args[0], action, prefix)
-			switch {
-			case p.Principals[args[0]] == nil:
+			if p.Principals[args[0]] == nil {
 				return fmt.Errorf("%s has no principal %q", *path, args[0])
-			case env.output == outputJSON:
-				err = env.printJSON(map[string]bool{"allowed": allowed})
-			case allowed:
-				_, err = fmt.Fprintln(env.stdout, "yes")
+			}
+			if allowed || env.output == outputJSON {
+				err = env.printf(map[string]bool{"allowed": allowed}, "yes\n")
 			}
 			if !allowed {
 				return errors.New("no")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -83,10 +84,7 @@ func (e *environment) stillMembers(ctx context.Context, removed *wire.Cluster) (
 		}
 		c.Close()
 	}
-	if len(urls) == 0 {
-		urls = []string{"a node"}
-	}
-	return s, "REMOVED: " + strings.Join(urls, ", ") + " was removed from its cluster. Stop it, or wipe its data directory, and it joins again as a new member."
+	return s, "REMOVED: " + cmp.Or(strings.Join(urls, ", "), "a node") + " was removed from its cluster. Stop it, or wipe its data directory, and it joins again as a new member."
 }
 
 func newTransferCommand(env *environment) *cobra.Command {

@@ -114,13 +114,8 @@ func newReleaseCommand(env *environment) *cobra.Command {
 				return err
 			}
 			released, err := c.Release(ctx, args[0], token)
-			switch {
-			case err != nil:
-				return err
-			case env.output == outputJSON:
-				err = env.printJSON(wire.Released{Released: released})
-			case released:
-				_, err = fmt.Fprintln(env.stdout, "released")
+			if err == nil && (released || env.output == outputJSON) {
+				err = env.printf(wire.Released{Released: released}, "released\n")
 			}
 			if err == nil && !released {
 				return fmt.Errorf("token %d does not hold lease %s, so nothing was released", token, args[0])
@@ -198,12 +193,10 @@ func allPages[T any](what string, args []string, list func(client.Page) (items [
 // defaultHolder is user@host, as far as they are known. It is the same when a command is
 // repeated: a request with another holder is another one (P11).
 func defaultHolder() string {
-	name, host := "unknown", "unknown"
-	if u, err := user.Current(); err == nil && u.Username != "" {
-		name = u.Username
+	name := "unknown"
+	if u, err := user.Current(); err == nil {
+		name = cmp.Or(u.Username, name)
 	}
-	if h, err := os.Hostname(); err == nil {
-		host = h
-	}
-	return name + "@" + host
+	host, _ := os.Hostname() // "" after an error
+	return name + "@" + cmp.Or(host, "unknown")
 }

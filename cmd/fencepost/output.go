@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"fencepost/cmd/fencepost/internal/display"
-	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/stream"
 )
 
@@ -26,20 +24,9 @@ const (
 	outputsKey = "outputs"
 )
 
-func checkOutput(env *environment, cmd *cobra.Command) error {
-	if can := outputs(cmd); !slices.Contains(can, env.output) {
-		return exit.UsageError(fmt.Errorf("--output %q is not one of: %s", env.output, strings.Join(can, ", ")))
-	}
-	return nil
-}
-
 // outputs are the forms that a command can print.
 func outputs(cmd *cobra.Command) []string {
-	can := []string{outputText, outputJSON}
-	if more := cmd.Annotations[outputsKey]; more != "" {
-		can = append(can, strings.Split(more, ",")...)
-	}
-	return can
+	return append([]string{outputText, outputJSON}, strings.Fields(cmd.Annotations[outputsKey])...)
 }
 
 func (e *environment) printJSON(v any) error {

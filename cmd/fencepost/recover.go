@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -118,10 +119,7 @@ func printRecovery(w io.Writer, r *recovery.Report) {
 func printAfterRecovery(w io.Writer, r *recovery.Report, dir string) {
 	fmt.Fprintf(w, "\nRecovered. %s/recovery.json keeps what is said above.\n", strings.TrimSuffix(dir, "/"))
 	fmt.Fprintf(w, "1. Start %s as before. It is a cluster of one.\n", r.Node)
-	others := "the former nodes"
-	if len(r.Others) > 0 {
-		others = strings.Join(r.Others, " and ")
-	}
+	others := cmp.Or(strings.Join(r.Others, " and "), "the former nodes")
 	fmt.Fprintf(w, "2. Wipe the data directories of %s before you start them: they join as new members.\n", others)
 	fmt.Fprintln(w, "   Two that were started without it would be a cluster of their own, with the old tokens.")
 	fmt.Fprintln(w, "3. 'fencepost cluster status' shows all of them as voters when they have caught up.")

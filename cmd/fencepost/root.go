@@ -88,8 +88,8 @@ environment overrides the file:
 			if err := configure(env, cmd, args); err != nil {
 				return err
 			}
-			if err := checkOutput(env, cmd); err != nil {
-				return err
+			if can := outputs(cmd); !slices.Contains(can, env.output) {
+				return exit.UsageError(fmt.Errorf("--output %q is not one of: %s", env.output, strings.Join(can, ", ")))
 			}
 			if cmd.Flags().Changed("timeout") {
 				env.patience = env.timeout
@@ -102,12 +102,11 @@ environment overrides the file:
 	root.SetOut(env.stdout)
 	root.SetErr(env.stderr)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		var none *pflag.NotExistError
-		switch {
-		case !errors.As(err, &none):
-		case cmd.Flags().Lookup(longName(none)) != nil:
-			err = fmt.Errorf("%w: did you mean --%s with two dashes?", err, longName(none))
-		default:
+		if none, ok := errors.AsType[*pflag.NotExistError](err); ok {
+			long, _, _ := strings.Cut(none.GetSpecifiedShortnames(), "=") // behind a single dash that should be two: -ttl 5s, -ttl=5s
+			if cmd.Flags().Lookup(long) != nil {
+				return exit.UsageError(fmt.Errorf("%w: did you mean --%s with two dashes?", err, long))
+			}
 			err = fmt.Errorf("%w (an argument that begins with - goes after --)", err)
 		}
 		return exit.UsageError(err)
@@ -144,12 +143,6 @@ func configure(env *environment, cmd *cobra.Command, args []string) (err error) 
 
 func (e *environment) input() stream.Input {
 	return stream.Input{Stdin: e.stdin, Taken: e.started && e.config == stream.Stdio}
-}
-
-// longName is what stands behind a single dash that should be two: -ttl 5s, -ttl=5s.
-func longName(none *pflag.NotExistError) string {
-	name, _, _ := strings.Cut(none.GetSpecifiedShortnames(), "=")
-	return name
 }
 
 func add(root *cobra.Command, title string, commands ...*cobra.Command) {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"runtime"
 	"runtime/debug"
 
@@ -40,19 +39,14 @@ func newVersionCommand(env *environment) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version of this program", Args: arguments(0),
 		RunE: func(*cobra.Command, []string) error {
-			b := describeBuild()
-			if env.output == outputJSON {
-				return env.printJSON(b)
-			}
-			fmt.Fprintf(env.stdout, "fencepost %s (%s, %s", b.Version, b.Go, b.Platform)
+			b, more := describeBuild(), ""
 			if b.Commit != "" {
-				fmt.Fprintf(env.stdout, ", commit %s", b.Commit)
+				more = ", commit " + b.Commit
 			}
 			if b.Modified {
-				fmt.Fprint(env.stdout, ", modified")
+				more += ", modified"
 			}
-			fmt.Fprintln(env.stdout, ")")
-			return nil
+			return env.printf(b, "fencepost %s (%s, %s%s)\n", b.Version, b.Go, b.Platform, more)
 		},
 	}
 }

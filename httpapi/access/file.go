@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"regexp"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -101,15 +103,13 @@ func (s *Source) Policy() *Policy { return s.now.Load() }
 // Run reloads the file when it changes, until ctx ends. An invalid one is logged, and changes
 // nothing.
 func (s *Source) Run(ctx context.Context) {
-	t := time.NewTicker(reloadEvery)
-	defer t.Stop()
-	for {
+	for ticks := time.Tick(reloadEvery); ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.C:
+		case <-ticks:
+			s.reload()
 		}
-		s.reload()
 	}
 }
 
@@ -155,12 +155,17 @@ func (s *Source) reload() {
 // would miss chmod, chown and 'cp -p'.
 func versionOf(path string) string {
 	info, err := os.Stat(path)
-	if err != nil {
-		return ""
-	}
-	text, err := os.ReadFile(path)
-	if err != nil {
+	text, unread := os.ReadFile(path)
+	if err != nil || unread != nil {
 		return ""
 	}
 	return info.Mode().String() + Hash(string(text))
+}
+
+// shellPath quotes a path for a command that an operator copies into a shell, in any directory.
+func shellPath(path string) string {
+	if absolute, err := filepath.Abs(path); err == nil {
+		path = absolute
+	}
+	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }

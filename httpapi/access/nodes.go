@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"strconv"
 	"strings"
@@ -56,10 +57,7 @@ func (p *Policy) Verify(proof string, r Request, body io.ReadCloser) (io.ReadClo
 type signedBody struct {
 	io.ReadCloser
 	want string
-	sum  interface {
-		io.Writer
-		Sum([]byte) []byte
-	}
+	sum  hash.Hash
 }
 
 func (b *signedBody) Read(into []byte) (int, error) {

@@ -11,6 +11,7 @@
 package ui
 
 import (
+	"cmp"
 	"embed"
 	"path"
 	"regexp"
@@ -29,17 +30,8 @@ func File(name string) (content []byte, mediaType string) {
 	if err != nil {
 		return nil, ""
 	}
-	switch path.Ext(name) {
-	case ".html":
-		return content, "text/html; charset=utf-8"
-	case ".js":
-		return content, "text/javascript; charset=utf-8"
-	case ".css":
-		return content, "text/css; charset=utf-8"
-	case ".svg":
-		return content, "image/svg+xml"
-	}
-	return content, "text/plain; charset=utf-8"
+	types := map[string]string{".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".svg": "image/svg+xml"}
+	return content, cmp.Or(types[path.Ext(name)], "text/plain; charset=utf-8")
 }
 
 // origin is what a policy can name. IPv6 addresses it can't.

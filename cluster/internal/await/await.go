@@ -7,13 +7,14 @@ import (
 )
 
 // Sleep waits, and says whether ctx is still alive.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
+func Sleep(ctx context.Context, d time.Duration) bool { return Next(ctx, time.After(d)) }
+
+// Next waits for a value, such as a tick, and says whether ctx is still alive.
+func Next[T any](ctx context.Context, values <-chan T) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-t.C:
+	case <-values:
 		return true
 	}
 }

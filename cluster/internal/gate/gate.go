@@ -95,15 +95,13 @@ func (g *Gate) Enter(ctx context.Context, c Class, bound time.Duration) error {
 	if w == nil {
 		return err
 	}
-	timer := time.NewTimer(bound)
-	defer timer.Stop()
 	select {
 	case <-w.decided:
 		return w.err
 	case <-ctx.Done():
 		g.withdraw(w)
 		return GivenUp(ctx)
-	case <-timer.C:
+	case <-time.After(bound):
 		g.withdraw(w)
 		return fmt.Errorf("%w: no turn within %s", ErrOverloaded, bound)
 	}

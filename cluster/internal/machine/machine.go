@@ -103,7 +103,7 @@ func (m *Machine) apply(l *raft.Log) (Applied, error) {
 	m.Clock.Store(m.replica.ClockMS())
 	m.Feed.Append(index, l.AppendedAt, events)
 	if c.GetSetNode() != nil || c.GetRemoveNode() != nil {
-		m.noteNodes()
+		m.nodes.Store(new(m.replica.Nodes()))
 	}
 	return Applied{o, index, decisions(events)}, nil
 }
@@ -118,15 +118,20 @@ func decisions(events []fsm.Event) (ds []fsm.Decision) {
 	return ds
 }
 
-func (m *Machine) noteNodes() {
-	nodes := m.replica.Nodes()
-	m.nodes.Store(&nodes)
-}
-
 // Members are the nodes of the cluster as last recorded, in name order.
 func (m *Machine) Members() []*fsmpb.Node {
 	if p := m.nodes.Load(); p != nil {
 		return *p
+	}
+	return nil
+}
+
+// Member is the one with this Raft id; nil: none.
+func (m *Machine) Member(id string) *fsmpb.Node {
+	for _, n := range m.Members() {
+		if n.Id == id {
+			return n
+		}
 	}
 	return nil
 }
@@ -198,7 +203,7 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 	m.Index.Store(s.Index())
 	m.Clock.Store(s.ClockMS())
 	m.Feed.Reset(s.Index())
-	m.noteNodes()
+	m.nodes.Store(new(m.replica.Nodes()))
 	m.Restored.Add(1)
 	m.LastSnapshot.Store(in.n)
 	return nil

@@ -34,18 +34,15 @@ func (t *Ticket) WithinRate(class Class, most int) error {
 	if most == 0 || class == Probe {
 		return nil
 	}
-	l := t.Control.clients.rate(t.Client, most)
+	c := &t.Control.clients
+	l := c.rate(t.Client, most)
 	if (class.keepsLeases() || l.Tokens() > float64(most)) && l.Allow() {
 		return nil
 	}
-	t.Control.clients.noteThrottled(t.Client)
-	return problem.New(wire.CodeTooManyRequests, "more than "+strconv.Itoa(most)+" requests a second: send fewer, or raise --max-client-rate")
-}
-
-func (c *clients) noteThrottled(client string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.throttled, c.throttledAt = client, time.Now()
+	c.throttled, c.throttledAt = t.Client, time.Now()
+	return problem.New(wire.CodeTooManyRequests, "more than "+strconv.Itoa(most)+" requests a second: send fewer, or raise --max-client-rate")
 }
 
 func (c *clients) rate(client string, perSecond int) *rate.Limiter {

@@ -134,8 +134,7 @@ func (p *places) decide(i int, admitted bool) {
 // await waits until the applicant has a place.
 func (p *places) await(ctx context.Context, a *applicant, turnedAway func()) error {
 	bound := WaitBound + rand.N(WaitBound)
-	timer := time.NewTimer(bound)
-	defer timer.Stop()
+	late := time.After(bound)
 	select {
 	case admitted := <-a.decided:
 		if admitted {
@@ -143,10 +142,10 @@ func (p *places) await(ctx context.Context, a *applicant, turnedAway func()) err
 		}
 		turnedAway()
 		select { // who is refused at once is back at once
-		case <-timer.C:
+		case <-late:
 		case <-ctx.Done():
 		}
-	case <-timer.C:
+	case <-late:
 		p.withdraw(a)
 	case <-ctx.Done():
 		p.withdraw(a)

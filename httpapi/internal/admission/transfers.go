@@ -119,12 +119,11 @@ func (t *transfers) wait(ctx context.Context, f *transfer, bytes int) bool {
 	if ok {
 		return true
 	}
-	look := time.NewTicker(transferHead / 4) // others grow old
-	defer look.Stop()
+	look := time.Tick(transferHead / 4) // others grow old
 	for bound := time.Now().Add(transferWait); !ok && time.Now().Before(bound); ok, freed = t.take(f, bytes) {
 		select {
 		case <-freed:
-		case <-look.C:
+		case <-look:
 		case <-ctx.Done():
 			return false
 		}

@@ -105,29 +105,14 @@ func notDecoded(document []byte, err error) error {
 	if errors.Is(value.Err, json.ErrUnknownName) {
 		return problem.Invalid(field, "is not a field of this request")
 	}
-	want := "a JSON object"
-	switch value.GoType.Kind() {
-	case reflect.Uint64, reflect.Uint32:
-		want = "a whole number"
-	case reflect.String:
-		want = "a string"
-	case reflect.Bool:
-		want = "true or false"
-	case reflect.Slice:
-		want = "an array"
-	}
-	is := value.JSONKind.String() // such as true
-	switch value.JSONKind {
-	case jsontext.KindNumber:
-		is = cmp.Or(string(value.JSONValue), "a number") // such as 0.5
-	case jsontext.KindString:
-		is = "a string"
-	case jsontext.KindBeginObject:
-		is = "an object"
-	case jsontext.KindBeginArray:
-		is = "an array"
-	}
-	return problem.Invalid(field, "must be "+want+", not "+is)
+	want := map[reflect.Kind]string{
+		reflect.Uint64: "a whole number", reflect.Uint32: "a whole number", reflect.String: "a string", reflect.Bool: "true or false", reflect.Slice: "an array",
+	}[value.GoType.Kind()]
+	is := map[jsontext.Kind]string{
+		jsontext.KindNumber: cmp.Or(string(value.JSONValue), "a number"), // such as 0.5
+		jsontext.KindString: "a string", jsontext.KindBeginObject: "an object", jsontext.KindBeginArray: "an array",
+	}[value.JSONKind]
+	return problem.Invalid(field, "must be "+cmp.Or(want, "a JSON object")+", not "+cmp.Or(is, value.JSONKind.String()))
 }
 
 // fieldAt is a place in a document as people write it: leases[2].token.
@@ -151,12 +136,6 @@ func WholeNumber(s string) (uint64, bool) {
 	if s == "" || len(s) > 16 || s[0] == '0' && len(s) > 1 {
 		return 0, false
 	}
-	var n uint64
-	for i := range len(s) {
-		if s[i] < '0' || s[i] > '9' {
-			return 0, false
-		}
-		n = n*10 + uint64(s[i]-'0')
-	}
-	return n, n <= wire.MaxNumber
+	n, err := strconv.ParseUint(s, 10, 64)
+	return n, err == nil && n <= wire.MaxNumber
 }

@@ -1,6 +1,7 @@
 package document
 
 import (
+	"bytes"
 	"maps"
 	"reflect"
 	"slices"
@@ -78,13 +79,10 @@ func (e *Encoder) append(b []byte, v reflect.Value) []byte {
 		texts := v.Interface().(map[string]string)
 		names := slices.AppendSeq(make([]string, 0, 8), maps.Keys(texts))
 		slices.Sort(names)
-		for i, name := range names {
-			if i > 0 {
-				b = append(b, ',')
-			}
-			b = appendString(append(appendString(b, name), ':'), texts[name])
+		for _, name := range names {
+			b = append(appendString(append(appendString(b, name), ':'), texts[name]), ',')
 		}
-		return append(b, '}')
+		return closeObject(b)
 	}
 	b = append(b, '{')
 	for _, f := range e.fields(v.Type()) {
@@ -114,12 +112,7 @@ func appendString(b []byte, s string) []byte {
 }
 
 // closeObject ends an object whose last member, if it has one, has a comma behind it.
-func closeObject(b []byte) []byte {
-	if b[len(b)-1] == ',' {
-		b = b[:len(b)-1]
-	}
-	return append(b, '}')
-}
+func closeObject(b []byte) []byte { return append(bytes.TrimSuffix(b, []byte(",")), '}') }
 
 // Milliseconds of a duration, rounded down: what a client counts on must never
 // be more than there is (P7).

@@ -27,14 +27,12 @@ func (f *Forwarder) CatchUp(q *Request) error {
 	ctx, cancel := context.WithTimeout(q.Context(), catchUpBound)
 	defer cancel()
 	index, err := f.readIndex(ctx, q)
-	poll := time.NewTicker(catchUpPoll)
-	defer poll.Stop()
-	for err == nil {
+	for poll := time.Tick(catchUpPoll); err == nil; {
 		if q.Status = f.node.Status(); q.Status.Index >= index {
 			return nil
 		}
 		select {
-		case <-poll.C:
+		case <-poll:
 		case <-ctx.Done():
 			err = cluster.ErrCatchingUp
 		}

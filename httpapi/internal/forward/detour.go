@@ -149,10 +149,8 @@ func (d *detours) round() bool {
 		}
 	}
 	d.wake(waiting, found.url != "")
-	pause := time.NewTimer(rest)
-	defer pause.Stop()
 	select {
-	case <-pause.C:
+	case <-time.After(rest):
 	case <-ctx.Done():
 	}
 	return true

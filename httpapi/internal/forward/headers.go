@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/textproto"
 	"net/url"
+	"slices"
 	"strings"
 
 	"fencepost/httpapi/access"
@@ -100,12 +101,8 @@ func passHeader(own, answered http.Header) {
 
 // ofConnection says whether a header speaks of one connection only, and is not passed on.
 func ofConnection(name string) bool {
-	switch name {
-	case "Connection", "Keep-Alive", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Connection", "Te", "Trailer",
-		"Transfer-Encoding", "Upgrade", "Http2-Settings", "Content-Length":
-		return true
-	}
-	return false
+	return slices.Contains([]string{"Connection", "Keep-Alive", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Connection", "Te", "Trailer",
+		"Transfer-Encoding", "Upgrade", "Http2-Settings", "Content-Length"}, name)
 }
 
 func dropHopByHop(h http.Header) {

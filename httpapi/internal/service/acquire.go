@@ -40,7 +40,7 @@ func (s *Service) Acquire(ctx context.Context, c *Caller, q Acquire) (r Result[*
 	if err := (asked{c, q.Name, key}).verdict(reply, err); err != nil {
 		return r, err
 	}
-	if reply.Waited > 0 {
+	if reply.Waited > 0 && command.Request != nil { // without one it was in no queue, and can't be cancelled
 		if err := s.stillMayHave(ctx, c, command); err != nil {
 			return r, err
 		}

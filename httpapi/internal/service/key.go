@@ -42,10 +42,8 @@ func ParseKey(text string) (Key, error) {
 	if text == "" || len(text) > wire.MaxIdempotencyKey {
 		return Key{}, problem.Invalid(wire.HeaderIdempotencyKey, "must have 1 to 128 characters")
 	}
-	for i := range len(text) {
-		if text[i] <= ' ' || text[i] > '~' {
-			return Key{}, problem.Invalid(wire.HeaderIdempotencyKey, "must have visible ASCII characters only")
-		}
+	if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return Key{}, problem.Invalid(wire.HeaderIdempotencyKey, "must have visible ASCII characters only")
 	}
 	_, until, _ := strings.Cut(text, fsm.ServerKeyMark)
 	untilMS, _ := document.WholeNumber(until)

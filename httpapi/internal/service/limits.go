@@ -122,15 +122,7 @@ func (l *Limits) checkRenewal(token uint64, ttlMS *uint64) error {
 
 // storable says whether a Content-Type can be kept and given back in a header.
 func storable(s string) bool {
-	if len(s) > MaxContentType {
-		return false
-	}
-	for i := range len(s) {
-		if s[i] < ' ' || s[i] > '~' {
-			return false
-		}
-	}
-	return true
+	return len(s) <= MaxContentType && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
 }
 
 // CheckHolder says what is wrong with the label of a holder.

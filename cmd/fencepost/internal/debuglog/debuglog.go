@@ -20,9 +20,7 @@ func Print(log *storage.StoredLog, from, to uint64, out io.Writer, asJSON bool) 
 	if asJSON {
 		head, line = writeInfoJSON, writeEntryJSON
 	}
-	if err := head(w, log.Info(), log.Count(from, to)); err != nil {
-		return fmt.Errorf("print the log: %w", err)
-	}
+	head(w, log.Info(), log.Count(from, to)) // w keeps an error for the next write, or Flush
 	bad := 0
 	err := log.Each(from, to, func(e storage.Entry) error {
 		if e.Err != nil {
@@ -72,13 +70,13 @@ type logEntry struct {
 	Data    []byte           `json:"data,omitempty"` // with an error: what cannot be decoded
 }
 
-func writeInfoJSON(w *bufio.Writer, i storage.Info, entries uint64) error {
+func writeInfoJSON(w *bufio.Writer, i storage.Info, entries uint64) {
 	d := logInfo{
 		Node: i.Node, ID: i.ID, ClusterID: i.ClusterID, First: i.First, Last: i.Last,
 		Committed: i.Committed, Snapshot: i.Snapshot, CurrentTerm: i.CurrentTerm, VotedFor: i.VotedFor,
 		VotedInTerm: i.VotedInTerm, Abandoned: i.Abandoned, Entries: entries,
 	}
-	return jsonLine(w, map[string]any{"info": d})
+	_ = jsonLine(w, map[string]any{"info": d})
 }
 
 func writeEntryJSON(w *bufio.Writer, e *storage.Entry) error {

@@ -80,7 +80,8 @@ func jsonDump(t *testing.T, entries []storage.Entry) string {
 	var b bytes.Buffer
 	w := bufio.NewWriter(&b)
 	last := entries[len(entries)-1].Index
-	err := writeInfoJSON(w, storage.Info{Node: "n1", First: 1, Last: last}, last)
+	writeInfoJSON(w, storage.Info{Node: "n1", First: 1, Last: last}, last)
+	var err error
 	for i := range entries {
 		err = errors.Join(err, writeEntryJSON(w, &entries[i]))
 	}

@@ -17,7 +17,7 @@ const (
 	shownItems = 4  // renewals, operations
 )
 
-func writeInfoText(w *bufio.Writer, i storage.Info, entries uint64) error {
+func writeInfoText(w *bufio.Writer, i storage.Info, entries uint64) {
 	fmt.Fprintf(w, "node %s (%s) of cluster %s\n", i.Node, i.ID, i.ClusterID)
 	if i.First == 0 {
 		fmt.Fprint(w, "the log is empty")
@@ -38,11 +38,10 @@ func writeInfoText(w *bufio.Writer, i storage.Info, entries uint64) error {
 	if i.Last > i.Committed {
 		fmt.Fprint(w, "; what follows may have been committed or not: compare it with the other nodes")
 	}
-	_, err := fmt.Fprintln(w)
+	fmt.Fprintln(w)
 	if entries != 0 {
-		_, err = fmt.Fprintf(w, "\n%8s %5s  %-13s %s\n", "INDEX", "TERM", "KIND", "WHAT")
+		fmt.Fprintf(w, "\n%8s %5s  %-13s %s\n", "INDEX", "TERM", "KIND", "WHAT")
 	}
-	return err
 }
 
 func writeEntryText(w *bufio.Writer, e *storage.Entry) error {
@@ -92,30 +91,25 @@ func (f *fields) request(principal string, r *fsmpb.Request) {
 
 // summary is what a person wants to know of a command.
 func summary(c *fsmpb.Command) (kind, what string) {
+	if m := c.ProtoReflect(); c.Op != nil {
+		kind = string(m.WhichOneof(m.Descriptor().Oneofs().ByName("op")).Name()) // as in fsm.proto
+	}
 	var f fields
 	switch op := c.Op.(type) {
 	case *fsmpb.Command_Acquire:
-		kind = "acquire"
 		f.acquire(op.Acquire)
 	case *fsmpb.Command_Renew:
-		kind = "renew"
 		f.renew(op.Renew.Renewals)
 	case *fsmpb.Command_Release:
-		kind = "release"
 		f.add(true, "%s token=%d", op.Release.Name, op.Release.Token)
 		f.request(op.Release.Principal, op.Release.Request)
 	case *fsmpb.Command_Cancel:
-		kind = "cancel"
 		f.add(true, "%s", op.Cancel.Name)
 		f.add(op.Cancel.Attempt > 0, "attempt=%d", op.Cancel.Attempt)
 		f.request(op.Cancel.Principal, op.Cancel.Request)
-	case *fsmpb.Command_Advance:
-		kind = "advance"
 	case *fsmpb.Command_Write:
-		kind = "write"
 		f.write(op.Write)
 	case *fsmpb.Command_Writes:
-		kind = "writes"
 		ws := op.Writes.Writes
 		for i, w := range ws[:min(shownItems, len(ws))] {
 			f.write(w)
@@ -126,26 +120,20 @@ func summary(c *fsmpb.Command) (kind, what string) {
 		f.add(len(ws) > shownItems, "and %d more", len(ws)-shownItems)
 		f.request("", &fsmpb.Request{Key: op.Writes.Key, UntilMs: op.Writes.UntilMs})
 	case *fsmpb.Command_SetNode:
-		kind = "set_node"
 		n := op.SetNode.Node
 		f.add(true, "%s id=%s raft=%s http=%s voter=%t", n.GetName(), n.GetId(), n.GetRaftAddr(), n.GetHttpAddr(), n.GetVoter())
 		f.add(op.SetNode.ClusterId != "", "cluster=%s", op.SetNode.ClusterId)
 	case *fsmpb.Command_RemoveNode:
-		kind = "remove_node"
 		f.add(true, "%s id=%s", op.RemoveNode.Name, op.RemoveNode.Id)
 	case *fsmpb.Command_RestoreBegin:
-		kind = "restore_begin"
 		f.add(true, "id=%s backup_index=%d ttl=%s", op.RestoreBegin.Id, op.RestoreBegin.BackupIndex, display.Millis(op.RestoreBegin.TtlMs))
 	case *fsmpb.Command_RestoreChunk:
-		kind = "restore_chunk"
 		f.add(true, "id=%s %d keys after %d", op.RestoreChunk.Id, len(op.RestoreChunk.Keys), op.RestoreChunk.First)
 	case *fsmpb.Command_RestoreCommit:
-		kind = "restore_commit"
 		r := op.RestoreCommit
 		f.add(true, "id=%s keys=%d checksum=%016x base=%d backup_index=%d", r.Id, r.Keys, r.Checksum, r.Base, r.BackupIndex)
 		f.add(r.Above > 0, "above=%d", r.Above)
 	case *fsmpb.Command_Tick:
-		kind = "tick"
 		f.add(op.Tick.DigestIndex > 0, "digest=%016x at=%d", op.Tick.Digest, op.Tick.DigestIndex)
 	}
 	f.add(c.NowMs > 0, "now=%s", display.Millis(c.NowMs))

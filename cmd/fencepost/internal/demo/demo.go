@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -72,12 +73,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 
 // judge prints what was promised and what was seen.
 func (d *demo) judge(took time.Duration) error {
-	kept := 0
-	for _, f := range d.findings {
-		if f.Kept {
-			kept++
-		}
-	}
+	kept := len(slices.DeleteFunc(slices.Clone(d.findings), func(f finding) bool { return !f.Kept }))
 	all := kept == len(d.findings)
 	if d.Report != nil {
 		if err := d.Report(map[string]any{"kept": all, "promises": d.findings, "took_ms": took.Milliseconds()}); err != nil {

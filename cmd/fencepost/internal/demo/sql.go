@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -122,10 +123,7 @@ func (d *demo) wakeForSQL(ctx context.Context, b demoDatabase, a *worker, first,
 	if late.Error != "" && !strings.Contains(late.Error, "stale_token") && now == "report, by B" {
 		return fmt.Errorf("no verdict: A's late transaction failed for another reason (%s); run the demo again", late.Error)
 	}
-	answer := late.Error
-	if answer == "" {
-		answer = "nothing: the change was made"
-	}
+	answer := cmp.Or(late.Error, "nothing: the change was made")
 	d.step("A wakes (SIGCONT). To A, no time has passed, so it sends its next\ntransaction. The database answers:\n\n%s\n\nThe table still says %q.", indented(answer), now)
 	d.found("P1", second.Token > first.Token, "B's token %d is greater than A's %d", second.Token, first.Token)
 	d.found("P4", strings.Contains(late.Error, "stale_token"), "the database refused A's late UPDATE")

@@ -106,8 +106,7 @@ func (d *demo) stopAAndEnterB(ctx context.Context, a *worker, first tenure) (b *
 		"Consul", "does so after a lock-delay of, by default, 15 s, which makes a late\nwrite less likely",
 		"Redis", "also hands it on")
 	d.found("P1", got.Token > first.token, "B's token %d is greater than A's %d", got.Token, first.token)
-	checked, left := first.checked, first.left
-	d.found("P7", !granted.Before(checked.Add(left)), "A's lease was not ended early: A could count on %s, B was granted it after %s", left, granted.Sub(checked).Round(time.Millisecond))
+	d.found("P7", !granted.Before(first.checked.Add(first.left)), "A's lease was not ended early: A could count on %s, B was granted it after %s", first.left, granted.Sub(first.checked).Round(time.Millisecond))
 	return b, got, nil
 }
 

@@ -102,8 +102,7 @@ func (w *working) do(ctx context.Context, o order) (r reply) {
 		var lost *client.LostError
 		r.Overdue = errors.As(w.lease.Err(), &lost) && (lost.Reason == client.LostDeadline || time.Now().After(w.lease.Deadline()))
 	}
-	var refused *client.Error
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*client.Error](err); ok {
 		r.Status, r.Code, r.Reason = refused.Status, string(refused.Code), refused.Reason
 	}
 	if err != nil {

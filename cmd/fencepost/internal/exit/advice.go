@@ -22,8 +22,7 @@ const KeyFlag = "idempotency-key"
 
 // Explain tells a person what went wrong, and what to do next.
 func Explain(w io.Writer, cmd *cobra.Command, err error) {
-	var s *statusError
-	if errors.As(err, &s) && s.err == nil {
+	if s, ok := errors.AsType[*statusError](err); ok && s.err == nil {
 		return // the command that ended so has said why
 	}
 	fmt.Fprintln(w, display.Printable("fencepost: "+withoutSecrets(err.Error())))
@@ -96,54 +95,37 @@ func adviceOnSilence(last error) string {
 
 // adviceOn says what to do about a refusal.
 func adviceOn(cmd *cobra.Command, e *client.Error) string {
-	switch {
-	case errors.Is(e, client.ErrHeld):
-		if f := cmd.Flags().Lookup("wait"); f != nil && f.Changed {
-			return "Try again later, or wait longer. 'fencepost leases' shows all holders."
+	for _, rule := range []struct {
+		applies bool
+		advice  string
+	}{
+		{errors.Is(e, client.ErrHeld) && cmd.Flags().Changed("wait"), "Try again later, or wait longer. 'fencepost leases' shows all holders."},
+		{errors.Is(e, client.ErrHeld), "Try again later, or wait for it with --wait and a duration. 'fencepost leases' shows all holders."},
+		{errors.Is(e, client.ErrLost) && e.Reason == wire.ReasonWrongLease, "Nothing was changed. Check the name of the lease, and --token as well."},
+		{errors.Is(e, client.ErrLost), "Stop the work that this lease protects. To go on, acquire the lease again, and read before you write."},
+		{errors.Is(e, client.ErrWrongLease) && e.Key == "", "Nothing was written. Use a token of the lease that you name, or name the token's lease."},
+		{errors.Is(e, client.ErrWrongLease), "Nothing was written. Acquire " + display.Quoted(e.Lease) + " to change this key, or have its holder move it: 'fencepost kv move --help'."},
+		{errors.Is(e, client.ErrStale), "Nothing was written. To go on, acquire the lease again, and read before you write."},
+		{errors.Is(e, client.ErrNotIssued), "Check the number, and that --endpoints is the right cluster."},
+		{errors.Is(e, client.ErrMismatch), "Nothing was written. Read the key again before you write."},
+		{errors.Is(e, client.ErrQuorum), "Bring the others back, or let a new node join first; --force removes it all the same. See 'fencepost cluster status'."},
+		{errors.Is(e, client.ErrCompacted), fmt.Sprintf("Look at what there is now ('fencepost leases', 'fencepost kv list'), and watch on from there; --from %d is the earliest.", e.Oldest)},
+		{e.Code == wire.CodeKeyReused, "That --idempotency-key belongs to another request: use a new one, or repeat exactly what was sent with it."},
+		{e.Code == wire.CodeKeyExpired, "Check whether it has happened ('fencepost leases', 'fencepost kv list'), and only then send it again, without that key."},
+		{e.Code == wire.CodeOtherCluster, "Nothing was changed. If that is what you want, add --force to replace the keys of this cluster with the other one's."},
+		{e.Code == wire.CodeTokenRequired, "Every write needs --token with the number that 'fencepost acquire NAME -o token' prints."},
+		{e.Code == wire.CodeQuotaReached, "This request changed nothing. Make room or raise the limit, and try again; 'fencepost cluster status' shows what is full."},
+		{e.Status == 429, "This request changed nothing. Wait a little and try again; 'fencepost cluster status' and the metrics show what is full."},
+		{e.Status == 401, "Set FENCEPOST_AUTH_TOKEN to your token, or --tls-cert to your client certificate."},
+		{e.Status == 403, "An operator can allow it: 'fencepost auth --help'."},
+		{e.Code == wire.CodeInvalidRequest && e.Field == wire.FieldConfirmJump, "If that is right, add --confirm-jump to go on: those tokens are gone for good."},
+		{e.Code == wire.CodeInvalidRequest && e.Field == wire.HeaderFencingGuard, "This lease is shared: add --guard held to the command."},
+		{e.Code == wire.CodeInvalidRequest && e.Field != "", fmt.Sprintf("Correct %s and try again.", e.Field)},
+		{e.Code == "", "The answer is not from fencepost: check that --endpoints are right, and whether they need https:// in front."},
+	} {
+		if rule.applies {
+			return rule.advice
 		}
-		return "Try again later, or wait for it with --wait and a duration. 'fencepost leases' shows all holders."
-	case errors.Is(e, client.ErrLost) && e.Reason == wire.ReasonWrongLease:
-		return "Nothing was changed. Check the name of the lease, and --token as well."
-	case errors.Is(e, client.ErrLost):
-		return "Stop the work that this lease protects. To go on, acquire the lease again, and read before you write."
-	case errors.Is(e, client.ErrWrongLease) && e.Key == "":
-		return "Nothing was written. Use a token of the lease that you name, or name the token's lease."
-	case errors.Is(e, client.ErrWrongLease):
-		return "Nothing was written. Acquire " + display.Quoted(e.Lease) + " to change this key, or have its holder move it: 'fencepost kv move --help'."
-	case errors.Is(e, client.ErrStale):
-		return "Nothing was written. To go on, acquire the lease again, and read before you write."
-	case errors.Is(e, client.ErrNotIssued):
-		return "Check the number, and that --endpoints is the right cluster."
-	case errors.Is(e, client.ErrMismatch):
-		return "Nothing was written. Read the key again before you write."
-	case errors.Is(e, client.ErrQuorum):
-		return "Bring the others back, or let a new node join first; --force removes it all the same. See 'fencepost cluster status'."
-	case errors.Is(e, client.ErrCompacted):
-		return fmt.Sprintf("Look at what there is now ('fencepost leases', 'fencepost kv list'), and watch on from there; --from %d is the earliest.", e.Oldest)
-	case e.Code == wire.CodeKeyReused:
-		return "That --idempotency-key belongs to another request: use a new one, or repeat exactly what was sent with it."
-	case e.Code == wire.CodeKeyExpired:
-		return "Check whether it has happened ('fencepost leases', 'fencepost kv list'), and only then send it again, without that key."
-	case e.Code == wire.CodeOtherCluster:
-		return "Nothing was changed. If that is what you want, add --force to replace the keys of this cluster with the other one's."
-	case e.Code == wire.CodeTokenRequired:
-		return "Every write needs --token with the number that 'fencepost acquire NAME -o token' prints."
-	case e.Code == wire.CodeQuotaReached:
-		return "This request changed nothing. Make room or raise the limit, and try again; 'fencepost cluster status' shows what is full."
-	case e.Status == 429:
-		return "This request changed nothing. Wait a little and try again; 'fencepost cluster status' and the metrics show what is full."
-	case e.Status == 401:
-		return "Set FENCEPOST_AUTH_TOKEN to your token, or --tls-cert to your client certificate."
-	case e.Status == 403:
-		return "An operator can allow it: 'fencepost auth --help'."
-	case e.Code == wire.CodeInvalidRequest && e.Field == wire.FieldConfirmJump:
-		return "If that is right, add --confirm-jump to go on: those tokens are gone for good."
-	case e.Code == wire.CodeInvalidRequest && e.Field == wire.HeaderFencingGuard:
-		return "This lease is shared: add --guard held to the command."
-	case e.Code == wire.CodeInvalidRequest && e.Field != "":
-		return fmt.Sprintf("Correct %s and try again.", e.Field)
-	case e.Code == "":
-		return "The answer is not from fencepost: check that --endpoints are right, and whether they need https:// in front."
 	}
 	return ""
 }

@@ -103,7 +103,7 @@ func (h *holding) run() (status syscall.WaitStatus, lost error) {
 		case <-gone:
 			gone = nil
 			lost = h.lease.Err()
-			if h.toldLost() {
+			if why, ok := errors.AsType[*client.LostError](lost); ok && why.Reason != client.LostDeadline { // the cluster has ended it, and not our clocks
 				h.tell("%v. The command gets TERM, and KILL after %s", lost, toldGrace)
 				h.end(syscall.SIGTERM)
 				kill = time.After(min(toldGrace, h.killAfter))
@@ -119,12 +119,6 @@ func (h *holding) run() (status syscall.WaitStatus, lost error) {
 // untilAsked is how long it is until the command has to be asked to end, unless
 // the lease is renewed before.
 func (h *holding) untilAsked() time.Duration { return time.Until(h.lease.Deadline()) - h.ask }
-
-// toldLost says that the cluster has ended the lease, and not our clocks.
-func (h *holding) toldLost() bool {
-	var lost *client.LostError
-	return errors.As(h.lease.Err(), &lost) && lost.Reason != client.LostDeadline
-}
 
 // lostNow is why the lease is lost, if it is, also when our goroutines have not
 // come to hear of it.
@@ -207,8 +201,7 @@ func (h *holding) finish(exited bool) error {
 		h.tell("stopping %s that the command left running: nothing may outlive lease %s", what, h.lease.Name())
 	}
 	gone := h.lease.Lost()
-	kill := time.NewTimer(leftGrace)
-	defer kill.Stop()
+	kill := time.After(leftGrace)
 	poll := time.Tick(gonePoll)
 	var bound <-chan time.Time
 	h.end(syscall.SIGTERM)
@@ -225,7 +218,7 @@ func (h *holding) finish(exited bool) error {
 			continue
 		case <-gone:
 			gone = nil
-		case <-kill.C:
+		case <-kill:
 		}
 		h.end(syscall.SIGKILL)
 		if bound == nil {

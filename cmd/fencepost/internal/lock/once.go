@@ -3,6 +3,7 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,12 +80,7 @@ func (k *lock) record(ctx context.Context, turn *client.OnceTurn) error {
 	return nil
 }
 
-func subjectOf(run client.OnceRun) string {
-	if run.Value != "" {
-		return run.Value
-	}
-	return run.Period.Format(time.RFC3339)
-}
+func subjectOf(run client.OnceRun) string { return cmp.Or(run.Value, run.Period.Format(time.RFC3339)) }
 
 // tellBoundary points out a run whose period is not the obvious one.
 func (k *lock) tellBoundary(run client.OnceRun) {

@@ -27,7 +27,7 @@ type Sources map[string]string
 // from the file that --config names. It runs before anything reads a flag.
 func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnings []string, err error) {
 	s = Sources{}
-	review := newFlagReview(cmd)
+	review := &flagReview{FlagSet: cmd.Flags(), command: strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")}
 	review.globalFlags()
 	review.emptyVariables()
 	if err := s.fromEnvironment(cmd.Flags()); err != nil {
@@ -193,7 +193,8 @@ func section(n *yaml.Node, at, target *cobra.Command, values map[string]*yaml.No
 			return fmt.Errorf("line %d: %q stands twice", key.Line, key.Value)
 		}
 		seen[key.Value] = true
-		if sub := subcommand(at, key.Value); sub != nil {
+		if j := slices.IndexFunc(at.Commands(), func(c *cobra.Command) bool { return c.Name() == key.Value }); j >= 0 {
+			sub := at.Commands()[j]
 			if onTheWay(sub, target) {
 				below, next = value, sub
 				continue
@@ -211,15 +212,6 @@ func section(n *yaml.Node, at, target *cobra.Command, values map[string]*yaml.No
 	}
 	if below != nil {
 		return section(below, next, target, values)
-	}
-	return nil
-}
-
-func subcommand(at *cobra.Command, name string) *cobra.Command {
-	for _, c := range at.Commands() {
-		if c.Name() == name {
-			return c
-		}
 	}
 	return nil
 }

@@ -18,15 +18,11 @@ import (
 // those come from the command line, the environment or the file.
 func AcceptSpellings(cmd *cobra.Command) {
 	wrap := func(f *pflag.Flag) {
-		var clean func(string) string
-		switch f.Value.Type() {
-		case "string", "stringArray":
-			clean = withoutLineEnd
-		case "stringSlice":
-			clean = func(s string) string { return commaList(f.Name, s) }
-		case "stringToString":
-			clean = pairList
-		default:
+		clean := map[string]func(string) string{
+			"string": withoutLineEnd, "stringArray": withoutLineEnd, "stringToString": pairList,
+			"stringSlice": func(s string) string { return commaList(f.Name, s) },
+		}[f.Value.Type()]
+		if clean == nil {
 			return
 		}
 		if f.Name == "auth-token" {

@@ -29,10 +29,6 @@ type flagReview struct {
 	warnings []string
 }
 
-func newFlagReview(cmd *cobra.Command) *flagReview {
-	return &flagReview{FlagSet: cmd.Flags(), command: strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")}
-}
-
 // note warns about a flag that was set, if when is true.
 func (r *flagReview) note(flag string, when bool, format string, args ...any) {
 	if when && r.Changed(flag) {

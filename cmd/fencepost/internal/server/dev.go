@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,13 +94,11 @@ func RunDev(ctx context.Context, c DevConfig, stdout, stderr io.Writer) error {
 		printDevHelp(stdout, peers, c.DataDir)
 	}
 	wg.Wait()
-	for _, err := range errs {
-		if errors.Is(err, syscall.EADDRINUSE) {
-			err = fmt.Errorf("%w (perhaps of a cluster that 'make cluster' has started; 'scripts/cluster.sh stop' stops it)", err)
-		}
-		if err != nil { // the others most likely say the same
-			return err
-		}
+	err = cmp.Or(errs...) // the others most likely say the same
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return fmt.Errorf("%w (perhaps of a cluster that 'make cluster' has started; 'scripts/cluster.sh stop' stops it)", err)
+	} else if err != nil {
+		return err
 	}
 	fmt.Fprintln(stdout, "\nstopped") // behind the ^C of the terminal
 	return nil
