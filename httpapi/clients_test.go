@@ -63,6 +63,7 @@ func TestP15_OneClientCantKeepAllOpen(t *testing.T) {
 		go func() { done <- wait("all").status }()
 		synctest.Wait()
 		wait("all").is(429, "too_many_requests")
+		a.do("POST", "/v1/leases/jobs/a/acquire", `{"wait_ms":60000}`, "Authorization", bearer("all")).is(400, "invalid_request")
 		a.do("POST", "/v1/leases/jobs/b/acquire", `{"holder":"h"}`, "Authorization", bearer("all")).is(200, "")
 		other := make(chan int, 1)
 		go func() { other <- wait("worker").status }()

@@ -28,7 +28,7 @@ func (l leases) acquire(x *exchange) error {
 		return l.claim(x, q)
 	}
 	ctx := cluster.WhenQueued(x.r.Context(), x.ticket.Leave)
-	if q.WaitMS > 0 {
+	if q.WaitMS > 0 && x.limits.CheckAcquire(&q.AcquireRequest) == nil { // else it is refused for that
 		if err := x.stay(); err != nil {
 			return err
 		}

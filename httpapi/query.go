@@ -33,7 +33,7 @@ type query struct {
 }
 
 // parse takes the parameters that a route knows, each at most once.
-func (q *query) parse(raw, known string, l *Limits) error {
+func (q *query) parse(raw, known string, l *service.Limits) error {
 	q.limit, q.ttlMS, q.watch.follow = l.DefaultItems, document.Milliseconds(terraform.LockTTL), true
 	if raw == "" {
 		return nil
@@ -66,7 +66,7 @@ func (q *query) parse(raw, known string, l *Limits) error {
 	return nil
 }
 
-func (q *query) set(name, value string, l *Limits) error {
+func (q *query) set(name, value string, l *service.Limits) error {
 	const index = "must be a whole number from 0 to 2^53-1"
 	must := func(ok bool, detail string) error {
 		if ok {

@@ -11,6 +11,7 @@ import (
 
 	"fencepost/httpapi/internal/forward"
 	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
 )
 
@@ -81,7 +82,7 @@ func (p *place) allowed() string {
 }
 
 // find returns the route of a request and the name in its path. With an error, the route may be unrouted.
-func (rt *router) find(r *http.Request, answer http.Header, l *Limits) (_ *route, name string, _ error) {
+func (rt *router) find(r *http.Request, answer http.Header, l *service.Limits) (_ *route, name string, _ error) {
 	var match mux.RouteMatch
 	if !rt.mux.Match(r, &match) {
 		return rt.unrouted, "", problem.New(wire.CodeNotFound, "no such path")

@@ -55,7 +55,7 @@ func (s *Service) Acquire(ctx context.Context, c *Caller, q Acquire) (r Result[*
 }
 
 func (s *Service) acquireCommand(c *Caller, q *Acquire) (*fsmpb.Acquire, Key, error) {
-	if err := cmp.Or(s.allow(c, access.Acquire, "name", q.Name), s.limits.checkAcquire(&q.AcquireRequest)); err != nil {
+	if err := cmp.Or(s.allow(c, access.Acquire, "name", q.Name), s.limits.CheckAcquire(&q.AcquireRequest)); err != nil {
 		return nil, Key{}, err
 	}
 	key, err := s.KeyAtLeader(q.Attempt, time.Duration(q.WaitMS)*time.Millisecond)
@@ -78,7 +78,8 @@ func (s *Service) acquireCommand(c *Caller, q *Acquire) (*fsmpb.Acquire, Key, er
 // acquireDigest has the scope of an acquire's Idempotency-Key, which a cancel names too.
 func acquireDigest(name string) Digest { return NewDigest("POST /v1/leases/" + name + "/acquire") }
 
-func (l *Limits) checkAcquire(q *wire.AcquireRequest) error {
+// CheckAcquire says what is wrong with the document of an acquire.
+func (l *Limits) CheckAcquire(q *wire.AcquireRequest) error {
 	if q.Slots >= 1 && q.Slots <= fsm.MaxSlots && q.Take > q.Slots {
 		return problem.Invalid("take", "must not be more than the lease's slots, which are "+strconv.FormatUint(q.Slots, 10))
 	}
