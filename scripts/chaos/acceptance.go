@@ -36,6 +36,7 @@ func acceptance(args []string) (code int, err error) {
 	each := f.Duration("time", 10*time.Second, "of each flood but the first")
 	first := f.Duration("mix", 30*time.Second, "of the first one: writes, acquisitions, lists and watches")
 	holders := f.Int("holders", 500, "leases that are renewed")
+	only := f.String("floods", "", "which, as mix,streams; all if empty")
 	withAuth := f.Bool("auth", false, "with permissions: the holders are one principal, and the floods another")
 	if err := f.Parse(args); err != nil {
 		return 2, err
@@ -76,7 +77,7 @@ func acceptance(args []string) (code int, err error) {
 		return 2, err
 	}
 	defer h.close()
-	ok := true
+	ok, floods := true, 0
 	for _, f := range []struct {
 		kind        string
 		connections int
@@ -84,12 +85,19 @@ func acceptance(args []string) (code int, err error) {
 	}{
 		{load.FloodMix, 4000, *first}, {load.FloodRenewals, 200, *each}, {load.FloodRenewal, 4000, *each}, {load.FloodValues, 500, *each}, {load.FloodWatches, 9000, *each},
 		{load.FloodIdle, 5000, *each}, {load.FloodHeaders, 2000, *each}, {load.FloodBodies, 1500, *each}, {load.FloodEndless, 200, *each},
+		{load.FloodStreams, 200, *each}, {load.FloodUnreadStreams, 200, *each},
 	} {
+		if *only != "" && !slices.Contains(strings.Split(*only, ","), f.kind) {
+			continue
+		}
 		landed, err := h.under(ctx, c, f.kind, f.connections, f.time)
 		if err != nil {
 			return 2, err
 		}
-		ok = ok && landed
+		ok, floods = ok && landed, floods+1
+	}
+	if *only != "" && floods != len(strings.Split(*only, ",")) {
+		return 2, fmt.Errorf("-floods %s names an unknown flood, or one twice", *only)
 	}
 	lost := h.lostLeases()
 	fmt.Printf("%d of %d leases lost\n", lost, *holders)

@@ -56,6 +56,8 @@
 // leases at once (package scopeload); two that write all
 // the time with little patience, to measure outages, and one with much; one that goes on writing with
 // old tokens; and one watcher more than there are nodes. All is recorded by scripts/check.
+// Half of their short requests go on streams (check.BothWays). One more client has no transport
+// of ours, and so opens its own streams; a testbed.Tap records it (load/busy.go).
 //
 // # A healthy majority commits
 //

@@ -241,6 +241,7 @@ func (r *run) judged(h *check.History) (*result, error) {
 	}
 	live, stall := r.liveness.Judge(h, r.e.Hits, r.e.Loaded)
 	res.verdicts, res.stall = append(judge.Verdicts(&r.e, bound), live), stall
+	res.verdicts = append(res.verdicts, r.load.Verdicts(h)...)
 	if w, ok := r.attack.(faults.Witness); ok {
 		res.verdicts = append(res.verdicts, w.Verdicts(&r.e)...)
 	}

@@ -61,7 +61,8 @@ func (r *Recorder) number() int {
 }
 
 // Transport records what goes through another one, under a client's name. Watches
-// (/v1/watch) pass unrecorded: whoever reads them calls AddStream.
+// (/v1/watch) pass unrecorded: whoever reads them calls AddStream. The operations of a
+// stream are recorded as the plain requests that they stand for.
 func (r *Recorder) Transport(client string, next http.RoundTripper) http.RoundTripper {
 	return &recording{r, client, next}
 }
@@ -75,6 +76,9 @@ type recording struct {
 func (t *recording) RoundTrip(q *http.Request) (*http.Response, error) {
 	if q.URL.Path == "/v1/watch" {
 		return t.next.RoundTrip(q)
+	}
+	if q.URL.Path == wire.StreamPath {
+		return t.openStream(q)
 	}
 	x := &Exchange{ID: t.r.number(), Client: t.client, Method: q.Method, Path: q.URL.RequestURI(), Key: q.Header.Get(wire.HeaderIdempotencyKey), Header: picked(q.Header)}
 	if q.Body != nil {
@@ -99,17 +103,35 @@ func (t *recording) RoundTrip(q *http.Request) (*http.Response, error) {
 		t.r.add(x)
 		return nil, err
 	}
+	err = t.answer(x, resp)
+	if t.r.add(x); err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// answer puts a response into its exchange, and leaves the body to be read again.
+func (t *recording) answer(x *Exchange, resp *http.Response) error {
 	body, err := io.ReadAll(resp.Body)
 	resp.Body.Close()
 	if err != nil {
-		t.r.add(x)
-		return nil, err
+		return err
 	}
 	x.End = t.r.Now()
 	x.Status, x.Node, x.Told, x.Answer = resp.StatusCode, resp.Header.Get(wire.HeaderNode), picked(resp.Header), body
 	x.Index, _ = strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
-	t.r.add(x)
 	resp.Body = io.NopCloser(bytes.NewReader(body))
+	return nil
+}
+
+func (t *recording) openStream(q *http.Request) (*http.Response, error) {
+	resp, err := t.next.RoundTrip(q)
+	if err != nil {
+		return nil, err
+	}
+	if conn, ok := resp.Body.(io.ReadWriteCloser); ok && resp.StatusCode == http.StatusSwitchingProtocols {
+		resp.Body = &recordedStream{ReadWriteCloser: conn, recording: t, opened: resp.Header.Clone(), open: map[uint64]openLine{}}
+	}
 	return resp, nil
 }
 
@@ -117,7 +139,7 @@ func (t *recording) RoundTrip(q *http.Request) (*http.Response, error) {
 func picked(h http.Header) map[string]string {
 	m := make(map[string]string)
 	for name := range h {
-		if strings.HasPrefix(name, "Fencing-") || strings.HasPrefix(name, "If-") || name == "Etag" || name == "Content-Type" || name == "Accept" || name == wire.HeaderIdempotencyKey {
+		if strings.HasPrefix(name, "Fencing-") || strings.HasPrefix(name, "If-") || name == "Etag" || name == "Content-Type" || name == "Accept" || name == wire.HeaderIdempotencyKey || name == headerStreamed {
 			m[name] = h.Get(name)
 		}
 	}

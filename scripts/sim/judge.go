@@ -60,7 +60,7 @@ func (w *world) seen(digests map[string]uint64) []*check.Verdict {
 
 // judge gives the evidence to the checkers. Package linear knows no restores.
 func (w *world) judge(r *Report) []*check.Verdict {
-	all := replay.Judge(r.History, r.Log)
+	all := append(replay.Judge(r.History, r.Log), check.WaysIn(r.History))
 	if w.restored {
 		return all
 	}

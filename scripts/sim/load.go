@@ -44,7 +44,7 @@ func startLoad(w *world) *load {
 	for _, h := range w.hosts {
 		l.urls = append(l.urls, "http://"+h.name+":80")
 	}
-	l.mischief = &mischief{again: w.rec.Transport("repeater", l.transport("repeater")), rng: w.newRand(), counts: make(map[string]int)}
+	l.mischief = &mischief{again: w.rec.Transport("repeater", l.bothWays("repeater")), rng: w.newRand(), counts: make(map[string]int)}
 	l.reader = w.rec.Transport("reader", l.transport("reader"))
 	for i := range workers {
 		k := &worker{l: l, name: fmt.Sprintf("c%d", i+1), r: w.newRand()}
@@ -77,9 +77,14 @@ func (l *load) transport(name string) *http.Transport {
 	return t
 }
 
+// bothWays is transport, with half of the short requests on streams. Those end with their nodes.
+func (l *load) bothWays(name string) http.RoundTripper {
+	return check.BothWays(l.transport(name), l.w.newRand().Uint64())
+}
+
 // connect is a client as programs use it, on the network of the world.
 func (l *load) connect(name string) *client.Client {
-	rt := l.mischief.through(l.transport(name))
+	rt := l.mischief.through(l.bothWays(name))
 	c, err := client.New(l.urls, client.WithTransport(l.w.rec.Transport(name, rt)))
 	l.w.must(err)
 	return c

@@ -71,15 +71,20 @@ func TestWorlds(t *testing.T) {
 
 // totals are those of several worlds.
 type totals struct {
-	worlds, failovers, exchanges, entries, installs, exits int
-	landed                                                 map[string]int
-	checks                                                 []string
+	worlds, failovers, exchanges, streamed, entries, installs, exits int
+	landed                                                           map[string]int
+	checks                                                           []string
 }
 
 func (s *totals) add(r *Report) {
 	s.worlds++
 	s.failovers += r.Failovers
 	s.exchanges += r.Operations
+	for _, x := range r.History.Exchanges {
+		if x.Streamed() {
+			s.streamed++
+		}
+	}
 	s.entries += r.Entries
 	s.installs += r.Installs
 	s.exits += len(r.Exits)
@@ -109,7 +114,7 @@ func (s *totals) text(failed bool) string {
 		name string
 		n    int
 	}{
-		{"worlds", s.worlds}, {"failovers", s.failovers}, {"exchanges", s.exchanges}, {"log entries", s.entries},
+		{"worlds", s.worlds}, {"failovers", s.failovers}, {"exchanges", s.exchanges}, {"exchanges on streams", s.streamed}, {"log entries", s.entries},
 		{"snapshots installed", s.installs}, {"nodes that ended themselves", s.exits}, {"worlds with violations", violations},
 	} {
 		fmt.Fprintf(&b, "total %s\t%d\n", line.name, line.n)

@@ -46,6 +46,7 @@ func (a *overload) land(ctx context.Context, c *testbed.Cluster) (*landing, erro
 	}{
 		{load.FloodRenewals, 200}, {load.FloodLists, 1000}, {load.FloodWatches, 10_000}, {load.FloodValues, 500},
 		{load.FloodIdle, 5000}, {load.FloodHeaders, 2000}, {load.FloodBodies, 1500}, {load.FloodEndless, 200},
+		{load.FloodStreams, 200}, {load.FloodUnreadStreams, 200},
 	})
 	kind, connections := f.kind, f.connections
 	hold := testbed.Between(a.r, 4*time.Second, 8*time.Second)

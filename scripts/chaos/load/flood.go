@@ -56,6 +56,10 @@ const (
 	FloodValues   = "values"  // not read
 	FloodWatches  = "watches" // not read
 
+	// Streams of operations, as full as the leader lets them be. Without a token they only read.
+	FloodStreams       = "streams"
+	FloodUnreadStreams = "unread-streams" // reads, whose answers are not read
+
 	// Connections that send no whole request:
 	FloodIdle    = "idle"    // nothing
 	FloodHeaders = "headers" // a header, a line a second
@@ -81,7 +85,7 @@ const FloodLease = "flood"
 func FloodMain(args []string) error {
 	f := &flood{}
 	flags := flag.NewFlagSet("flood", flag.ContinueOnError)
-	flags.StringVar(&f.kind, "kind", FloodMix, "mix, renewals, renewal, lists, values, watches, idle, headers, bodies or endless")
+	flags.StringVar(&f.kind, "kind", FloodMix, "mix, renewals, renewal, lists, values, watches, streams, unread-streams, idle, headers, bodies or endless")
 	flags.IntVar(&f.connections, "connections", 1000, "how many")
 	flags.Uint64Var(&f.token, "token", 0, "to write with")
 	hold := flags.Duration("time", 10*time.Second, "how long")
@@ -104,9 +108,11 @@ func FloodMain(args []string) error {
 	var wg sync.WaitGroup
 	for i := range f.connections {
 		wg.Go(func() {
-			for ctx.Err() == nil {
+			for try := i; ctx.Err() == nil; try++ {
 				if _, ok := held[f.kind]; ok {
 					f.hold(ctx, dial, f.urls[i%len(f.urls)])
+				} else if f.kind == FloodStreams || f.kind == FloodUnreadStreams {
+					f.stream(ctx, f.urls[try%len(f.urls)]) // only the leader grants one
 				} else {
 					f.send(ctx, f.urls[i%len(f.urls)])
 				}
@@ -117,7 +123,9 @@ func FloodMain(args []string) error {
 	return json.NewEncoder(os.Stdout).Encode(f.FloodResult)
 }
 
-func (f *flood) unread() bool { return f.kind == FloodValues || f.kind == FloodWatches }
+func (f *flood) unread() bool {
+	return f.kind == FloodValues || f.kind == FloodWatches || f.kind == FloodUnreadStreams
+}
 
 // landBound is how much longer a flood may take until it has reached the cluster as often as it has
 // connections.
@@ -175,18 +183,7 @@ func (f *flood) send(ctx context.Context, url string) {
 		return
 	}
 	defer resp.Body.Close()
-	f.note(func(d *FloodResult) {
-		switch code := resp.StatusCode; {
-		case code == http.StatusServiceUnavailable || code == http.StatusTooManyRequests:
-			if d.Refused++; len(d.RefusedMS) < 100_000 {
-				d.RefusedMS = append(d.RefusedMS, time.Since(began).Milliseconds())
-			}
-		case code >= 500:
-			d.Unknown++
-		default:
-			d.Answered++
-		}
-	})
+	f.count(resp.StatusCode, time.Since(began))
 	switch {
 	case f.unread():
 		<-ctx.Done()
@@ -195,6 +192,22 @@ func (f *flood) send(ctx context.Context, url string) {
 	default:
 		io.Copy(io.Discard, resp.Body)
 	}
+}
+
+// count notes an answer, and how long it took.
+func (f *flood) count(status int, took time.Duration) {
+	f.note(func(d *FloodResult) {
+		switch {
+		case status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests:
+			if d.Refused++; len(d.RefusedMS) < 100_000 {
+				d.RefusedMS = append(d.RefusedMS, took.Milliseconds())
+			}
+		case status >= 500:
+			d.Unknown++
+		default:
+			d.Answered++
+		}
+	})
 }
 
 func (f *flood) note(what func(*FloodResult)) {

@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"os/signal"
 	"strings"
@@ -82,7 +81,7 @@ func Holder(args []string) error {
 	rec := check.NewRecorder()
 	offset, doubt := ClockOffset(rec)
 	c, err := client.New(strings.Split(*endpoints, ","), client.WithAttemptTimeout(AttemptBound),
-		client.WithTransport(rec.Transport("holder", &http.Transport{MaxIdleConnsPerHost: 8})))
+		client.WithTransport(rec.Transport("holder", bothWays(uint64(os.Getpid())))))
 	if err != nil {
 		return err
 	}

@@ -51,6 +51,7 @@ type Load struct {
 	mu     sync.Mutex // guards what follows
 	Failed []string   // calls of workers without an answer
 	Lost   []string   // leases that were to be kept
+	wrong  []string   // results of the busy client
 	old    []past     // leases that were held once
 	sent   []request  // that were acknowledged
 }
@@ -99,11 +100,15 @@ func (t *noting) CloseIdleConnections() {
 
 // newClient is a client whose exchanges are recorded, and that begins at the i-th
 // node.
-func (l *Load) newClient(name string, i int, attempt time.Duration) (*client.Client, http.RoundTripper, error) {
-	t := &http.Transport{MaxIdleConnsPerHost: 16, DisableCompression: true}
+func (l *Load) newClient(name string, i int, attempt time.Duration, t http.RoundTripper) (*client.Client, http.RoundTripper, error) {
 	rt := l.Acked.through(l.rec.Transport(name, t))
 	c, err := client.New(l.c.Endpoints(i), client.WithAttemptTimeout(attempt), client.WithTransport(rt))
 	return c, rt, err
+}
+
+// bothWays is a transport that sends half of the short requests on streams.
+func bothWays(seed uint64) http.RoundTripper {
+	return check.BothWays(&http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}, seed)
 }
 
 // Start begins all of it.
@@ -112,8 +117,13 @@ func Start(c *testbed.Cluster, seed uint64) (*Load, error) {
 	var ctx, sight context.Context
 	ctx, l.end = context.WithCancel(context.Background())
 	sight, l.blind = context.WithCancel(context.Background())
+	shared := bothWays(seed) // so that a stream has several operations in flight
 	begin := func(i int, name string, attempt time.Duration, loop func(*worker, context.Context)) error {
-		cl, rt, err := l.newClient(name, i, attempt)
+		t := shared
+		if i >= workers { // they measure outages, each by itself
+			t = bothWays(seed + uint64(i))
+		}
+		cl, rt, err := l.newClient(name, i, attempt, t)
 		if err != nil {
 			return err
 		}
@@ -138,6 +148,9 @@ func Start(c *testbed.Cluster, seed uint64) (*Load, error) {
 		return nil, err
 	}
 	if err := begin(workers+probers+1, "patient", patientAttempt, (*worker).probePatiently); err != nil {
+		return nil, err
+	}
+	if err := l.startBusyClient(ctx); err != nil {
 		return nil, err
 	}
 	for i := range len(c.Nodes) + 1 {
@@ -165,7 +178,7 @@ func (l *Load) Stop() error {
 		l.blind()
 		l.seen.Wait()
 	}()
-	cl, rt, err := l.newClient(finalClient, 0, AttemptBound)
+	cl, rt, err := l.newClient(finalClient, 0, AttemptBound, bothWays(1))
 	if err != nil {
 		return err
 	}

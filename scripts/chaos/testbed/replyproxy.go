@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"sync"
 	"time"
 
+	"fencepost/httpapi/wire"
 	"fencepost/scripts/check"
 )
 
@@ -35,7 +37,8 @@ func (b BadReply) String() string {
 }
 
 // A ReplyProxy stands between clients and one node's API, and passes on all but
-// what it is told to spoil. Watches do not come this way.
+// what it is told to spoil. Watches do not come this way. It refuses streams, and
+// itself sends half of the short requests on streams.
 type ReplyProxy struct {
 	Node   *Node
 	server http.Server
@@ -61,7 +64,9 @@ func newReplyProxy(n *Node, addr string, recorder *check.Recorder) (*ReplyProxy,
 	if err != nil {
 		return nil, err
 	}
-	fresh := func() *http.Transport { return &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 64} }
+	fresh := func() http.RoundTripper {
+		return check.BothWays(&http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 64}, rand.Uint64())
+	}
 	p := &ReplyProxy{Node: n, addr: l.Addr().String(), pass: fresh(), own: recorder.Transport(ProxyClient+n.Name, fresh())}
 	p.server.Handler = p
 	go p.server.Serve(l)
@@ -107,6 +112,10 @@ func (p *ReplyProxy) take(q *http.Request) *Order {
 }
 
 func (p *ReplyProxy) ServeHTTP(w http.ResponseWriter, q *http.Request) {
+	if q.URL.Path == wire.StreamPath {
+		http.NotFound(w, q)
+		return
+	}
 	body, err := io.ReadAll(q.Body)
 	if err != nil {
 		panic(http.ErrAbortHandler)
