@@ -18,6 +18,7 @@ import (
 
 const (
 	benchMaxClients = 4096
+	benchMaxRate    = 10_000_000
 	benchMaxHeld    = 10_000_000
 )
 
@@ -29,9 +30,11 @@ func newBenchCommand(env *environment) *cobra.Command {
 		Short: "Measure throughput and latency of a cluster",
 		Long: `Measure throughput and latency of a cluster.
 
-Each client has its own connection to the leader, and sends the next request when the
-last one is answered. The first fifth of the time is not counted. All keys and leases
-that it makes begin with bench/, and are removed at the end.
+Each client calls the leader through the Go client, without retries, and sends the next
+request when the last one is answered. With --rate, requests arrive at random times
+whatever the answers do, and the wait for a free client counts as latency. The first
+fifth of the time is not counted. All keys and leases that it makes begin with bench/,
+and are removed at the end.
 
   acquire-release  acquire a lease and release it
   renew            renew a lease
@@ -67,6 +70,8 @@ that it makes begin with bench/, and are removed at the end.
 		},
 	}
 	c.Flags().StringSliceVar(&counts, "clients", counts, "numbers of clients to run with")
+	options.Number(c.Flags(), &cfg.SharedClients, "shared-clients", 0, benchMaxClients, "Go clients that the --clients share, as goroutines of a program do; 0: each has its own")
+	options.Number(c.Flags(), &cfg.Rate, "rate", 0, benchMaxRate, "operations a second, of all clients together; 0: as many as they can")
 	options.Duration(c.Flags(), &cfg.Duration, "duration", 100*time.Millisecond, options.MaxSpan, "of each cell")
 	c.Flags().StringSliceVar(&cfg.Works, "works", cfg.Works, "which work to do")
 	options.Number(c.Flags(), &cfg.StoppedReaders, "stopped-readers", 0, benchMaxClients, "streams of all events that are opened before each cell, and never read")

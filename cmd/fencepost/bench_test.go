@@ -28,13 +28,13 @@ func TestBenchPrintsItsCells(t *testing.T) {
 	n.Start()
 	defer n.Close()
 	args := []string{"bench", "--endpoints", n.URL, "--duration", "100ms", "--clients", "1,3"}
-	code, stdout, stderr := command(t, "", append(args, "--works", "read", "-o", "json")...)
+	code, stdout, stderr := command(t, "", append(args, "--works", "read", "--rate", "100", "--shared-clients", "2", "-o", "json")...)
 	var got struct{ Results []bench.Cell }
-	if err := json.Unmarshal([]byte(stdout), &got); err != nil || code != exitDone || len(got.Results) != 2 || got.Results[1].Clients != 3 {
+	if err := json.Unmarshal([]byte(stdout), &got); err != nil || code != exitDone || len(got.Results) != 2 || got.Results[1].Clients != 3 || got.Results[1].SharedClients != 2 || got.Results[1].Rate != 100 {
 		t.Errorf("exit %d: %s%s", code, stdout, stderr)
 	}
 	code, stdout, stderr = command(t, "", append(args, "--works", "renew")...)
-	if code != exitRefused || !strings.Contains(stdout, "OPS/S") || !strings.Contains(stdout, "renew") || !strings.Contains(stderr, "503") {
+	if code != exitRefused || !strings.Contains(stdout, "OPS/S") || !strings.Contains(stdout, "renew") || !strings.Contains(stderr, "overloaded") {
 		t.Errorf("without any success: exit %d: %s%s", code, stdout, stderr)
 	}
 }

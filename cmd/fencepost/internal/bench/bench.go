@@ -1,5 +1,5 @@
 // Package bench is the load generator of 'fencepost bench': it measures the throughput and
-// latency of a leader, and removes the keys and leases that it has made.
+// latency of a leader through the Go client, and removes the keys and leases that it has made.
 package bench
 
 import (
@@ -9,11 +9,13 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
-	"net/url"
+	"net/http"
 	"slices"
 	"strconv"
 	"sync"
 	"time"
+
+	"fencepost/client"
 )
 
 // Config says what to measure, and where.
@@ -23,6 +25,8 @@ type Config struct {
 	TLS            *tls.Config   // nil: the default
 	Works          []string      // of those that Works returns
 	Clients        []int         // each work is measured with each of these numbers of clients
+	SharedClients  int           // Go clients that those share; 0: each has its own
+	Rate           int           // operations a second, of all together; 0: as many as they can
 	Duration       time.Duration // of each cell
 	StoppedReaders int           // streams of all events that nobody reads
 	Held           int           // leases that are held meanwhile
@@ -30,26 +34,26 @@ type Config struct {
 
 // Cell is one line of the result: one kind of work by so many clients.
 type Cell struct {
-	Work      string  `json:"work"`
-	Clients   int     `json:"clients"`
-	OpsPerSec float64 `json:"ops_per_second"`
-	P50MS     float64 `json:"p50_ms"`
-	P99MS     float64 `json:"p99_ms"`
-	Ops       int     `json:"ops"`
-	Errors    int     `json:"errors"`
-	Error     string  `json:"error,omitempty"` // the first one
-	left      error   // why something could not be cleaned up
+	Work          string  `json:"work"`
+	Clients       int     `json:"clients"`
+	SharedClients int     `json:"shared_clients,omitempty"`
+	Rate          int     `json:"rate,omitempty"` // that was offered
+	OpsPerSec     float64 `json:"ops_per_second"`
+	P50MS         float64 `json:"p50_ms"`
+	P99MS         float64 `json:"p99_ms"`
+	Ops           int     `json:"ops"`
+	Errors        int     `json:"errors"`
+	Error         string  `json:"error,omitempty"` // the first one
+	left          error   // why something could not be cleaned up
 }
 
 // Run measures all cells, and hands them to report before it cleans up. It writes notes for
 // people to log. It fails if no operation of some cell succeeded.
 func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) error) error {
-	leader, err := url.Parse(cfg.Leader)
-	if err != nil {
-		return err
-	}
 	run := "bench/" + rand.Text()[:8]
-	setup := benchSetup{base: leader, tls: cfg.TLS, bearer: cfg.AuthToken, duration: cfg.Duration, names: run + "/held"}
+	setup := benchSetup{
+		base: cfg.Leader, tls: cfg.TLS, bearer: cfg.AuthToken, shared: cfg.SharedClients, rate: cfg.Rate, duration: cfg.Duration, names: run + "/held",
+	}
 	if cfg.Held > 0 {
 		end, err := holdBeside(ctx, log, setup, cfg.Held)
 		defer end()
@@ -65,13 +69,18 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 			if err != nil {
 				return err
 			}
-			cell := measure(ctx, setup)
-			end()
+			cell, err := measure(ctx, setup)
+			if end(); err != nil {
+				return err
+			}
 			if cell.left != nil {
 				fmt.Fprintf(log, "Some keys and leases under %s are left behind: %v\n", setup.names, cell.left)
 			}
 			if ctx.Err() != nil {
 				return fmt.Errorf("bench: %w", ctx.Err())
+			}
+			if cell.OpsPerSec < 0.9*float64(cfg.Rate) && cell.Ops >= 1000 { // fewer may be so by chance
+				fmt.Fprintf(log, "%s with %d clients fell behind --rate: its latencies grow with --duration. More --clients may keep up.\n", work, n)
 			}
 			if cell.Error != "" {
 				fmt.Fprintf(log, "%s with %d clients: %d errors; the first: %s\n", work, n, cell.Errors, cell.Error)
@@ -91,42 +100,77 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 }
 
 type benchSetup struct {
-	base     *url.URL
+	base     string
 	bearer   string
 	tls      *tls.Config // nil: the default
 	work     string
 	clients  int
+	shared   int
+	rate     int
 	duration time.Duration
 	names    string // prefix of the leases and keys of this cell
 }
 
-// measure runs one cell. What a client has measured is its own until it is done.
-func measure(ctx context.Context, s benchSetup) Cell {
+// connect makes a Go client. It does not retry, so that what fails is an error of the result.
+func (s benchSetup) connect() (*client.Client, error) {
+	return client.New([]string{s.base}, client.WithTLS(s.tls), client.WithBearerToken(s.bearer), client.WithoutRetry(), client.WithAttemptTimeout(benchCallBound))
+}
+
+// get is for what the Go client does not do.
+func (s benchSetup) get(ctx context.Context, t http.RoundTripper, path string) (io.ReadCloser, error) {
+	q, err := http.NewRequestWithContext(ctx, http.MethodGet, s.base+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	if s.bearer != "" {
+		q.Header.Set("Authorization", "Bearer "+s.bearer)
+	}
+	resp, err := t.RoundTrip(q)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		resp.Body.Close()
+		return nil, fmt.Errorf("GET %s: %s", path, resp.Status)
+	}
+	return resp.Body, nil
+}
+
+// measure runs one cell. What a worker has measured is its own until it is done.
+func measure(ctx context.Context, s benchSetup) (Cell, error) {
+	apis := make([]*client.Client, min(cmp.Or(s.shared, s.clients), s.clients))
+	for i := range apis {
+		api, err := s.connect()
+		if err != nil {
+			return Cell{}, err
+		}
+		defer api.Close()
+		apis[i] = api
+	}
 	done := make([]benchTally, s.clients)
 	var ready, finished sync.WaitGroup
 	start := make(chan struct{})
-	var begin time.Time // written before start is closed
+	var plan *schedule // written before start is closed
 	for i := range s.clients {
-		c := newBenchClient(s, i)
+		w := newWorker(s, apis[i%len(apis)], s.names+"/"+strconv.Itoa(i))
 		ready.Add(1)
 		finished.Go(func() {
-			defer c.close()
-			err := c.prepare(ctx)
-			defer func() { done[i].left = c.cleanUp(ctx) }()
+			err := w.prepare(ctx)
+			defer func() { done[i].left = w.cleanUp(ctx) }()
 			ready.Done()
 			if err != nil {
 				done[i].fail(err)
 				return
 			}
 			<-start
-			c.loop(ctx, begin, s.duration, &done[i])
+			plan.run(ctx, w.operate, &done[i])
 		})
 	}
 	ready.Wait()
-	begin = time.Now()
+	plan = newSchedule(s.duration, s.rate)
 	close(start)
 	finished.Wait()
-	return summarize(s, done)
+	return summarize(s, done), nil
 }
 
 // benchTally is what one client has measured.
@@ -143,7 +187,7 @@ func (t *benchTally) fail(err error) {
 }
 
 func summarize(s benchSetup, tallies []benchTally) Cell {
-	cell := Cell{Work: s.work, Clients: s.clients}
+	cell := Cell{Work: s.work, Clients: s.clients, SharedClients: min(s.shared, s.clients), Rate: s.rate}
 	var all []uint32
 	for _, t := range tallies {
 		all = append(all, t.micros...)
@@ -159,7 +203,10 @@ func summarize(s benchSetup, tallies []benchTally) Cell {
 	}
 	slices.Sort(all)
 	slowest := time.Duration(all[len(all)-1]) * time.Microsecond
-	counted := max(s.duration-s.duration/warmUpShare, slowest)
+	counted := s.duration - s.duration/warmUpShare
+	if s.rate == 0 { // else latencies include the backlog
+		counted = max(counted, slowest)
+	}
 	cell.OpsPerSec = float64(len(all)) / counted.Seconds()
 	cell.P50MS = float64(percentile(all, 50)) / 1000
 	cell.P99MS = float64(percentile(all, 99)) / 1000

@@ -1,11 +1,11 @@
 package bench
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,7 +13,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"fencepost/client"
+	"fencepost/httpapi"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/memcluster"
 )
 
 // benchNode is a leader that checks what the load sends: that a lease is released
@@ -85,7 +88,7 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		n.most = max(n.most, len(n.keys))
 		n.mu.Unlock()
 		index := fmt.Sprint(n.tokens.Add(1))
-		w.Header().Set("Fencepost-Index", index)
+		fmt.Fprintf(w, `{"version":%s}`, index)
 		if c, ok := n.written.Load(strings.TrimPrefix(path, "/v1/kv/")); ok {
 			c.(chan string) <- index
 		}
@@ -97,21 +100,23 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		delete(n.keys, path)
+		fmt.Fprint(w, "{}")
 	case path == "/v1/watch":
 		n.streams.Add(1)
-		w.WriteHeader(http.StatusOK)
-		c := make(chan string, 1)
-		n.written.Store(r.URL.Query().Get("prefix"), c)
+		c, key := make(chan string, 1), r.URL.Query().Get("prefix")
+		n.written.Store(key, c)
 		for rc := http.NewResponseController(w); rc.Flush() == nil; {
 			select {
 			case index := <-c:
-				fmt.Fprintf(w, "id: %s\nevent: put\n\n", index)
+				fmt.Fprintf(w, "id: %s\nevent: put\ndata: {\"index\":%[1]s,\"key\":%q}\n\n", index, key)
 			case <-r.Context().Done():
 				return
 			}
 		}
 	case r.Method != http.MethodGet:
 		fault("%s %s", r.Method, path)
+	default:
+		fmt.Fprint(w, "{}")
 	}
 }
 
@@ -194,14 +199,15 @@ func TestP7_BenchSeesEarlyExpiry(t *testing.T) {
 	early := &benchNode{early: benchWatched / 2}
 	startBenchNode(t, early)
 	synctest.Test(t, func(t *testing.T) { // in real time, a busy machine would look too late
-		c := newBenchClient(benchSetup{base: new(url.URL), work: workExpiry, names: "bench/" + workExpiry}, 0)
-		c.http.Transport = early
-		if err := c.prepare(t.Context()); err != nil {
+		api, err := client.New([]string{"http://node"}, client.WithTransport(early))
+		if err != nil {
 			t.Fatal(err)
 		}
+		defer api.Close()
+		s := benchSetup{work: workExpiry}
 		var tally benchTally
-		c.loop(t.Context(), time.Now(), time.Second, &tally)
-		if cell := summarize(c.setup, []benchTally{tally}); cell.Ops != 0 || !strings.Contains(cell.Error, "10ms early") {
+		newSchedule(time.Second, 0).run(t.Context(), newWorker(s, api, "bench/"+workExpiry+"/0").operate, &tally)
+		if cell := summarize(s, []benchTally{tally}); cell.Ops != 0 || !strings.Contains(cell.Error, "10ms early") {
 			t.Errorf("leases that end %s early: %+v", early.early, cell)
 		}
 	})
@@ -222,6 +228,66 @@ func TestBenchWithoutSuccessFails(t *testing.T) {
 		if err == nil || !strings.Contains(log, "503") || len(cells) != 1 || cells[0].Work != work {
 			t.Errorf("%s: %v: %+v %s", work, err, cells, log)
 		}
+	}
+}
+
+func TestEveryWorkOnSharedClientsAtARate(t *testing.T) {
+	t.Parallel()
+	cluster := memcluster.New()
+	defer cluster.Close()
+	h := httpapi.New(cluster.Node("n1"), httpapi.Options{})
+	var streams atomic.Int64
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == wire.StreamPath {
+			streams.Add(1)
+		}
+		h.ServeHTTP(w, r)
+	}))
+	defer s.Close()
+	defer h.Close()
+	cells, log, err := run(t, Config{Leader: s.URL, Duration: 200 * time.Millisecond, Clients: []int{16}, SharedClients: 2, Rate: 200, Works: Works()})
+	if err != nil || len(cells) != len(Works()) {
+		t.Fatalf("%v: %+v %s", err, cells, log)
+	}
+	for _, c := range cells {
+		if c.Errors != 0 {
+			t.Errorf("%+v", c)
+		}
+	}
+	if got := int(streams.Load()); got > 2*len(cells) {
+		t.Errorf("%d streams in %d cells, want at most two in each", got, len(cells))
+	}
+	if held, waiters := cluster.Held(); held != 0 || waiters != 0 {
+		t.Errorf("%d leases and %d waiters are left behind", held, waiters)
+	}
+}
+
+// Each operation takes 10 ms, and 1000 arrive in a second.
+func TestTimeBehindTheScheduleIsLatency(t *testing.T) {
+	for _, tt := range []struct {
+		clients                    int
+		ops, leastP50MS, mostP50MS float64
+	}{
+		{100, 1000, 10, 10},
+		{5, 500, 2500, 3500}, // half as fast: after the median 6 s, it is 3 s behind
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := benchSetup{clients: tt.clients, rate: 1000, duration: 10 * time.Second}
+			plan, tallies := newSchedule(s.duration, s.rate), make([]benchTally, s.clients)
+			var all sync.WaitGroup
+			for i := range tallies {
+				all.Go(func() {
+					plan.run(t.Context(), func(context.Context) (time.Duration, error) {
+						time.Sleep(10 * time.Millisecond)
+						return 10 * time.Millisecond, nil
+					}, &tallies[i])
+				})
+			}
+			all.Wait()
+			if c := summarize(s, tallies); c.OpsPerSec < 0.9*tt.ops || c.OpsPerSec > 1.1*tt.ops || c.P50MS < tt.leastP50MS || c.P50MS > tt.mostP50MS {
+				t.Errorf("got %+v, want %+v", c, tt)
+			}
+		})
 	}
 }
 

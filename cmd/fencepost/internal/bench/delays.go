@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -23,74 +22,72 @@ const (
 // expire takes a lease, does nothing, and measures how long after its TTL it is
 // seen to be free, counted from before the request left: the same count by which
 // it must never be free early (P7).
-func (c *benchClient) expire() error {
+func (w *worker) expire(ctx context.Context) (late time.Duration, err error) {
 	sent := time.Now()
-	if err := c.take(); err != nil {
-		return err
+	if _, err := w.grant(ctx, benchLeased, 0); err != nil {
+		return 0, err
 	}
-	time.Sleep(time.Until(sent.Add(benchLeased - benchWatched)))
-	for {
-		if err := c.send(c.again); err != nil {
-			return err
+	for pause := time.Until(sent.Add(benchLeased - benchWatched)); sleep(ctx, pause); pause = benchLook {
+		lease, err := w.api.GetLease(ctx, w.name)
+		switch late := time.Since(sent) - benchLeased; {
+		case err != nil:
+			return 0, err
+		case lease.Held && late > benchCallBound:
+			return 0, fmt.Errorf("a lease of %s is still held %s later", benchLeased, benchCallBound)
+		case lease.Held:
+		case late < 0:
+			return 0, fmt.Errorf("a lease of %s was free %s early", benchLeased, -late)
+		default:
+			return late, nil
 		}
-		seen := time.Now()
-		if bytes.Contains(c.scratch.Bytes(), []byte(`"held":false`)) {
-			if c.measured = seen.Sub(sent) - benchLeased; c.measured < 0 {
-				return fmt.Errorf("a lease of %s was free %s early", benchLeased, -c.measured)
-			}
-			return nil
-		}
-		time.Sleep(benchLook)
 	}
+	return 0, ctx.Err()
 }
 
 const workHandOff = "hand-off"
 
-// benchWaitMS is how long the next holder waits: longer than any cell lasts.
-const benchWaitMS = 300_000
-
-// prepareHandOff makes the client hold its lease, and a partner to hand it to.
-func (c *benchClient) prepareHandOff(ctx context.Context, lease string) error {
-	if err := c.take(); err != nil {
-		return err
+// handOff lets the next holder stand in the queue, releases the lease, and measures
+// from before the release left until that one has its answer.
+func (w *worker) handOff(ctx context.Context) (time.Duration, error) {
+	var next struct {
+		token uint64
+		at    time.Time
+		err   error
 	}
-	c.partner = newBenchClient(c.setup, 0)
-	c.partner.name = c.name
-	body := fmt.Appendf(nil, `{"holder":"bench","ttl_ms":%d,"wait_ms":%d}`, benchTTLMS, benchWaitMS)
-	c.partner.acquire = c.setup.request(ctx, "POST", lease+"/acquire", body)
-	c.again = c.setup.request(ctx, "GET", lease, nil)
-	return nil
+	waiting, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	answered := make(chan struct{})
+	go func() {
+		defer close(answered)
+		next.token, next.err = w.grant(waiting, w.ttl, 2*benchCallBound)
+		next.at = time.Now()
+	}()
+	queued, err := w.awaitWaiter(ctx, answered)
+	sent := time.Now()
+	if queued {
+		err = w.giveBack(ctx)
+	}
+	if err != nil {
+		giveUp()
+	}
+	<-answered
+	w.token = cmp.Or(next.token, w.token)
+	if err = cmp.Or(err, next.err); err == nil && !queued {
+		err = errors.New("no hand-off to measure: the lease was free already")
+	}
+	return next.at.Sub(sent), err
 }
 
-// handOff lets the partner stand in the queue, releases the lease, and measures
-// from before the release left until the partner has its answer.
-func (c *benchClient) handOff() error {
-	type answer struct {
-		at  time.Time
-		err error
-	}
-	next := make(chan answer, 1)
-	go func() {
-		err := c.partner.take()
-		next <- answer{time.Now(), err}
-	}()
-	for queued := false; !queued; {
+// awaitWaiter returns when somebody waits for the lease, or has been answered.
+func (w *worker) awaitWaiter(ctx context.Context, answered <-chan struct{}) (queued bool, err error) {
+	for {
 		select {
-		case a := <-next:
-			return cmp.Or(a.err, errors.New("no hand-off to measure: the lease was free already"))
+		case <-answered:
+			return false, nil
 		default:
 		}
-		if err := c.send(c.again); err != nil {
-			return err
+		if lease, err := w.api.GetLease(ctx, w.name); err != nil || lease.QueueLength > 0 {
+			return err == nil, err
 		}
-		queued = bytes.Contains(c.scratch.Bytes(), []byte(`"queue_length":1`))
 	}
-	sent := time.Now()
-	if err := c.giveBack(); err != nil {
-		return err
-	}
-	a := <-next
-	c.measured = a.at.Sub(sent)
-	c.token = append(c.token[:0], c.partner.token...)
-	return a.err
 }

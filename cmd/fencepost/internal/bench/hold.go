@@ -6,27 +6,35 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"strconv"
 	"sync"
 	"time"
+
+	"fencepost/client"
 )
 
 const (
-	benchHolders   = 64 // connections that take and give back the leases that are held meanwhile
-	benchHeldTTLMS = 3_600_000
+	benchHolders = 64 // goroutines that take and give back the leases that are held meanwhile
+	benchHeldTTL = time.Hour
 )
 
-// eachHeld calls do for each of n leases, over benchHolders connections. Each of these ends at its
+// eachHeld calls do for each lease, in benchHolders goroutines, and keeps its token. Each of these ends at its
 // first error.
-func eachHeld(ctx context.Context, s benchSetup, n int, do func(c *benchClient, i int) error) error {
+func eachHeld(ctx context.Context, s benchSetup, tokens []uint64, do func(*worker) error) error {
+	api, err := s.connect()
+	if err != nil {
+		return err
+	}
+	defer api.Close()
 	errs := make([]error, benchHolders)
 	var all sync.WaitGroup
-	for w := range benchHolders {
+	for g := range benchHolders {
 		all.Go(func() {
-			c := newBenchClient(s, w)
-			defer c.close()
-			for i := w; i < n && errs[w] == nil && ctx.Err() == nil; i += benchHolders {
-				errs[w] = do(c, i)
+			for i := g; i < len(tokens) && errs[g] == nil && ctx.Err() == nil; i += benchHolders {
+				w := worker{api: api, name: s.names + "/" + strconv.Itoa(i), ttl: benchHeldTTL, token: tokens[i]}
+				errs[g] = do(&w)
+				tokens[i] = w.token
 			}
 		})
 	}
@@ -34,58 +42,42 @@ func eachHeld(ctx context.Context, s benchSetup, n int, do func(c *benchClient, 
 	return cmp.Or(append(errs, ctx.Err())...)
 }
 
-func (c *benchClient) heldPath(kind string, i int) string {
-	return "/v1/" + kind + "/" + c.setup.names + "/" + strconv.Itoa(i)
-}
-
-func (c *benchClient) holdOne(ctx context.Context, i int) (token string, err error) {
-	c.acquire = c.setup.acquire(ctx, c.heldPath("leases", i), benchHeldTTLMS)
-	if err := c.take(); err != nil {
-		return "", err
-	}
-	return string(c.token), c.guarded(ctx, "PUT", c.heldPath("kv", i), string(c.token))
-}
-
-func (c *benchClient) letGo(ctx context.Context, i int, token string) error {
-	if token == "" {
-		return nil
-	}
-	if err := c.guarded(ctx, "DELETE", c.heldPath("kv", i), token); err != nil {
-		return err
-	}
-	return c.send(c.setup.request(ctx, "POST", c.heldPath("leases", i)+"/release", []byte(`{"token":`+token+`}`)))
-}
-
-func (c *benchClient) guarded(ctx context.Context, method, path, token string) error {
-	r := c.setup.request(ctx, method, path, nil)
-	r.http.Header.Set("Fencing-Token", token)
-	return c.send(r)
-}
-
 // leaderMemory is what the leader's metrics say that its process takes.
 func leaderMemory(ctx context.Context, s benchSetup) (bytesUsed float64, err error) {
-	c := newBenchClient(s, 0)
-	defer c.close()
 	ctx, cancel := context.WithTimeout(ctx, benchCallBound)
 	defer cancel()
-	if err := c.send(c.setup.request(ctx, "GET", "/metrics", nil)); err != nil {
+	body, err := s.get(ctx, &http.Transport{TLSClientConfig: s.tls, DisableKeepAlives: true}, "/metrics")
+	if err != nil {
 		return 0, err
 	}
-	_, value, _ := bytes.Cut(c.scratch.Bytes(), []byte("\nprocess_resident_memory_bytes "))
+	defer body.Close()
+	metrics, err := io.ReadAll(body)
+	if err != nil {
+		return 0, err
+	}
+	_, value, _ := bytes.Cut(metrics, []byte("\nprocess_resident_memory_bytes "))
 	value, _, _ = bytes.Cut(value, []byte("\n"))
 	return strconv.ParseFloat(string(value), 64)
 }
 
 // holdBeside takes n leases with a key each, and says what that has cost. end gives them back, also if ctx is over.
 func holdBeside(ctx context.Context, log io.Writer, s benchSetup, n int) (end func(), err error) {
-	start, tokens := time.Now(), make([]string, n)
-	err = eachHeld(ctx, s, n, func(c *benchClient, i int) (err error) {
-		tokens[i], err = c.holdOne(ctx, i)
+	start, tokens := time.Now(), make([]uint64, n)
+	err = eachHeld(ctx, s, tokens, func(w *worker) error {
+		err := w.take(ctx)
+		if err == nil {
+			_, err = w.api.Put(ctx, w.name, nil, client.Write{Token: w.token})
+		}
 		return err
 	})
 	end = func() {
 		ctx := context.WithoutCancel(ctx)
-		if err := eachHeld(ctx, s, n, func(c *benchClient, i int) error { return c.letGo(ctx, i, tokens[i]) }); err != nil {
+		if err := eachHeld(ctx, s, tokens, func(w *worker) error {
+			if w.token == 0 {
+				return nil
+			}
+			return w.remove(ctx)
+		}); err != nil {
 			fmt.Fprintf(log, "Some keys and leases under %s are left behind: %v\n", s.names, err)
 		}
 	}

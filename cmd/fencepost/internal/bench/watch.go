@@ -1,62 +1,84 @@
 package bench
 
 import (
-	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"strings"
+	"time"
+
+	"fencepost/client"
+	"fencepost/httpapi/wire"
 )
 
 const workWatch = "watch"
+
+// ownWatch follows a worker's key.
+type ownWatch struct {
+	indexes chan uint64 // of its events; closed at the end
+	err     error       // why; set by then
+	cancel  context.CancelFunc
+}
+
+// openOwnWatch returns once no event can be missed.
+func openOwnWatch(ctx context.Context, api *client.Client, key string) (*ownWatch, error) {
+	w, begun := &ownWatch{indexes: make(chan uint64, 1)}, make(chan struct{})
+	ctx, w.cancel = context.WithCancel(ctx)
+	go func() {
+		defer close(w.indexes)
+		for e, err := range api.Watch(ctx, client.Watch{Prefix: key, Kinds: []string{wire.WatchKV}, Begun: func() { close(begun) }}) {
+			if w.err = err; err == nil && e.Key == key {
+				w.indexes <- e.Index
+			}
+		}
+	}()
+	select {
+	case <-begun:
+		return w, nil
+	case _, open := <-w.indexes:
+		if open {
+			return w, nil
+		}
+		return w, w.err
+	}
+}
+
+func (w *ownWatch) close() {
+	w.cancel()
+	for range w.indexes {
+	}
+}
+
+// writeAndSee writes, and waits until the worker's watch tells of that write.
+func (w *worker) writeAndSee(ctx context.Context) error {
+	version, err := w.write(ctx)
+	if err != nil {
+		return err
+	}
+	for timeout := time.After(benchCallBound); ; {
+		select {
+		case index, open := <-w.watch.indexes:
+			if !open {
+				return fmt.Errorf("the watch ended: %w", w.watch.err)
+			}
+			if index >= version {
+				return nil
+			}
+		case <-timeout:
+			return errors.New("the watch did not report a write within " + benchCallBound.String())
+		}
+	}
+}
 
 // stoppedReadBytes is the socket's buffer of a reader that does not read, so that
 // the server soon feels it.
 const stoppedReadBytes = 4 << 10
 
-// prepareWatch opens the client's own stream of what happens to its key.
-func (c *benchClient) prepareWatch(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, c.setup.duration+2*benchCallBound)
-	body, err := openWatch(ctx, &http.Client{Transport: &http.Transport{TLSClientConfig: c.setup.tls}}, c.setup, "?kind=kv&prefix="+c.name)
-	if err != nil {
-		cancel()
-		return err
-	}
-	c.events = bufio.NewReader(body.Body)
-	c.endWatch = func() { cancel(); body.Body.Close() }
-	return nil
-}
-
-func openWatch(ctx context.Context, h *http.Client, s benchSetup, query string) (*http.Response, error) {
-	resp, err := h.Do(s.request(ctx, http.MethodGet, "/v1/watch"+query, nil).http)
-	if err == nil && resp.StatusCode != http.StatusOK {
-		resp.Body.Close()
-		err = fmt.Errorf("GET /v1/watch: %s", resp.Status)
-	}
-	return resp, err
-}
-
-// writeAndSee writes, and waits until the client's stream tells of that write.
-func (c *benchClient) writeAndSee() error {
-	if err := c.send(c.again); err != nil {
-		return err
-	}
-	for {
-		line, err := c.events.ReadString('\n')
-		if err != nil {
-			return fmt.Errorf("the stream ended: %w", err)
-		}
-		if id, ok := strings.CutPrefix(line, "id:"); ok && strings.TrimSpace(id) == c.index {
-			return nil
-		}
-	}
-}
-
 // stopReaders opens streams of everything, of which nobody reads more than the head.
 func stopReaders(ctx context.Context, s benchSetup, n int) (end func(), err error) {
 	ctx, end = context.WithCancel(ctx)
-	h := &http.Client{Transport: &http.Transport{
+	t := &http.Transport{
 		TLSClientConfig: s.tls, ReadBufferSize: stoppedReadBytes,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
@@ -65,9 +87,9 @@ func stopReaders(ctx context.Context, s benchSetup, n int) (end func(), err erro
 			}
 			return conn, err
 		},
-	}}
+	}
 	for range n {
-		if _, err := openWatch(ctx, h, s, ""); err != nil { // it ends with ctx
+		if _, err := s.get(ctx, t, "/v1/watch"); err != nil { // it ends with ctx
 			end()
 			return nil, fmt.Errorf("bench: a stopped reader: %w", err)
 		}
