@@ -3,6 +3,7 @@
 package main
 
 import (
+	"crypto/rand"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,10 +14,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"fencepost/client"
 	"fencepost/scripts/testtools"
 )
 
@@ -63,7 +66,21 @@ func TestEdgeProxyTheShippedNginxServesEverything(t *testing.T) {
 	shipped := edgeproxyShipped(t, c.nodes[0].http, c.nodes[1].http, c.nodes[2].http)
 	// Nothing but the sub-path leads to the nodes there.
 	shared := strings.NewReplacer("listen 80;", "listen 81;", "location / {", "location / { return 404; }\n location /fencepost/ {")
-	log := edgeproxyNginx(t, shipped+shared.Replace(shipped[strings.Index(shipped, "\nserver {"):]))
+	noUpgrade := "\nserver { listen 82; location / { proxy_pass http://fencepost; } }\n"
+	log := edgeproxyNginx(t, shipped+shared.Replace(shipped[strings.Index(shipped, "\nserver {"):])+noUpgrade)
+	if n := edgeproxyBusyClient(edgeproxyCaller{c, &process{url: "http://127.0.0.1:82"}, workerToken}, 100); n != 0 {
+		t.Errorf("%d operations went on a stream, through a proxy that drops the upgrade", n)
+	}
+	if !strings.Contains(log("access"), `/v1/stream HTTP/1.1" 400`) {
+		t.Error("no upgrade was refused")
+	}
+	for _, base := range []string{"http://127.0.0.1", "http://127.0.0.1:81/fencepost"} {
+		writes := 20
+		eventually(t, "a stream passes "+base, func() bool {
+			writes++ // so that nginx's turns don't always bring a follower
+			return edgeproxyBusyClient(edgeproxyCaller{c, &process{url: base}, workerToken}, writes) > 0
+		})
+	}
 	for i, base := range []string{"http://locks.example.com", "http://locks.example.com:81/fencepost"} {
 		t.Log(base)
 		name, at := fmt.Sprint("round", i), &process{url: base}
@@ -82,6 +99,48 @@ func TestEdgeProxyTheShippedNginxServesEverything(t *testing.T) {
 	if errors := log("error"); strings.Contains(errors, "timed out") || strings.Contains(errors, "temporary file") {
 		t.Errorf("nginx has logged:\n%s", errors)
 	}
+}
+
+// edgeproxyBusyClient has a new Go client make so many writes at once, and read them back.
+// It returns how many operations the nodes have got on streams meanwhile.
+func edgeproxyBusyClient(k edgeproxyCaller, writes int) int {
+	t := k.c.t
+	t.Helper()
+	streamed := func() (sum int) {
+		for _, node := range k.c.nodes {
+			metrics := edgeproxyCaller{k.c, node, k.token}.want(200, "GET", "/metrics", "").raw
+			_, value, _ := strings.Cut(string(metrics), "\nfencepost_stream_operations_total ")
+			var n int
+			if _, err := fmt.Sscan(value, &n); err != nil {
+				t.Fatalf("the metric of streams: %v", err)
+			}
+			sum += n
+		}
+		return sum
+	}
+	before, name := streamed(), "jobs/"+rand.Text()
+	api, err := client.New([]string{k.at.url}, client.WithBearerToken(k.token))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer api.Close()
+	lease, err := api.Grant(t.Context(), name, client.TTL(time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all sync.WaitGroup
+	for i := range writes {
+		all.Go(func() {
+			key := fmt.Sprint(name, "/", i)
+			if _, err := api.Put(t.Context(), key, []byte(key), client.Write{Token: lease.Token}); err != nil {
+				t.Error(err)
+			} else if got, err := api.Get(t.Context(), key); err != nil || string(got.Value) != key {
+				t.Errorf("%s: got %+v, %v", key, got, err)
+			}
+		})
+	}
+	all.Wait()
+	return streamed() - before
 }
 
 // edgeproxyOddNames checks that names reach the nodes as they were sent.
