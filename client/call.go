@@ -45,6 +45,8 @@ type call struct {
 	poll    bool // the wait goes on after this attempt
 	queued  bool // an earlier attempt has waited for long
 
+	lane wire.Lane // of its key, unless that is the caller's
+
 	// Of a short call:
 	op, name string
 	write    Write
@@ -128,7 +130,7 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 			if q.turnedAway(err) {
 				break
 			}
-			if c.wrongClock(o, err) {
+			if c.needsNewKey(q, o, err) {
 				o.Key = c.newKey(ctx, q)
 				continue
 			}
