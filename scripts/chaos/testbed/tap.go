@@ -7,13 +7,14 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strings"
 	"sync"
 
 	"fencepost/httpapi/wire"
 )
 
 // A Tap records a client that uses its own transport: its plain requests and its streams. It has a
-// proxy in front of each node, and keeps the client from learning the nodes' own addresses.
+// proxy in front of each node, and keeps the client from learning the nodes' own addresses. It passes on no cancel.
 type Tap struct {
 	URLs    []string // for the client
 	servers []*httptest.Server
@@ -42,7 +43,8 @@ func (c *Cluster) NewTap(name string) (*Tap, error) {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			t.running.Add(1)
 			defer t.running.Done()
-			if r.URL.Path == "/v1/cluster" {
+			// The judges would take the cancel of an abandoned attempt for one of the leader's own.
+			if r.URL.Path == "/v1/cluster" || strings.HasSuffix(r.URL.Path, "/cancel") {
 				http.NotFound(w, r)
 				return
 			}
