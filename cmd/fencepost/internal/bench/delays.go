@@ -35,10 +35,10 @@ func (w *worker) expire(ctx context.Context) (late time.Duration, err error) {
 		case lease.Held && late > benchCallBound:
 			return 0, fmt.Errorf("a lease of %s is still held %s later", benchLeased, benchCallBound)
 		case lease.Held:
-		case late < 0:
+		case late < -time.Millisecond: // the cluster clock rounds down to that
 			return 0, fmt.Errorf("a lease of %s was free %s early", benchLeased, -late)
 		default:
-			return late, nil
+			return max(0, late), nil
 		}
 	}
 	return 0, ctx.Err()
