@@ -263,7 +263,9 @@ func TestP10_NotNowUntilTheEnd(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var at []time.Time
 		c := newClient(t, []string{"http://a", "http://b"}, WithTransport(transport(func(r *http.Request) (*http.Response, error) {
-			at = append(at, time.Now())
+			if r.Method == http.MethodPost { // and not the request for the members, which runs beside the call
+				at = append(at, time.Now())
+			}
 			w := httptest.NewRecorder()
 			noLeader(w, r)
 			return w.Result(), nil

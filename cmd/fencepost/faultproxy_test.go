@@ -54,6 +54,7 @@ type exchange struct {
 func newFaultProxy(t *testing.T, target *process) *faultProxy {
 	p := &faultProxy{t: t, target: target.url}
 	p.Server = httptest.NewServer(http.HandlerFunc(p.serve))
+	p.Config.SetKeepAlivesEnabled(false) // on a reused connection, Go's transport would resend by itself
 	t.Cleanup(p.Close)
 	return p
 }
