@@ -136,13 +136,29 @@ func pausedQueue(p *shop) {
 	p.wantSum(0)
 }
 
+// One of the two connections has made the call before, which is a shorter path.
 func pausedConcurrent(p *shop) {
 	p.want(p.do("@", 1), "")
-	first, second := p.begin(p.call("@", 1), addToFirst), p.begin(p.call("@", 1), addToSecond)
+	first, second := p.begin(p.call("@", 1), addToFirst), p.begin(p.call("@", 1), "COMMIT", "BEGIN", p.call("@", 1), addToSecond)
 	p.want(p.do("@", 2, addToFirst, addToSecond), "")
 	p.wantEnded(first)
 	p.wantEnded(second)
 	p.wantSum(2)
+}
+
+// The takeover timeout is an hour, and the guard's owner may end the session.
+func limitsIdleTime(p *shop) {
+	c := p.begin("COMMIT")
+	for _, tt := range []struct {
+		setting string
+		minutes int
+	}{{"0", 60}, {"0", 60}, {"30min", 30}, {"2h", 120}} {
+		p.want(p.exec(c, "BEGIN", "SET LOCAL idle_in_transaction_session_timeout = '"+tt.setting+"'", p.call("@", 1)), "")
+		if got := p.number(c, "SELECT setting::int / 60000 FROM pg_settings WHERE name = 'idle_in_transaction_session_timeout'"); got != tt.minutes {
+			p.t.Errorf("with the setting %s, the limit is %d minutes, want %d", tt.setting, got, tt.minutes)
+		}
+		p.want(p.exec(c, "COMMIT"), "")
+	}
 }
 
 // What the successor did before the guard is kept, or it is told to retry.

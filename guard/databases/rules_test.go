@@ -59,6 +59,9 @@ var rules = []rule{
 	{"live/busy", all, "patient", busy},
 	{"live/busy and concurrent", servers, "patient", concurrently(busy)},
 	{"live/a commit before each attempt", postgres, "patient", commitBeforeEachAttempt},
+	{"live/and before each concurrent one", postgres, "patient", concurrently(commitBeforeEachAttempt)},
+	{"live/idle time is limited", postgres, "patient", limitsIdleTime},
+	{"live/and in concurrent transactions", postgres, "patient", concurrently(limitsIdleTime)},
 	{"live/only older tokens are ended", servers, "hasty", sparesTheInnocent},
 
 	{"identity/similar names", all, "patient", similarNames},
@@ -71,6 +74,7 @@ var rules = []rule{
 	{"privilege/nor does the writer of another table", postgres, "patient", otherWriter},
 
 	{"residue/none on the connection", servers, "patient", noResidue},
+	{"residue/nor after concurrent transactions", postgres, "patient", concurrently(noResidue)},
 	{"residue/a rollback leaves the watermark", all, "patient", rolledBack},
 }
 
@@ -464,6 +468,7 @@ func reader(p *shop) {
 	}
 	if p.dialect == guard.Postgres {
 		p.want(p.exec(db.SQL, "SELECT fencepost.enter('@', 'payroll', 99, false, 'keeper', '{}', 1, '{}')"), "violates check constraint")
+		p.want(p.exec(db.SQL, "SELECT fencepost.reenter('@', 'payroll', 1, 'keeper', '{}')"), "violates check constraint")
 		p.want(p.exec(db.SQL, "SELECT fencepost.raise('@', 'payroll', 99, 0, 1)"), "denied")
 		p.want(p.exec(db.SQL, "BEGIN; CREATE TEMP TABLE @ (n int) ON COMMIT DROP;"+p.call("@", 99)), "denied")
 	}
@@ -496,7 +501,7 @@ func noResidue(p *shop) {
 	c := p.begin("COMMIT")
 	var before, after string
 	p.want(c.QueryRowContext(p.ctx, query).Scan(&before), "")
-	p.want(p.exec(c, "BEGIN", p.call("@", 2), addToFirst, "COMMIT", "BEGIN"), "")
+	p.want(p.exec(c, "BEGIN", p.call("@", 2), addToFirst, "COMMIT", "BEGIN", p.call("@", 2), "COMMIT", "BEGIN"), "")
 	p.want(p.exec(c, p.call("@", 1)), "stale_token")
 	p.want(p.exec(c, "ROLLBACK"), "")
 	p.want(c.QueryRowContext(p.ctx, query).Scan(&after), "")

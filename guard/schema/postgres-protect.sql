@@ -2,9 +2,17 @@
 CREATE OR REPLACE FUNCTION fencepost.guarded() RETURNS trigger
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-  id  text := TG_ARGV[0];
-  ids text[] := ARRAY[id];
+  id  text;
+  ids text[];
 BEGIN
+  IF TG_NARGS = 1 THEN -- the hot path
+    PERFORM FROM fencepost.sessions WHERE resource = TG_ARGV[0] AND pid = pg_backend_pid() AND transaction = txid_current();
+    IF FOUND THEN
+      RETURN coalesce(NEW, OLD);
+    END IF;
+  END IF;
+  id := TG_ARGV[0];
+  ids := ARRAY[id];
   IF TG_NARGS > 1 THEN
     ids := CASE WHEN TG_OP <> 'INSERT' THEN ARRAY[id || '/' || (to_jsonb(OLD) ->> TG_ARGV[1])] END
         || CASE WHEN TG_OP <> 'DELETE' THEN ARRAY[id || '/' || (to_jsonb(NEW) ->> TG_ARGV[1])] END;
@@ -24,7 +32,8 @@ BEGIN
   RETURN coalesce(NEW, OLD);
 END $$;
 
--- Makes fencepost_guard and fencepost_guard_concurrent available in a schema.
+-- Makes fencepost_guard and fencepost_guard_concurrent available in a schema. The latter is
+-- PL/pgSQL, since the body of an SQL function is parsed in each call.
 CREATE OR REPLACE FUNCTION fencepost.publish(namespace regnamespace) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
@@ -32,7 +41,11 @@ BEGIN
     CREATE OR REPLACE FUNCTION %1$s.fencepost_guard(resource text, lease text, token bigint) RETURNS void
       LANGUAGE sql AS 'SELECT fencepost.guard($1, $2, $3, false)';
     CREATE OR REPLACE FUNCTION %1$s.fencepost_guard_concurrent(resource text, lease text, token bigint) RETURNS void
-      LANGUAGE sql AS 'SELECT fencepost.guard($1, $2, $3, true)';
+      LANGUAGE plpgsql AS 'BEGIN
+        IF NOT fencepost.reenter($1, $2, $3, current_user, pg_catalog.current_schemas(false)) THEN
+          PERFORM fencepost.guard($1, $2, $3, true);
+        END IF;
+      END';
     GRANT EXECUTE ON FUNCTION %1$s.fencepost_guard(text, text, bigint), %1$s.fencepost_guard_concurrent(text, text, bigint) TO PUBLIC$f$, namespace);
 END $$;
 

@@ -190,8 +190,32 @@ EXCEPTION WHEN lock_not_available OR serialization_failure THEN
   RETURN false;
 END $$;
 
--- The running transactions that have guarded the resource with an older token. Each shows its
--- token in two shared advisory locks, which end with it and which nobody waits for.
+-- Shows a transaction's token in two shared advisory locks, which end with it and which nobody waits for.
+-- Like limit_idle, it has no SET clause, so that it is inlined.
+CREATE OR REPLACE FUNCTION fencepost.show_token(key bigint, token bigint) RETURNS boolean
+LANGUAGE sql AS $$
+  SELECT pg_try_advisory_xact_lock_shared((key >> 32)::int, (token >> 32)::int)
+     AND pg_try_advisory_xact_lock_shared((key << 32 >> 32)::int, (token << 32 >> 32)::int)
+$$;
+
+CREATE OR REPLACE FUNCTION fencepost.may_end_session() RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN (SELECT o.rolsuper OR NOT s.rolsuper AND (pg_has_role('pg_signal_backend', 'USAGE') OR pg_has_role(s.oid, 'USAGE'))
+    FROM pg_roles o, pg_roles s WHERE o.rolname = current_user AND s.rolname = session_user);
+END $$;
+
+-- Limits this transaction's idle time to the takeover timeout, since a successor may lack the
+-- permission to end the session. A longer limit stays only if the guard's owner has it. Returns true.
+CREATE OR REPLACE FUNCTION fencepost.limit_idle() RETURNS boolean
+LANGUAGE sql AS $$
+  SELECT CASE WHEN current_setting('idle_in_transaction_session_timeout') = '0'
+      OR current_setting('idle_in_transaction_session_timeout')::interval > fencepost.takeover_timeout() AND NOT fencepost.may_end_session()
+    THEN set_config('idle_in_transaction_session_timeout', (date_part('epoch', fencepost.takeover_timeout()) * 1000)::int::text, true) IS NOT NULL
+    ELSE true END
+$$;
+
+-- The running transactions that have guarded the resource with an older token.
 CREATE OR REPLACE FUNCTION fencepost.former_holders(id text, lease text, token bigint) RETURNS TABLE (pid int, transaction text)
 LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
   SELECT l.pid, l.virtualtransaction
@@ -230,6 +254,22 @@ BEGIN
 EXCEPTION WHEN serialization_failure THEN -- somebody else was faster
 END $$;
 
+-- Repeats a concurrent call that this session has made before. It returns false if there was none,
+-- or if a successor has announced itself: then fencepost.enter decides. This is the hot path, and
+-- PL/pgSQL prepares each expression anew in each transaction, so it has only one.
+CREATE OR REPLACE FUNCTION fencepost.reenter(the_name text, the_lease text, the_token bigint,
+  the_caller fencepost.caller, the_schemas name[]) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+  key bigint;
+BEGIN
+  UPDATE fencepost.sessions SET transaction = txid_current() WHERE called = the_name AND pid = pg_backend_pid()
+    AND lease = the_lease AND token = the_token AND caller = the_caller AND schemas = the_schemas
+    RETURNING hashtextextended(resource || ' ' || lease, 0) INTO key;
+  RETURN FOUND AND fencepost.show_token(key, the_token) AND fencepost.limit_idle()
+    AND pg_sequence_last_value('fencepost.replaced') >> 32 IS DISTINCT FROM hashint8extended(the_token, key) >> 32;
+END $$;
+
 -- One attempt to guard. It returns NULL on success, and the resource if its watermark is locked.
 -- It first ends the overdue transactions, as far as the guard's owner may.
 -- (A sequential scan would make all SERIALIZABLE transactions conflict.)
@@ -237,7 +277,6 @@ CREATE OR REPLACE FUNCTION fencepost.enter(the_name text, the_lease text, the_to
   the_caller fencepost.caller, the_schemas name[], wait_ms int, overdue text[]) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-  idle   interval := current_setting('idle_in_transaction_session_timeout')::interval;
   notice bigint := pg_sequence_last_value('fencepost.replaced');
   id     text;
   known  boolean;
@@ -250,13 +289,8 @@ BEGIN
   ELSIF the_name IS NULL OR the_lease IS NULL OR the_caller IS NULL THEN
     RAISE EXCEPTION 'the guard needs a resource and a lease, not NULL';
   END IF;
-  IF concurrent THEN
-    UPDATE fencepost.sessions SET transaction = txid_current() WHERE called = the_name AND pid = pg_backend_pid()
-      AND lease = the_lease AND token = the_token AND caller = the_caller AND schemas = the_schemas RETURNING resource INTO id;
-  ELSE
-    SELECT resource INTO id FROM fencepost.sessions WHERE called = the_name AND pid = pg_backend_pid()
-      AND lease = the_lease AND token = the_token AND caller = the_caller AND schemas = the_schemas;
-  END IF;
+  SELECT resource INTO id FROM fencepost.sessions WHERE called = the_name AND pid = pg_backend_pid()
+    AND lease = the_lease AND token = the_token AND caller = the_caller AND schemas = the_schemas;
   known := FOUND;
   IF NOT known THEN
     id := fencepost.resolve(the_name, the_schemas);
@@ -264,22 +298,11 @@ BEGIN
   END IF;
 
   key := hashtextextended(id || ' ' || the_lease, 0);
-  done := pg_try_advisory_xact_lock_shared((key >> 32)::int, (the_token >> 32)::int)
-      AND pg_try_advisory_xact_lock_shared((key << 32 >> 32)::int, (the_token << 32 >> 32)::int);
-  -- A successor may lack the permission to end this session. A longer timeout stays only if it has it.
-  IF idle > fencepost.takeover_timeout() THEN
-    SELECT o.rolsuper OR NOT s.rolsuper AND (pg_has_role('pg_signal_backend', 'USAGE') OR pg_has_role(s.oid, 'USAGE')) INTO done
-      FROM pg_roles o, pg_roles s WHERE o.rolname = current_user AND s.rolname = session_user;
-  END IF;
-  IF idle = interval '0' OR idle > fencepost.takeover_timeout() AND NOT done THEN
-    done := set_config('idle_in_transaction_session_timeout', (date_part('epoch', fencepost.takeover_timeout()) * 1000)::int::text, true) IS NULL;
-  END IF;
+  done := fencepost.show_token(key, the_token);
+  done := fencepost.limit_idle();
   IF notice >> 32 = hashint8extended(the_token, key) >> 32 AND notice & 4294967295 > date_part('epoch', clock_timestamp()) THEN
     PERFORM fencepost.admit(w, the_lease, the_token) FROM fencepost.watermarks w WHERE resource = id;
     RAISE EXCEPTION 'stale_token: token % is too old, a newer one is taking over %', the_token, id USING ERRCODE = 'LF001';
-  END IF;
-  IF concurrent AND known THEN
-    RETURN NULL;
   END IF;
 
   IF NOT known THEN
@@ -378,7 +401,9 @@ LANGUAGE plpgsql AS $$
 DECLARE
   locked text;
 BEGIN
-  IF concurrent IS NOT TRUE THEN
+  IF concurrent AND fencepost.reenter(resource, lease, token, current_user, pg_catalog.current_schemas(false)) THEN
+    RETURN;
+  ELSIF concurrent IS NOT TRUE THEN
     IF NOT fencepost.guard_fresh(resource, lease, token) AND pg_catalog.current_setting('transaction_isolation') = 'repeatable read' THEN
       RAISE WARNING 'this transaction does not see the last commit of token % on %: its snapshot is older', token, resource
         USING HINT = 'Use READ COMMITTED or SERIALIZABLE. Or call fencepost.guard_fresh, and retry the transaction if it returns false.';
