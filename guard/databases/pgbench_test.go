@@ -24,48 +24,55 @@ UPDATE pgbench_branches SET bbalance = bbalance + :delta WHERE bid = :bid;
 INSERT INTO pgbench_history (tid, bid, aid, delta, mtime) VALUES (:tid, :bid, :aid, :delta, CURRENT_TIMESTAMP);
 `
 
-// BenchmarkPgbench compares the throughput of 8 connections with and without the guard. The
-// variants alternate, and each ratio is the median of the rounds. The server does not fsync,
-// which would hide the guard's cost.
+// BenchmarkPgbench compares the throughput of 8 connections with and without the guard. All
+// variants use the same tables, so that none finds a colder cache. They alternate, and each ratio
+// is the median of the rounds. The server does not fsync, which would hide the guard's cost.
 func BenchmarkPgbench(b *testing.B) {
 	const rounds, goal = 9, 0.7
 	s := start(b, guard.Postgres)
-	pgbench := func(database string, args ...string) []byte {
-		args = append(args, "-h", "127.0.0.1", "-p", strconv.Itoa(s.port), "-U", "postgres", database)
+	pgbench := func(args ...string) []byte {
+		args = append(args, "-h", "127.0.0.1", "-p", strconv.Itoa(s.port), "-U", "postgres", "postgres")
 		out, err := exec.Command("pgbench", args...).CombinedOutput()
 		if err != nil {
 			b.Fatalf("pgbench: %v\n%s", err, out)
 		}
 		return out
 	}
-	throughput := func(database, call string) float64 {
+	pgbench("-i", "-s", "8")
+	s.client("ALTER DATABASE postgres SET idle_in_transaction_session_timeout = 0;"+must(guard.Postgres.Schema()), "")
+	const concurrent = "SELECT fencepost_guard_concurrent('pgbench_accounts', 'bank', 1);"
+	calls := map[string]string{"concurrent": concurrent, "concurrent-protected": concurrent, "serial": "SELECT fencepost_guard('pgbench_accounts', 'bank', 1);"}
+	throughput := func(variant string) float64 {
+		if variant == "concurrent-protected" {
+			s.client(must(guard.Postgres.Protect("pgbench_accounts")), "")
+			defer s.client("DROP TRIGGER fencepost_guarded ON pgbench_accounts; DROP TRIGGER fencepost_guarded_row ON pgbench_accounts;", "")
+		}
 		script := filepath.Join(s.dir, "script")
-		if err := os.WriteFile(script, []byte("BEGIN;\n"+call+"\n"+tpcb+"COMMIT;\n"), 0o600); err != nil {
+		if err := os.WriteFile(script, []byte("BEGIN;\n"+calls[variant]+"\n"+tpcb+"COMMIT;\n"), 0o600); err != nil {
 			b.Fatal(err)
 		}
-		out := pgbench(database, "-n", "-s", "8", "-c", "8", "-T", "2", "-f", script)
+		out := pgbench("-s", "8", "-c", "8", "-T", "3", "-f", script)
 		return must(strconv.ParseFloat(string(regexp.MustCompile(`tps = ([0-9.]+)`).FindSubmatch(out)[1]), 64))
 	}
-	s.client("CREATE DATABASE protected;", "")
-	for database, protection := range map[string]string{"postgres": "", "protected": must(guard.Postgres.Protect("pgbench_accounts"))} {
-		pgbench(database, "-i", "-s", "8")
-		s.client("\\c "+database+"\nALTER DATABASE "+database+" SET idle_in_transaction_session_timeout = 0;"+must(guard.Postgres.Schema())+protection, "")
-	}
-	const concurrent = "SELECT fencepost_guard_concurrent('pgbench_accounts', 'bank', 1);"
+	throughput("unguarded") // warms the cache
+	order := []string{"concurrent", "unguarded", "concurrent-protected", "serial"}
 	ratios := map[string][]float64{}
 	for range rounds {
-		serial := throughput("postgres", "SELECT fencepost_guard('pgbench_accounts', 'bank', 1);")
-		guarded, unguarded := throughput("postgres", concurrent), throughput("postgres", "")
-		for name, tps := range map[string]float64{"serial": serial, "concurrent": guarded, "concurrent-protected": throughput("protected", concurrent)} {
-			ratios[name] = append(ratios[name], tps/unguarded)
+		tps := map[string]float64{}
+		for _, variant := range order {
+			tps[variant] = throughput(variant)
 		}
+		for variant := range calls {
+			ratios[variant] = append(ratios[variant], tps[variant]/tps["unguarded"])
+		}
+		slices.Reverse(order)
 	}
 	for name, values := range ratios {
 		slices.Sort(values)
 		b.ReportMetric(values[rounds/2], name+"/unguarded")
 		b.Logf("%s: %.2f", name, values)
-	}
-	if got := ratios["concurrent"][rounds/2]; got < goal {
-		b.Errorf("concurrent transactions reach %.2f of the unguarded throughput, want %.2f", got, goal)
+		if got := values[rounds/2]; name != "serial" && got < goal {
+			b.Errorf("%s transactions reach %.2f of the unguarded throughput, want %.2f", name, got, goal)
+		}
 	}
 }
