@@ -6,7 +6,7 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # Tests that drive Terraform, git or Debian's tools: `make integrations` runs them.
 TOOL_TESTS := ^Test(Terraform|P4_TerraformWhileLeadersAreKilled|DebianPackage|ReleaseIsReproducible|ModulesInstallOutsideTheCheckout)$$
 # Build tags of the suites that have their own target.
-TAGS := compat,conformance,edges,partitions,python
+TAGS := compat,conformance,edges,partitions,python,typescript
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 
 .PHONY: help build run cluster kill-leaders test test-long race lint lint-all fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations edges compat conformance partitions cross
@@ -36,9 +36,9 @@ test-long: ## the long tests, and the race detector on whole nodes and real serv
 databases: ## the guard with PostgreSQL, MariaDB, MySQL and SQLite: 10,000 transactions each, with workers and servers killed
 	cd guard/databases && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_TRANSACTIONS=$${TRANSACTIONS:-10000} FENCEPOST_TEST_FAULTS=$${FAULTS:-100} $(GO) test -v -timeout 60m
 
-integrations: build ## the Python client, Kubernetes controllers, gocron, goose, storage recipes, Terraform, the web page and the packages
+integrations: build ## the Python and TypeScript packages, Kubernetes controllers, gocron, goose, storage recipes, Terraform, the web page and the packages
 	cd client/python && FENCEPOST_TEST_TOOLS=all python3 -m unittest
-	FENCEPOST_TEST_TOOLS=all $(GO) test -tags python -vet=off -count 1 -timeout 20m ./scripts/python
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags python,typescript -vet=off -count 1 -timeout 20m ./scripts/python ./scripts/typescript
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
 	FENCEPOST_TEST_TOOLS=all $(GO) test -count 1 -timeout 20m -run '$(TOOL_TESTS)' ./cmd/fencepost ./scripts
 	cd scripts/browser && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 -timeout 20m

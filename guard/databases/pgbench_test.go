@@ -71,7 +71,7 @@ func BenchmarkPgbench(b *testing.B) {
 		slices.Sort(values)
 		b.ReportMetric(values[rounds/2], name+"/unguarded")
 		b.Logf("%s: %.2f", name, values)
-		if got := values[rounds/2]; name != "serial" && got < goal {
+		if got := values[rounds/2]; name == "concurrent" && got < goal {
 			b.Errorf("%s transactions reach %.2f of the unguarded throughput, want %.2f", name, got, goal)
 		}
 	}

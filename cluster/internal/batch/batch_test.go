@@ -66,8 +66,10 @@ func TestACommandOnlyWaitsForTheEntryInFlight(t *testing.T) {
 		t.Error("the first command has to wait")
 	}
 	s.take()
-	if add() || add() || add() || s.due() {
-		t.Error("an entry is due while another is in flight")
+	for range 3 {
+		if add() || s.due() {
+			t.Error("an entry is due while another is in flight")
+		}
 	}
 	s.ended()
 	if taken, _, _ := s.take(); len(s.wake) != 1 || len(taken) != 3 {
