@@ -500,6 +500,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/stream": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Open a stream of operations
+         * @description With Connection: Upgrade and Upgrade: fencepost/1, the leader answers 101. Then the client sends StreamRequest documents, and gets StreamAnswer documents in any order, one in each line. Every operation is also a plain request.
+         */
+        get: operations["stream"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/txn": {
         parameters: {
             query?: never;
@@ -659,6 +679,11 @@ export interface components {
              * @description The place in the queue to give up, in place of the acquire's Idempotency-Key.
              */
             ticket?: number;
+            /**
+             * Format: int64
+             * @description With the key: nothing is cancelled if the acquire has been received more often than this. So a retry keeps its lease.
+             */
+            attempt?: number;
         };
         /** @description Cancelled is the answer to a cancel. */
         Cancelled: {
@@ -1222,6 +1247,79 @@ export interface components {
             /** @enum {string} */
             code: "overloaded";
         };
+        /** @description Problem is the document of every answer that is not a success. Programs branch on the code; title and detail are for people. The tag codes says which codes have a field; a question mark, that it may be missing. The pointers are nil where a code has no use for the field, since zero means something in them. */
+        Problem: {
+            /** @description For people. */
+            title: string;
+            status: number;
+            /** @description For people. */
+            detail?: string;
+            code: string;
+            /** @description The field, header or parameter that is wrong. */
+            field?: string;
+            /**
+             * @description Why the token was refused. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was gone for too long.
+             * @enum {string}
+             */
+            reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
+            /** @description Who has the lease. */
+            holder?: string;
+            /**
+             * Format: int64
+             * @description lease_held: the holder's. Else the request's.
+             */
+            token?: number;
+            /**
+             * Format: int64
+             * @description Newest token of the lease; 0: none on record.
+             */
+            last_token?: number;
+            /**
+             * Format: int64
+             * @description When the lease ends, unless it is renewed.
+             */
+            expires_in_ms?: number;
+            /**
+             * Format: int64
+             * @description How many wait for the lease.
+             */
+            queue_length?: number;
+            /** Format: int64 */
+            waited_ms?: number;
+            /**
+             * Format: int64
+             * @description In place of a holder: for how long nobody is granted the lease, because it has expired.
+             */
+            grace_ms?: number;
+            /**
+             * Format: int64
+             * @description Of the lease that is held.
+             */
+            slots?: number;
+            /**
+             * Format: int64
+             * @description Greatest token that was recorded for the key.
+             */
+            watermark?: number;
+            /**
+             * Format: int64
+             * @description Of the key; 0: it has no value.
+             */
+            version?: number;
+            /** @description Of a transaction: which operation was refused. */
+            op_index?: number;
+            /** @description The key that belongs to another lease. Absent if it is the token that does. */
+            key?: string;
+            /** @description wrong_lease: the lease that the key belongs to, or else the token. stale_token: the lease that holder was granted since. */
+            lease?: string;
+            /**
+             * Format: int64
+             * @description The first index that can be watched from.
+             */
+            oldest?: number;
+            /** Format: int64 */
+            limit_bytes?: number;
+        };
         /** @description Put is the answer to PUT /v1/kv/{key}. */
         Put: {
             key: string;
@@ -1437,6 +1535,64 @@ export interface components {
             op_index?: number;
             /** @description wrong_lease: the lease that the key belongs to, or else the token. stale_token: the lease that holder was granted since. */
             lease?: string;
+        };
+        /** @description StreamAnswer is a line that a node sends on a stream. It has a result or a problem. */
+        StreamAnswer: {
+            /**
+             * Format: int64
+             * @description Of the request. 0: this is the last line, and its problem says why. Requests that are unanswered by then were not applied.
+             */
+            id: number;
+            /**
+             * Format: int64
+             * @description As the header Fencepost-Index.
+             */
+            index: number;
+            /** @description The document that answers the plain request. */
+            result?: Record<string, never>;
+            problem?: components["schemas"]["Problem"];
+        };
+        /** @description StreamRequest is a line that a client sends on a stream. No field may be null. */
+        StreamRequest: {
+            /**
+             * Format: int64
+             * @description Chosen by the client, and repeated in the answer.
+             */
+            id: number;
+            /**
+             * @description acquire: without a wait. release: gives a lease back. get_lease: reads a lease, linearizably. put: writes a value. delete: deletes a value. fence: raises a watermark. txn: writes many keys. get: reads a key, linearizably.
+             * @enum {string}
+             */
+            op: "acquire" | "release" | "get_lease" | "put" | "delete" | "fence" | "txn" | "get";
+            /** @description Of the lease or key; not for txn. */
+            name?: string;
+            /** @description Required of all but reads. */
+            idempotency_key?: string;
+            /** @description acquire, release, txn: the body of the plain request. A retry must have the same bytes. */
+            body?: Record<string, never>;
+            /**
+             * Format: int64
+             * @description put, delete, fence: as the header Fencing-Token.
+             */
+            token?: number;
+            /**
+             * @description As Fencing-Guard. latest: the token must be on record. held: and its lease live.
+             * @enum {string}
+             */
+            guard?: "latest" | "held";
+            /** @description As Fencing-Lease. */
+            lease?: string;
+            /** @description As Fencing-Open: true. */
+            open?: boolean;
+            /**
+             * Format: int64
+             * @description As If-Match; 0 is If-None-Match: *.
+             */
+            if_version?: number;
+            /** @description put: as Content-Type. */
+            content_type?: string;
+            /** @description put: the value, in standard base64 with padding. */
+            value_base64?: string;
         };
         /** @description TerraformLock is what Terraform and OpenTofu say of a lock. They send more, which is ignored. */
         TerraformLock: {
@@ -2112,6 +2268,8 @@ export interface components {
     };
     requestBodies: never;
     headers: {
+        /** @description The cluster clock. */
+        "Fencepost-Clock-Ms": number;
         /** @description Id of the cluster, if known. */
         "Fencepost-Cluster": string;
         /** @description Index that the answer reflects. */
@@ -3880,6 +4038,36 @@ export interface operations {
             500: components["responses"]["Internal"];
             503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
             504: components["responses"]["OutcomeUnknown"];
+        };
+    };
+    stream: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The stream is open. */
+            101: {
+                headers: {
+                    "Fencepost-Clock-Ms": components["headers"]["Fencepost-Clock-Ms"];
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthenticated"];
+            403: components["responses"]["Forbidden"];
+            429: components["responses"]["TooManyRequests"];
+            500: components["responses"]["Internal"];
+            503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
         };
     };
     txn: {
