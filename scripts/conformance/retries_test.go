@@ -4,6 +4,7 @@ package conformance
 
 import (
 	"context"
+	"net/http"
 	"time"
 
 	"fencepost/client"
@@ -61,7 +62,10 @@ func lateRequest(s *scene) {
 	late := s.proxy.inject(first(to(key)), reset)
 	lease.put(key, "old").want("ok")
 	lease.put(key, "new").want("ok")
-	equal(s, "the status of the late attempt", late.landed().ask(context.Background()).status, 200)
+	// It gets its first outcome, or key_expired if its lane has gone on to the newer write (P11).
+	if status := late.landed().ask(context.Background()).status; status != http.StatusGone {
+		equal(s, "the status of the late attempt", status, 200)
+	}
 	equal(s, "the value", s.value(key), "new")
 }
 

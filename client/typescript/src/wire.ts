@@ -4,7 +4,7 @@ import type { components } from "./openapi.js";
 export type Schemas = components["schemas"];
 
 /** An error document. Its `code` decides which other fields it has. */
-export type Problem = Schemas[Extract<keyof Schemas, `${string}Problem`>];
+export type Problem = Schemas[Exclude<Extract<keyof Schemas, `${string}Problem`>, "Problem">];
 export type Code = Problem["code"];
 export type WatchEvent = Schemas["Event"];
 export type TxnResult = Schemas["Txn"];

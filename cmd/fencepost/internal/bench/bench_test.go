@@ -70,7 +70,7 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(path, "/release") {
 			n.held[name] = 0
 		}
-		json.NewEncoder(w).Encode(wire.Released{Released: true})
+		fmt.Fprint(w, `{"released":true,"token":1}`) // will do for both
 	case r.Method == http.MethodGet && strings.Contains(path, "/"+workExpiry+"/"):
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -100,7 +100,7 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		delete(n.keys, path)
-		fmt.Fprint(w, "{}")
+		json.NewEncoder(w).Encode(wire.Deleted{Deleted: true})
 	case path == "/v1/watch":
 		n.streams.Add(1)
 		c, key := make(chan string, 1), r.URL.Query().Get("prefix")
@@ -116,7 +116,7 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method != http.MethodGet:
 		fault("%s %s", r.Method, path)
 	default:
-		fmt.Fprint(w, "{}")
+		json.NewEncoder(w).Encode(wire.Key{Version: 1})
 	}
 }
 
