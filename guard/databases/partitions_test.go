@@ -132,7 +132,7 @@ func newFleet(t *testing.T) *fleet {
 	t.Cleanup(func() {
 		for _, w := range f.workers {
 			if w.Kill(); t.Failed() {
-				t.Logf("the log of %s ends with:\n%s", w.Name, w.LogTail())
+				t.Logf("%s (paused: %v) has %d partitions, and its log ends with:\n%s", w.Name, w.paused, len(w.holding()), w.LogTail())
 			}
 		}
 		f.client.Close()
@@ -168,12 +168,14 @@ func (f *fleet) join() {
 	f.workers, f.all = append(f.workers, w), append(f.all, w)
 }
 
-// victim is a random worker that is at work on partitions.
+// victim is a random worker that is at work on partitions. Another one must be left that is not
+// paused: paused workers only resume when somebody has replaced them.
 func (f *fleet) victim() (w *fleetWorker) {
 	eventually(f.t, "a worker has partitions", func() bool {
 		f.resumeReplaced()
 		w = f.workers[f.random.IntN(len(f.workers))]
-		return !w.disturbed() && len(w.holding()) > 0
+		spare := slices.ContainsFunc(f.workers, func(other *fleetWorker) bool { return other != w && !other.paused })
+		return spare && !w.disturbed() && len(w.holding()) > 0
 	})
 	return w
 }
