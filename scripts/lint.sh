@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The linters beyond 'make lint': vet and staticcheck in the other Go modules; and shellcheck, ruff,
-# mypy and eslint, which .ci/run installs, on the files that release 0.1.0 did not have.
+# The linters beyond 'make lint': shellcheck, ruff, mypy, eslint, and vet and staticcheck in the
+# other Go modules. They look at the files that release 0.1.0 did not have. .ci/run installs them.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 staticcheck=${STATICCHECK:?run this with make lint-all}
@@ -18,7 +18,7 @@ on '^(?!client/typescript/).*\.[cm]?js$' eslint --config scripts/eslint.config.c
 (cd client/typescript && npm ci --prefer-offline --ignore-scripts && npm run lint)
 for module in $(git ls-files '*/go.mod'); do
   dir=${module%/go.mod}
-  if [[ -n $(git ls-files "$dir/*.go") ]]; then # a module may only pin a tool
+  if grep -q "^$dir/.*\.go$" <<<"$added"; then
     (cd "$dir" && go vet -tags "$TAGS" ./... && go run "$staticcheck" -tags "$TAGS" ./...)
   fi
 done
