@@ -277,7 +277,7 @@ func (c *Client) try(ctx context.Context, limit time.Duration, n *endpoint, q *c
 		return &answer{index: index, body: got, sent: start, base: n.base}, answered, true, nil
 	}
 	e := c.problem(resp, got)
-	if v = judge(e); v == refused || e.Code == wire.CodeNotFound && q.read {
+	if v = judge(e); q.settledBy(e) {
 		c.nodes.answered(n, leader)
 	} else {
 		c.nodes.failed(n, false, leader)
@@ -296,6 +296,11 @@ func (c *Client) left(n *endpoint, silent bool) {
 	if silent {
 		c.closeIdleConnections()
 	}
+}
+
+// settledBy says that a refusal is the cluster's answer to the call, so that there is no reason to leave the node.
+func (q *call) settledBy(e *Error) bool {
+	return judge(e) == refused || q.read && e.Code == wire.CodeNotFound
 }
 
 // judge says what an answer other than 200 means for the call (P10).

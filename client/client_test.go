@@ -498,3 +498,17 @@ func TestP10_TheTransportRepeatedIt(t *testing.T) {
 		checkOutcome(t, err, ErrUnknown)
 	}
 }
+
+func TestAMissingKeyIsNoReasonToLeaveANode(t *testing.T) {
+	missing := refuse(404, `{"title":"Not found","status":404,"code":"not_found"}`)
+	first, second := newNode(t, missing), newNode(t, missing)
+	c := newClient(t, []string{first.URL, second.URL}, WithAttemptTimeout(time.Minute))
+	for range 3 {
+		if _, err := c.Get(within(t, time.Minute), "k"); !errors.Is(err, ErrNotFound) {
+			t.Fatal(err)
+		}
+	}
+	if got := len(second.requests()); got > 0 {
+		t.Errorf("%d reads went to the second node", got)
+	}
+}

@@ -75,6 +75,12 @@
 // to the members that the cluster has named, since requests carry the bearer token.
 // It looks names up in the background and keeps the last good addresses, so no renewal waits for DNS.
 //
+// # Streams
+//
+// A busy client sends its short calls to the leader on one connection, a stream. Renewals, waits,
+// watches, large values and retries stay plain requests. So does everything if the upgrade is
+// refused, or with [WithTransport].
+//
 // # Time
 //
 // The clocks of client and cluster are never compared. The TTL counts from when the client sent
@@ -109,9 +115,12 @@
 //	election.go        choosing a leader
 //	once.go            once per period; onceperiod.go periods; oncerecord.go the record
 //	members.go         changes of the cluster
-//	leases.go, keys.go the other calls; watch.go, stream.go events
+//	leases.go, keys.go the other calls; watch.go, stream.go server-sent events
 //	documents.go       what calls take and return
 //	call.go            a call: attempts, keys, outcomes; errors.go how it ends
+//	requestkey.go      Idempotency-Keys and their lanes
+//	streamcall.go      when a call goes on a stream; shortcall.go which calls can
+//	pipeline.go        a stream's connection; pipelinejson.go its lines
 //	endpoints.go       which node is asked; discover.go, probe.go finding others
 //	addresses.go       an endpoint for each address; resolver.go DNS
 //	transport.go       connections and proxies; baseurl.go endpoints as typed

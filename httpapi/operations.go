@@ -20,7 +20,8 @@ type operation struct {
 	run    func(*exchange) error
 	stream string // its name on a stream; "": it is not offered there
 
-	moves, streamed bool // see forward.Request
+	moves  bool // it changes the leader itself
+	upload bool // its body is not read first, but passed on as it comes
 }
 
 // Parameters of more than one call.
@@ -72,7 +73,7 @@ func operations(h handlers) []operation {
 		{method: http.MethodPost, path: "/v1/cluster/transfer", need: admin, class: admission.Unqueued, body: jsonBody, moves: true, run: h.members.transfer},
 		{method: http.MethodGet, path: "/v1/cluster/formation", need: nodes, class: admission.Unqueued, run: h.members.formation},
 		{method: http.MethodGet, path: "/v1/snapshot", query: readQuery, need: admin, class: admission.Unqueued, run: h.backups.take},
-		{method: http.MethodPost, path: "/v1/snapshot/restore", query: " force above confirm_jump ", need: admin, class: admission.Unqueued, body: backupBody, streamed: true, run: h.backups.restore},
+		{method: http.MethodPost, path: "/v1/snapshot/restore", query: " force above confirm_jump ", need: admin, class: admission.Unqueued, body: backupBody, upload: true, run: h.backups.restore},
 		{method: http.MethodGet, path: "/v1/whoami", need: known, class: admission.Unqueued, run: whoami},
 		{method: http.MethodGet, path: "/livez", need: everybody, class: admission.Probe, run: h.health.live},
 		{method: http.MethodGet, path: "/readyz", need: everybody, class: admission.Probe, run: h.health.ready},

@@ -42,9 +42,8 @@ func (h *Handler) openStream(x *exchange) error {
 	case !x.status.IsLeader:
 		return problem.New(wire.CodeNoLeader, "only the leader serves streams")
 	}
-	// They are counted apart, so that they take no room from the client's watches and waits.
-	stays := admission.Ticket{Control: h.admission, Client: x.ticket.Client + " (streams)"}
-	if err := stays.Stay(h.limits.ClientOpen); err != nil {
+	stays := admission.Ticket{Control: h.admission, Client: x.ticket.Client}
+	if err := stays.StayAsStream(h.limits.ClientOpen); err != nil {
 		return err
 	}
 	defer stays.End()
@@ -58,7 +57,7 @@ func (h *Handler) openStream(x *exchange) error {
 	header := x.w.Header()
 	header["Connection"], header["Upgrade"] = []string{"Upgrade"}, []string{wire.StreamProtocol}
 	header[wire.HeaderClock] = []string{strconv.FormatUint(x.status.ClockMS, 10)}
-	// If this fails, so does the first read.
+	// Write errors are ignored: the first read then fails, too.
 	_ = socket.SetWriteDeadline(time.Now().Add(multiplex.WriteBound))
 	_, _ = buffered.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
 	_ = header.Write(buffered)
@@ -69,7 +68,7 @@ func (h *Handler) openStream(x *exchange) error {
 	level := hclog.Debug
 	if errors.Is(why, multiplex.ErrPanic) {
 		level = hclog.Error
-	} else if errors.Is(why, multiplex.ErrNotReading) && h.streams.warnings.Allow() { // it can't be told
+	} else if errors.Is(why, multiplex.ErrNotReading) && h.streams.warnings.Allow() { // the peer can't be told, so the log is
 		level = hclog.Warn
 	}
 	h.log.Log(level, "a stream has ended", "request_id", x.id, "client", s.client, "why", why)

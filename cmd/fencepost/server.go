@@ -63,7 +63,7 @@ all of them have started.`,
 	options.Number(f, &cfg.MaxWaiters, "max-waiters", 0, options.MaxCount, "maximum number of waiters for all leases")
 	options.Duration(f, &cfg.WaiterGrace, "waiter-grace", 0, time.Hour, "how long a waiter whose client has gone keeps its place; at least 5s after a change of leader")
 	options.Number(f, &cfg.MaxWatchers, "max-watchers", 0, options.MaxCount, "maximum number of watches at a time")
-	options.Number(f, &limits.ClientOpen, "max-client-open", 1, options.MaxCount, "watches and waiting requests at a time of one client: a principal, or else an address")
+	options.Number(f, &limits.ClientOpen, "max-client-open", 1, options.MaxCount, "watches and waiting requests at a time of one client (a principal, or else an address), and as many streams")
 	options.Number(f, &limits.ClientRate, "max-client-rate", 0, options.MaxCount, "requests a second of one client; 0: any number")
 	options.Number(f, &cfg.WatchHistory, "watch-history", 1, options.MaxCount, "events that are kept to resume a watch, and as many renewals; fewer if they average more than 1 KiB")
 	f.StringVar(&s.MemoryLimit, "memory-limit", "", "try to use no more memory than this, such as 512MiB: values are refused at 60 % of it, leases at 75 %; without it, 90 % of the control group's limit")

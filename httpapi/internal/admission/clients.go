@@ -61,12 +61,21 @@ func (c *clients) rate(client string, perSecond int) *rate.Limiter {
 
 // Stay lets a request stay open for as long as its client likes, a watch or one that waits for a
 // lease, unless the client has most of them already.
-func (t *Ticket) Stay(most int) error {
+func (t *Ticket) Stay(most int) error { return t.stay(most, "watches and waiting requests") }
+
+// StayAsStream is Stay for a stream. Streams are counted apart, so that they take no room from the
+// client's watches and waits.
+func (t *Ticket) StayAsStream(most int) error {
+	t.Client += " (streams)"
+	return t.stay(most, "streams")
+}
+
+func (t *Ticket) stay(most int, what string) error {
 	c := &t.Control.clients
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.open[t.Client] >= most {
-		return problem.New(wire.CodeTooManyRequests, "this client has "+strconv.Itoa(most)+" watches and waiting requests at this node: close some, use another node, or raise --max-client-open")
+		return problem.New(wire.CodeTooManyRequests, "this client has "+strconv.Itoa(most)+" "+what+" at this node: close some, use another node, or raise --max-client-open")
 	}
 	c.open[t.Client]++
 	t.stays = true
@@ -95,7 +104,7 @@ func (a *Control) Usages(mostOpen, mostRate int) []cluster.Usage {
 			busiest, used = client, n
 		}
 	}
-	open := cluster.Limit{Name: "max-client-open", Unit: "requests", Remedy: "Close watches or waiting requests of that client, use another node, or raise --max-client-open"}
+	open := cluster.Limit{Name: "max-client-open", Unit: "requests", Remedy: "Close watches, waiting requests or streams of that client, use another node, or raise --max-client-open"}
 	list := []cluster.Usage{open.Usage(uint64(used), uint64(mostOpen), busiest)}
 	if mostRate == 0 {
 		return list

@@ -93,20 +93,7 @@ func (a asked) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {
 			p.Detail = p.Field + " must be held, since the token's lease has more than one slot"
 		}
 	case wire.CodeLeaseHeld:
-		p.QueueLength, p.WaitedMS = new(o.QueueLength), new(document.Milliseconds(waited))
-		switch {
-		case o.GraceMs > 0:
-			p.GraceMS = new(o.GraceMs)
-			p.Detail = "nobody holds it, but its last holder may still be at work for " + readable(o.GraceMs)
-		case o.Token > 0:
-			p.Holder, p.Token, p.ExpiresInMS = new(o.Holder), o.Token, new(o.ExpiresInMs)
-			p.Detail = fmt.Sprintf("%s holds it with token %d for another %s, unless it renews", o.Holder, o.Token, readable(o.ExpiresInMs))
-		default:
-			p.Detail = "others wait for it and come first"
-		}
-		if o.Attempt > 1 {
-			p.Detail = "it was held when this request was decided; to try again, use a new Idempotency-Key"
-		}
+		describeHeld(p, o, waited)
 	case wire.CodeSlotsDiffer:
 		p.Slots = o.Slots
 		p.Detail = "its holders use slots=" + strconv.FormatUint(o.Slots, 10) + ": use the same number"
@@ -146,6 +133,24 @@ func (a asked) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {
 		p.OpIndex = new(int(o.OpIndex))
 	}
 	return p
+}
+
+// describeHeld says who is in the way of an acquire.
+func describeHeld(p *problem.Error, o *fsmpb.Outcome, waited time.Duration) {
+	p.QueueLength, p.WaitedMS = new(o.QueueLength), new(document.Milliseconds(waited))
+	switch {
+	case o.GraceMs > 0:
+		p.GraceMS = new(o.GraceMs)
+		p.Detail = "nobody holds it, but its last holder may still be at work for " + readable(o.GraceMs)
+	case o.Token > 0:
+		p.Holder, p.Token, p.ExpiresInMS = new(o.Holder), o.Token, new(o.ExpiresInMs)
+		p.Detail = fmt.Sprintf("%s holds it with token %d for another %s, unless it renews", o.Holder, o.Token, readable(o.ExpiresInMs))
+	default:
+		p.Detail = "others wait for it and come first"
+	}
+	if o.Attempt > 1 {
+		p.Detail = "it was held when this request was decided; to try again, use a new Idempotency-Key"
+	}
 }
 
 // discreet is a refusal without what it tells of a lease that the caller may not know of.

@@ -164,13 +164,12 @@ func (c *Client) tryStream(ctx context.Context, n *endpoint, q *call, key string
 	}
 	e := &Error{Status: op.answer.Problem.Status, Leader: p.leader, Node: p.node, index: op.answer.Index}
 	e.fill(op.answer.Problem)
-	v := judge(e)
-	if v == refused || e.Code == wire.CodeNotFound && q.read {
+	if q.settledBy(e) {
 		c.nodes.answered(n, "")
 	} else {
 		c.nodes.failed(n, false, p.leader)
 	}
-	return tried{nil, v, true, e}, true
+	return tried{nil, judge(e), true, e}, true
 }
 
 // abandon cancels a lease that was granted on a stream when nobody waited for it any more. A node does that
