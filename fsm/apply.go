@@ -106,6 +106,8 @@ func (s *State) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, []E
 		o = s.restoreChunk(op.RestoreChunk)
 	case *fsmpb.Command_RestoreCommit:
 		o = s.restoreCommit(op.RestoreCommit)
+	case *fsmpb.Command_Unblock:
+		o = s.unblock(op.Unblock)
 	case *fsmpb.Command_Tick:
 		o = &fsmpb.Outcome{}
 	default:

@@ -152,11 +152,13 @@ func uncountedFields() map[string]bool {
 	return map[string]bool{
 		"header.version": true, // of the format, not of the state
 		"header.totals":  true, // counts for people: they decide nothing, and a later version may count more
-		// Outcomes of renewals, of entries of releases, of cancels and of malformed requests are never remembered.
+		// Outcomes of renewals, of entries of releases, of cancels, of unblocking and of malformed requests are never remembered.
 		"request.outcome.field":               true,
 		"request.outcome.renewals":            true,
 		"request.outcome.releases":            true,
 		"request.outcome.writes[0].releases":  true,
+		"request.outcome.unblocked":           true,
+		"request.outcome.writes[0].unblocked": true,
 		"request.outcome.cancelled":           true,
 		"request.outcome.writes[0].field":     true,
 		"request.outcome.writes[0].renewals":  true,

@@ -12,6 +12,7 @@ import (
 // chunks of a key or two, mostly in the right order and sometimes not.
 type restorer struct {
 	base   uint64
+	floor  uint64 // that the last jump has set
 	keys   []*fsmpb.KeyRecord
 	backup *Backup
 	id     uint64
@@ -26,6 +27,18 @@ type restorer struct {
 func (g *generator) jumped(by uint64) {
 	g.restore.base += by
 	g.index += by
+}
+
+// unblock is mostly of the last jump, and of names that were granted.
+func (g *generator) unblock(t *rapid.T) *fsmpb.Command {
+	c := &fsmpb.Unblock{RestoreFloor: g.restore.floor}
+	if oneIn(t, 8, "another jump") {
+		c.RestoreFloor++
+	}
+	for range rapid.IntRange(0, 3).Draw(t, "names") {
+		c.Names = append(c.Names, pick(t, "name", append([]string{"never/granted"}, g.leases...)...))
+	}
+	return &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}}
 }
 
 // backUp takes a backup, which later restores are of.

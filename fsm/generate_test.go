@@ -103,7 +103,7 @@ func sharedWrites(c *fsmpb.Command) []*fsmpb.Write {
 func (g *generator) operation(t *rapid.T) *fsmpb.Command {
 	kinds := []string{
 		"acquire", "acquire", "acquire", "acquire", "acquire", "write", "write", "write", "write", "writes", "writes", "renew", "release", "release", "releases",
-		"cancel", "cancel", "advance", "advance", "advance", "tick", "node", "repeat", "repeat", "garbage", "restore", "restore", "restore",
+		"cancel", "cancel", "advance", "advance", "advance", "tick", "node", "repeat", "repeat", "garbage", "restore", "restore", "restore", "unblock",
 	}
 	switch kind := pick(t, "kind", kinds...); {
 	case kind == "acquire":
@@ -128,6 +128,8 @@ func (g *generator) operation(t *rapid.T) *fsmpb.Command {
 		return advanceOf()
 	case kind == "restore":
 		return g.restore.next(t, g)
+	case kind == "unblock":
+		return g.unblock(t)
 	case kind == "node":
 		return g.node(t)
 	case kind == "repeat" && len(g.past) > 0:

@@ -26,6 +26,7 @@ func TestRandomAgainstModel(t *testing.T) {
 		slots := pick(t, "cached records", 1, 3, cachedRecords) // with few, most records are read from their rows
 		s.leases, s.keys = table.New(slots, packLease, readLease), table.New(slots, packKey, readKey)
 		for range rapid.IntRange(1, 250).Draw(t, "entries") {
+			g.restore.floor = s.RestoreFloor()
 			c := throughLog(t, g.next(t))
 			before := contents(s)
 			want, wantEvents := m.Apply(g.index, g.term, proto.CloneOf(c))
@@ -43,6 +44,7 @@ func TestRandomAgainstModel(t *testing.T) {
 				t.Fatalf("entry %d, %v was refused with %v, but changed the state", g.index, c, got)
 			}
 			compareWithModel(t, s, m)
+			w.unblocked(t, s, got.Unblocked)
 			w.watch(t, s, events)
 			if oneIn(t, 15, "restore") {
 				digest := s.Digest()

@@ -22,6 +22,7 @@ import (
 //	advance, tick [own], set-node NAME id= cluster= [raft= http= version= understands= voter], remove-node NAME id=
 //	backup         takes one, which later restores are of
 //	restore-begin ID ttl=, restore-chunk ID, restore-commit ID [above= since= key=]    with all keys of the backup
+//	unblock NAME,NAME [floor=]
 //	clock +5s      the leader's reading moves; the next entry carries it; clock -5s moves it back
 //	term 2         Raft's term from here on
 //	lanes on       entries may open lanes from here on; or off
@@ -177,6 +178,12 @@ func (r *scriptRun) entry(l *scriptLine, below []string) *fsmpb.Command {
 			r.allUsed(m)
 		}
 		return &fsmpb.Command{Op: &fsmpb.Command_Writes{Writes: c}}
+	case "unblock":
+		c := &fsmpb.Unblock{Names: strings.Split(l.name, ","), RestoreFloor: r.s.RestoreFloor()}
+		if l.has("floor") {
+			c.RestoreFloor = l.num("floor")
+		}
+		return &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}}
 	case "advance":
 		return &fsmpb.Command{Op: &fsmpb.Command_Advance{Advance: &fsmpb.Advance{}}}
 	case "tick":

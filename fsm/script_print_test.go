@@ -112,6 +112,7 @@ func outcomeWords(o *fsmpb.Outcome) string {
 	p.num("version", o.Version)
 	p.num("op", uint64(o.OpIndex))
 	p.str("key", o.Key)
+	p.str("unblocked", strings.Join(o.Unblocked, ","))
 	return p.String()
 }
 

@@ -12,13 +12,17 @@ import (
 // Understands is the newest command version that this code can apply. Members
 // announce it (fsmpb.Node), and a leader proposes nothing that one of them would
 // have to stop at. How a version is added: docs/internals/log-format.md.
-const Understands = 2
+const Understands = 3
 
 // The versions that brought what a leader can do without, for as long as a member is older.
 const (
 	SinceLanes          = 2 // Command.OpenLanes
 	SinceSharedReleases = 2 // fsmpb.Releases
+	SinceLargeStates    = 3 // Terraform states that are stored compressed, or in several keys
 )
+
+// sinceUnblock brought fsmpb.Unblock, which is refused for as long as a member is older.
+const sinceUnblock = 3
 
 // ErrUnknown is in the chain of every error about an entry or a snapshot that
 // has what this version does not know: a node that meets one must stop, because
@@ -33,6 +37,8 @@ func since(name protoreflect.FullName) uint32 {
 		return SinceLanes
 	case "Command.releases", "Releases.releases", "Outcome.releases":
 		return SinceSharedReleases
+	case "Command.unblock", "Unblock.names", "Unblock.restore_floor", "Outcome.unblocked":
+		return sinceUnblock
 	}
 	return 1
 }

@@ -31,6 +31,18 @@ func newWatcher() *watcher {
 	return &watcher{granted: map[uint64]bool{}, leaseOf: map[uint64]string{}, queues: map[string][]uint64{}, graces: map[string]uint64{}}
 }
 
+// unblocked forgets the graces that an admin has ended. None is of a lease that was granted since the jump.
+func (w *watcher) unblocked(t *rapid.T, s *State, names []string) {
+	for token, name := range w.leaseOf {
+		if token > s.RestoreFloor() && slices.Contains(names, name) {
+			t.Fatalf("P7: %s was unblocked, although token %d is from after the jump", name, token)
+		}
+	}
+	for _, name := range names {
+		delete(w.graces, name)
+	}
+}
+
 func (w *watcher) watch(t *rapid.T, s *State, events []Event) {
 	grants := 0
 	for _, e := range events {

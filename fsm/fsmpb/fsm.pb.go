@@ -326,6 +326,7 @@ type Command struct {
 	//	*Command_RestoreCommit
 	//	*Command_Writes
 	//	*Command_Releases
+	//	*Command_Unblock
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -515,6 +516,15 @@ func (x *Command) GetReleases() *Releases {
 	return nil
 }
 
+func (x *Command) GetUnblock() *Unblock {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Unblock); ok {
+			return x.Unblock
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -575,6 +585,10 @@ type Command_Releases struct {
 	Releases *Releases `protobuf:"bytes,23,opt,name=releases,proto3,oneof"`
 }
 
+type Command_Unblock struct {
+	Unblock *Unblock `protobuf:"bytes,24,opt,name=unblock,proto3,oneof"`
+}
+
 func (*Command_Acquire) isCommand_Op() {}
 
 func (*Command_Renew) isCommand_Op() {}
@@ -602,6 +616,8 @@ func (*Command_RestoreCommit) isCommand_Op() {}
 func (*Command_Writes) isCommand_Op() {}
 
 func (*Command_Releases) isCommand_Op() {}
+
+func (*Command_Unblock) isCommand_Op() {}
 
 // Request identifies a mutation that is applied once (P11).
 type Request struct {
@@ -1966,6 +1982,60 @@ func (x *RestoreCommit) GetRequest() *Request {
 	return nil
 }
 
+// Unblock frees names that leases from before a restore or recovery still block. It grants
+// none: the next Advances do.
+type Unblock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	RestoreFloor  uint64                 `protobuf:"varint,2,opt,name=restore_floor,json=restoreFloor,proto3" json:"restore_floor,omitempty"` // of the jump that is meant; after a newer one the entry does nothing
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Unblock) Reset() {
+	*x = Unblock{}
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Unblock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Unblock) ProtoMessage() {}
+
+func (x *Unblock) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Unblock.ProtoReflect.Descriptor instead.
+func (*Unblock) Descriptor() ([]byte, []int) {
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Unblock) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *Unblock) GetRestoreFloor() uint64 {
+	if x != nil {
+		return x.RestoreFloor
+	}
+	return 0
+}
+
 // Outcome is what an entry decided about its request. Which fields are set
 // depends on the command and the code; an Outcome is never changed once made.
 type Outcome struct {
@@ -2006,13 +2076,14 @@ type Outcome struct {
 	Ended         Reason     `protobuf:"varint,28,opt,name=ended,proto3,enum=fencepost.fsm.v1.Reason" json:"ended,omitempty"` // of CODE_STALE_TOKEN, not on record: why the token can't write, as for CODE_LEASE_LOST
 	Writes        []*Outcome `protobuf:"bytes,29,rep,name=writes,proto3" json:"writes,omitempty"`                             // of Writes, in the order asked
 	Releases      []*Outcome `protobuf:"bytes,30,rep,name=releases,proto3" json:"releases,omitempty"`                         // of Releases, in the order asked
+	Unblocked     []string   `protobuf:"bytes,31,rep,name=unblocked,proto3" json:"unblocked,omitempty"`                       // of Unblock: the names that were blocked, in the order asked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2095,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2108,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Outcome) GetCode() Code {
@@ -2250,6 +2321,13 @@ func (x *Outcome) GetReleases() []*Outcome {
 	return nil
 }
 
+func (x *Outcome) GetUnblocked() []string {
+	if x != nil {
+		return x.Unblocked
+	}
+	return nil
+}
+
 type OpOutcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          WriteOp_Kind           `protobuf:"varint,1,opt,name=kind,proto3,enum=fencepost.fsm.v1.WriteOp_Kind" json:"kind,omitempty"`
@@ -2263,7 +2341,7 @@ type OpOutcome struct {
 
 func (x *OpOutcome) Reset() {
 	*x = OpOutcome{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2275,7 +2353,7 @@ func (x *OpOutcome) String() string {
 func (*OpOutcome) ProtoMessage() {}
 
 func (x *OpOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2288,7 +2366,7 @@ func (x *OpOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpOutcome.ProtoReflect.Descriptor instead.
 func (*OpOutcome) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *OpOutcome) GetKind() WriteOp_Kind {
@@ -2349,7 +2427,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2361,7 +2439,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2374,7 +2452,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -2570,7 +2648,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2582,7 +2660,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2595,7 +2673,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Header) GetVersion() uint32 {
@@ -2676,7 +2754,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2688,7 +2766,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2701,7 +2779,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BackupHeader) GetVersion() uint32 {
@@ -2758,7 +2836,7 @@ type StagingRecord struct {
 
 func (x *StagingRecord) Reset() {
 	*x = StagingRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +2848,7 @@ func (x *StagingRecord) String() string {
 func (*StagingRecord) ProtoMessage() {}
 
 func (x *StagingRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +2861,7 @@ func (x *StagingRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagingRecord.ProtoReflect.Descriptor instead.
 func (*StagingRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StagingRecord) GetId() string {
@@ -2833,7 +2911,7 @@ type Totals struct {
 
 func (x *Totals) Reset() {
 	*x = Totals{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +2923,7 @@ func (x *Totals) String() string {
 func (*Totals) ProtoMessage() {}
 
 func (x *Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +2936,7 @@ func (x *Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Totals.ProtoReflect.Descriptor instead.
 func (*Totals) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Totals) GetGrants() uint64 {
@@ -2948,7 +3026,7 @@ type LeaseRecord struct {
 
 func (x *LeaseRecord) Reset() {
 	*x = LeaseRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2960,7 +3038,7 @@ func (x *LeaseRecord) String() string {
 func (*LeaseRecord) ProtoMessage() {}
 
 func (x *LeaseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2973,7 +3051,7 @@ func (x *LeaseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRecord.ProtoReflect.Descriptor instead.
 func (*LeaseRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LeaseRecord) GetName() string {
@@ -3044,7 +3122,7 @@ type HolderRecord struct {
 
 func (x *HolderRecord) Reset() {
 	*x = HolderRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3056,7 +3134,7 @@ func (x *HolderRecord) String() string {
 func (*HolderRecord) ProtoMessage() {}
 
 func (x *HolderRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3069,7 +3147,7 @@ func (x *HolderRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HolderRecord.ProtoReflect.Descriptor instead.
 func (*HolderRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HolderRecord) GetHolder() string {
@@ -3160,7 +3238,7 @@ type WaiterRecord struct {
 
 func (x *WaiterRecord) Reset() {
 	*x = WaiterRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3172,7 +3250,7 @@ func (x *WaiterRecord) String() string {
 func (*WaiterRecord) ProtoMessage() {}
 
 func (x *WaiterRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3185,7 +3263,7 @@ func (x *WaiterRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaiterRecord.ProtoReflect.Descriptor instead.
 func (*WaiterRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WaiterRecord) GetTicket() uint64 {
@@ -3225,7 +3303,7 @@ type KeyRecord struct {
 
 func (x *KeyRecord) Reset() {
 	*x = KeyRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3237,7 +3315,7 @@ func (x *KeyRecord) String() string {
 func (*KeyRecord) ProtoMessage() {}
 
 func (x *KeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3250,7 +3328,7 @@ func (x *KeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRecord.ProtoReflect.Descriptor instead.
 func (*KeyRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *KeyRecord) GetKey() string {
@@ -3327,7 +3405,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3339,7 +3417,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3352,7 +3430,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RequestRecord) GetPrincipal() string {
@@ -3422,7 +3500,7 @@ type Trailer struct {
 
 func (x *Trailer) Reset() {
 	*x = Trailer{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3434,7 +3512,7 @@ func (x *Trailer) String() string {
 func (*Trailer) ProtoMessage() {}
 
 func (x *Trailer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3447,7 +3525,7 @@ func (x *Trailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trailer.ProtoReflect.Descriptor instead.
 func (*Trailer) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Trailer) GetRecords() uint64 {
@@ -3475,7 +3553,7 @@ var File_fsm_fsmpb_fsm_proto protoreflect.FileDescriptor
 
 const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\n" +
-	"\x13fsm/fsmpb/fsm.proto\x12\x10fencepost.fsm.v1\"\x81\a\n" +
+	"\x13fsm/fsmpb/fsm.proto\x12\x10fencepost.fsm.v1\"\xb8\a\n" +
 	"\aCommand\x12\x15\n" +
 	"\x06now_ms\x18\x01 \x01(\x04R\x05nowMs\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +
@@ -3496,7 +3574,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\rrestore_chunk\x18\x14 \x01(\v2\x1e.fencepost.fsm.v1.RestoreChunkH\x00R\frestoreChunk\x12H\n" +
 	"\x0erestore_commit\x18\x15 \x01(\v2\x1f.fencepost.fsm.v1.RestoreCommitH\x00R\rrestoreCommit\x122\n" +
 	"\x06writes\x18\x16 \x01(\v2\x18.fencepost.fsm.v1.WritesH\x00R\x06writes\x128\n" +
-	"\breleases\x18\x17 \x01(\v2\x1a.fencepost.fsm.v1.ReleasesH\x00R\breleasesB\x04\n" +
+	"\breleases\x18\x17 \x01(\v2\x1a.fencepost.fsm.v1.ReleasesH\x00R\breleases\x125\n" +
+	"\aunblock\x18\x18 \x01(\v2\x19.fencepost.fsm.v1.UnblockH\x00R\aunblockB\x04\n" +
 	"\x02op\"b\n" +
 	"\aRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
@@ -3610,7 +3689,10 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\fbackup_index\x18\x05 \x01(\x04R\vbackupIndex\x12\x19\n" +
 	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\x12\x14\n" +
 	"\x05above\x18\a \x01(\x04R\x05above\x123\n" +
-	"\arequest\x18\t \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequestJ\x04\b\b\x10\t\"\xe6\a\n" +
+	"\arequest\x18\t \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequestJ\x04\b\b\x10\t\"D\n" +
+	"\aUnblock\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12#\n" +
+	"\rrestore_floor\x18\x02 \x01(\x04R\frestoreFloor\"\x84\b\n" +
 	"\aOutcome\x12*\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x16.fencepost.fsm.v1.CodeR\x04code\x120\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x18.fencepost.fsm.v1.ReasonR\x06reason\x12\x14\n" +
@@ -3643,7 +3725,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\tcancelled\x18\x1b \x01(\bR\tcancelled\x12.\n" +
 	"\x05ended\x18\x1c \x01(\x0e2\x18.fencepost.fsm.v1.ReasonR\x05ended\x121\n" +
 	"\x06writes\x18\x1d \x03(\v2\x19.fencepost.fsm.v1.OutcomeR\x06writes\x125\n" +
-	"\breleases\x18\x1e \x03(\v2\x19.fencepost.fsm.v1.OutcomeR\breleases\"\xa3\x01\n" +
+	"\breleases\x18\x1e \x03(\v2\x19.fencepost.fsm.v1.OutcomeR\breleases\x12\x1c\n" +
+	"\tunblocked\x18\x1f \x03(\tR\tunblocked\"\xa3\x01\n" +
 	"\tOpOutcome\x122\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1e.fencepost.fsm.v1.WriteOp.KindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x18\n" +
@@ -3804,7 +3887,7 @@ func file_fsm_fsmpb_fsm_proto_rawDescGZIP() []byte {
 }
 
 var file_fsm_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(Guard)(0),            // 0: fencepost.fsm.v1.Guard
 	(Code)(0),             // 1: fencepost.fsm.v1.Code
@@ -3831,19 +3914,20 @@ var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(*RestoreBegin)(nil),  // 22: fencepost.fsm.v1.RestoreBegin
 	(*RestoreChunk)(nil),  // 23: fencepost.fsm.v1.RestoreChunk
 	(*RestoreCommit)(nil), // 24: fencepost.fsm.v1.RestoreCommit
-	(*Outcome)(nil),       // 25: fencepost.fsm.v1.Outcome
-	(*OpOutcome)(nil),     // 26: fencepost.fsm.v1.OpOutcome
-	(*Record)(nil),        // 27: fencepost.fsm.v1.Record
-	(*Header)(nil),        // 28: fencepost.fsm.v1.Header
-	(*BackupHeader)(nil),  // 29: fencepost.fsm.v1.BackupHeader
-	(*StagingRecord)(nil), // 30: fencepost.fsm.v1.StagingRecord
-	(*Totals)(nil),        // 31: fencepost.fsm.v1.Totals
-	(*LeaseRecord)(nil),   // 32: fencepost.fsm.v1.LeaseRecord
-	(*HolderRecord)(nil),  // 33: fencepost.fsm.v1.HolderRecord
-	(*WaiterRecord)(nil),  // 34: fencepost.fsm.v1.WaiterRecord
-	(*KeyRecord)(nil),     // 35: fencepost.fsm.v1.KeyRecord
-	(*RequestRecord)(nil), // 36: fencepost.fsm.v1.RequestRecord
-	(*Trailer)(nil),       // 37: fencepost.fsm.v1.Trailer
+	(*Unblock)(nil),       // 25: fencepost.fsm.v1.Unblock
+	(*Outcome)(nil),       // 26: fencepost.fsm.v1.Outcome
+	(*OpOutcome)(nil),     // 27: fencepost.fsm.v1.OpOutcome
+	(*Record)(nil),        // 28: fencepost.fsm.v1.Record
+	(*Header)(nil),        // 29: fencepost.fsm.v1.Header
+	(*BackupHeader)(nil),  // 30: fencepost.fsm.v1.BackupHeader
+	(*StagingRecord)(nil), // 31: fencepost.fsm.v1.StagingRecord
+	(*Totals)(nil),        // 32: fencepost.fsm.v1.Totals
+	(*LeaseRecord)(nil),   // 33: fencepost.fsm.v1.LeaseRecord
+	(*HolderRecord)(nil),  // 34: fencepost.fsm.v1.HolderRecord
+	(*WaiterRecord)(nil),  // 35: fencepost.fsm.v1.WaiterRecord
+	(*KeyRecord)(nil),     // 36: fencepost.fsm.v1.KeyRecord
+	(*RequestRecord)(nil), // 37: fencepost.fsm.v1.RequestRecord
+	(*Trailer)(nil),       // 38: fencepost.fsm.v1.Trailer
 }
 var file_fsm_fsmpb_fsm_proto_depIdxs = []int32{
 	7,  // 0: fencepost.fsm.v1.Command.acquire:type_name -> fencepost.fsm.v1.Acquire
@@ -3860,53 +3944,54 @@ var file_fsm_fsmpb_fsm_proto_depIdxs = []int32{
 	24, // 11: fencepost.fsm.v1.Command.restore_commit:type_name -> fencepost.fsm.v1.RestoreCommit
 	17, // 12: fencepost.fsm.v1.Command.writes:type_name -> fencepost.fsm.v1.Writes
 	11, // 13: fencepost.fsm.v1.Command.releases:type_name -> fencepost.fsm.v1.Releases
-	6,  // 14: fencepost.fsm.v1.Acquire.metadata:type_name -> fencepost.fsm.v1.Pair
-	5,  // 15: fencepost.fsm.v1.Acquire.request:type_name -> fencepost.fsm.v1.Request
-	8,  // 16: fencepost.fsm.v1.Renew.renewals:type_name -> fencepost.fsm.v1.Renewal
-	5,  // 17: fencepost.fsm.v1.Release.request:type_name -> fencepost.fsm.v1.Request
-	10, // 18: fencepost.fsm.v1.Releases.releases:type_name -> fencepost.fsm.v1.Release
-	5,  // 19: fencepost.fsm.v1.Cancel.request:type_name -> fencepost.fsm.v1.Request
-	3,  // 20: fencepost.fsm.v1.WriteOp.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
-	15, // 21: fencepost.fsm.v1.Write.tokens:type_name -> fencepost.fsm.v1.LeaseToken
-	0,  // 22: fencepost.fsm.v1.Write.guard:type_name -> fencepost.fsm.v1.Guard
-	14, // 23: fencepost.fsm.v1.Write.ops:type_name -> fencepost.fsm.v1.WriteOp
-	5,  // 24: fencepost.fsm.v1.Write.request:type_name -> fencepost.fsm.v1.Request
-	16, // 25: fencepost.fsm.v1.Writes.writes:type_name -> fencepost.fsm.v1.Write
-	18, // 26: fencepost.fsm.v1.SetNode.node:type_name -> fencepost.fsm.v1.Node
-	35, // 27: fencepost.fsm.v1.RestoreChunk.keys:type_name -> fencepost.fsm.v1.KeyRecord
-	5,  // 28: fencepost.fsm.v1.RestoreCommit.request:type_name -> fencepost.fsm.v1.Request
-	1,  // 29: fencepost.fsm.v1.Outcome.code:type_name -> fencepost.fsm.v1.Code
-	2,  // 30: fencepost.fsm.v1.Outcome.reason:type_name -> fencepost.fsm.v1.Reason
-	6,  // 31: fencepost.fsm.v1.Outcome.metadata:type_name -> fencepost.fsm.v1.Pair
-	26, // 32: fencepost.fsm.v1.Outcome.ops:type_name -> fencepost.fsm.v1.OpOutcome
-	25, // 33: fencepost.fsm.v1.Outcome.renewals:type_name -> fencepost.fsm.v1.Outcome
-	2,  // 34: fencepost.fsm.v1.Outcome.ended:type_name -> fencepost.fsm.v1.Reason
-	25, // 35: fencepost.fsm.v1.Outcome.writes:type_name -> fencepost.fsm.v1.Outcome
-	25, // 36: fencepost.fsm.v1.Outcome.releases:type_name -> fencepost.fsm.v1.Outcome
-	3,  // 37: fencepost.fsm.v1.OpOutcome.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
-	28, // 38: fencepost.fsm.v1.Record.header:type_name -> fencepost.fsm.v1.Header
-	32, // 39: fencepost.fsm.v1.Record.lease:type_name -> fencepost.fsm.v1.LeaseRecord
-	35, // 40: fencepost.fsm.v1.Record.key:type_name -> fencepost.fsm.v1.KeyRecord
-	36, // 41: fencepost.fsm.v1.Record.request:type_name -> fencepost.fsm.v1.RequestRecord
-	18, // 42: fencepost.fsm.v1.Record.node:type_name -> fencepost.fsm.v1.Node
-	37, // 43: fencepost.fsm.v1.Record.trailer:type_name -> fencepost.fsm.v1.Trailer
-	34, // 44: fencepost.fsm.v1.Record.waiter:type_name -> fencepost.fsm.v1.WaiterRecord
-	33, // 45: fencepost.fsm.v1.Record.holder:type_name -> fencepost.fsm.v1.HolderRecord
-	30, // 46: fencepost.fsm.v1.Record.staging:type_name -> fencepost.fsm.v1.StagingRecord
-	35, // 47: fencepost.fsm.v1.Record.staged:type_name -> fencepost.fsm.v1.KeyRecord
-	29, // 48: fencepost.fsm.v1.Record.backup:type_name -> fencepost.fsm.v1.BackupHeader
-	31, // 49: fencepost.fsm.v1.Header.totals:type_name -> fencepost.fsm.v1.Totals
-	33, // 50: fencepost.fsm.v1.LeaseRecord.former:type_name -> fencepost.fsm.v1.HolderRecord
-	2,  // 51: fencepost.fsm.v1.LeaseRecord.ended:type_name -> fencepost.fsm.v1.Reason
-	6,  // 52: fencepost.fsm.v1.HolderRecord.metadata:type_name -> fencepost.fsm.v1.Pair
-	7,  // 53: fencepost.fsm.v1.WaiterRecord.acquire:type_name -> fencepost.fsm.v1.Acquire
-	5,  // 54: fencepost.fsm.v1.RequestRecord.request:type_name -> fencepost.fsm.v1.Request
-	25, // 55: fencepost.fsm.v1.RequestRecord.outcome:type_name -> fencepost.fsm.v1.Outcome
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	25, // 14: fencepost.fsm.v1.Command.unblock:type_name -> fencepost.fsm.v1.Unblock
+	6,  // 15: fencepost.fsm.v1.Acquire.metadata:type_name -> fencepost.fsm.v1.Pair
+	5,  // 16: fencepost.fsm.v1.Acquire.request:type_name -> fencepost.fsm.v1.Request
+	8,  // 17: fencepost.fsm.v1.Renew.renewals:type_name -> fencepost.fsm.v1.Renewal
+	5,  // 18: fencepost.fsm.v1.Release.request:type_name -> fencepost.fsm.v1.Request
+	10, // 19: fencepost.fsm.v1.Releases.releases:type_name -> fencepost.fsm.v1.Release
+	5,  // 20: fencepost.fsm.v1.Cancel.request:type_name -> fencepost.fsm.v1.Request
+	3,  // 21: fencepost.fsm.v1.WriteOp.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
+	15, // 22: fencepost.fsm.v1.Write.tokens:type_name -> fencepost.fsm.v1.LeaseToken
+	0,  // 23: fencepost.fsm.v1.Write.guard:type_name -> fencepost.fsm.v1.Guard
+	14, // 24: fencepost.fsm.v1.Write.ops:type_name -> fencepost.fsm.v1.WriteOp
+	5,  // 25: fencepost.fsm.v1.Write.request:type_name -> fencepost.fsm.v1.Request
+	16, // 26: fencepost.fsm.v1.Writes.writes:type_name -> fencepost.fsm.v1.Write
+	18, // 27: fencepost.fsm.v1.SetNode.node:type_name -> fencepost.fsm.v1.Node
+	36, // 28: fencepost.fsm.v1.RestoreChunk.keys:type_name -> fencepost.fsm.v1.KeyRecord
+	5,  // 29: fencepost.fsm.v1.RestoreCommit.request:type_name -> fencepost.fsm.v1.Request
+	1,  // 30: fencepost.fsm.v1.Outcome.code:type_name -> fencepost.fsm.v1.Code
+	2,  // 31: fencepost.fsm.v1.Outcome.reason:type_name -> fencepost.fsm.v1.Reason
+	6,  // 32: fencepost.fsm.v1.Outcome.metadata:type_name -> fencepost.fsm.v1.Pair
+	27, // 33: fencepost.fsm.v1.Outcome.ops:type_name -> fencepost.fsm.v1.OpOutcome
+	26, // 34: fencepost.fsm.v1.Outcome.renewals:type_name -> fencepost.fsm.v1.Outcome
+	2,  // 35: fencepost.fsm.v1.Outcome.ended:type_name -> fencepost.fsm.v1.Reason
+	26, // 36: fencepost.fsm.v1.Outcome.writes:type_name -> fencepost.fsm.v1.Outcome
+	26, // 37: fencepost.fsm.v1.Outcome.releases:type_name -> fencepost.fsm.v1.Outcome
+	3,  // 38: fencepost.fsm.v1.OpOutcome.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
+	29, // 39: fencepost.fsm.v1.Record.header:type_name -> fencepost.fsm.v1.Header
+	33, // 40: fencepost.fsm.v1.Record.lease:type_name -> fencepost.fsm.v1.LeaseRecord
+	36, // 41: fencepost.fsm.v1.Record.key:type_name -> fencepost.fsm.v1.KeyRecord
+	37, // 42: fencepost.fsm.v1.Record.request:type_name -> fencepost.fsm.v1.RequestRecord
+	18, // 43: fencepost.fsm.v1.Record.node:type_name -> fencepost.fsm.v1.Node
+	38, // 44: fencepost.fsm.v1.Record.trailer:type_name -> fencepost.fsm.v1.Trailer
+	35, // 45: fencepost.fsm.v1.Record.waiter:type_name -> fencepost.fsm.v1.WaiterRecord
+	34, // 46: fencepost.fsm.v1.Record.holder:type_name -> fencepost.fsm.v1.HolderRecord
+	31, // 47: fencepost.fsm.v1.Record.staging:type_name -> fencepost.fsm.v1.StagingRecord
+	36, // 48: fencepost.fsm.v1.Record.staged:type_name -> fencepost.fsm.v1.KeyRecord
+	30, // 49: fencepost.fsm.v1.Record.backup:type_name -> fencepost.fsm.v1.BackupHeader
+	32, // 50: fencepost.fsm.v1.Header.totals:type_name -> fencepost.fsm.v1.Totals
+	34, // 51: fencepost.fsm.v1.LeaseRecord.former:type_name -> fencepost.fsm.v1.HolderRecord
+	2,  // 52: fencepost.fsm.v1.LeaseRecord.ended:type_name -> fencepost.fsm.v1.Reason
+	6,  // 53: fencepost.fsm.v1.HolderRecord.metadata:type_name -> fencepost.fsm.v1.Pair
+	7,  // 54: fencepost.fsm.v1.WaiterRecord.acquire:type_name -> fencepost.fsm.v1.Acquire
+	5,  // 55: fencepost.fsm.v1.RequestRecord.request:type_name -> fencepost.fsm.v1.Request
+	26, // 56: fencepost.fsm.v1.RequestRecord.outcome:type_name -> fencepost.fsm.v1.Outcome
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_fsm_fsmpb_fsm_proto_init() }
@@ -3929,9 +4014,10 @@ func file_fsm_fsmpb_fsm_proto_init() {
 		(*Command_RestoreCommit)(nil),
 		(*Command_Writes)(nil),
 		(*Command_Releases)(nil),
+		(*Command_Unblock)(nil),
 	}
 	file_fsm_fsmpb_fsm_proto_msgTypes[10].OneofWrappers = []any{}
-	file_fsm_fsmpb_fsm_proto_msgTypes[23].OneofWrappers = []any{
+	file_fsm_fsmpb_fsm_proto_msgTypes[24].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Lease)(nil),
 		(*Record_Key)(nil),
@@ -3950,7 +4036,7 @@ func file_fsm_fsmpb_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_fsmpb_fsm_proto_rawDesc), len(file_fsm_fsmpb_fsm_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

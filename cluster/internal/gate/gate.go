@@ -47,7 +47,7 @@ func ClassOf(c *fsmpb.Command) Class {
 	switch c.Op.(type) {
 	case *fsmpb.Command_Renew, *fsmpb.Command_Tick, *fsmpb.Command_SetNode, *fsmpb.Command_RemoveNode:
 		return Leader
-	case *fsmpb.Command_Release, *fsmpb.Command_Releases, *fsmpb.Command_Cancel:
+	case *fsmpb.Command_Release, *fsmpb.Command_Releases, *fsmpb.Command_Cancel, *fsmpb.Command_Unblock:
 		return Ending
 	case *fsmpb.Command_Advance:
 		return Advance

@@ -174,6 +174,8 @@ func (m *Machine) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, [
 		o = m.restoreChunk(c.GetRestoreChunk())
 	case c.GetRestoreCommit() != nil:
 		o = m.restoreCommit(c.GetRestoreCommit())
+	case c.GetUnblock() != nil:
+		o = m.unblock(c.GetUnblock())
 	}
 	if o.Index == 0 {
 		o.Index = m.Index

@@ -143,6 +143,9 @@ func summary(c *fsmpb.Command) (kind, what string) {
 		r := op.RestoreCommit
 		f.add(true, "id=%s keys=%d checksum=%016x base=%d backup_index=%d", r.Id, r.Keys, r.Checksum, r.Base, r.BackupIndex)
 		f.add(r.Above > 0, "above=%d", r.Above)
+	case *fsmpb.Command_Unblock:
+		several(&f, op.Unblock.Names, func(name string) { f.add(true, "%s", name) })
+		f.add(true, "restore_floor=%d", op.Unblock.RestoreFloor)
 	case *fsmpb.Command_Tick:
 		f.add(op.Tick.DigestIndex > 0, "digest=%016x at=%d", op.Tick.Digest, op.Tick.DigestIndex)
 	}

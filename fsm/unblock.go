@@ -1,0 +1,64 @@
+package fsm
+
+import "fencepost/fsm/fsmpb"
+
+// MaxUnblock is how many names one Unblock may have.
+const MaxUnblock = maxAdvance
+
+// BlockedMS is how much longer a lease from before a restore or recovery keeps everybody from
+// the name; 0: none does.
+func (s *State) BlockedMS(name string) uint64 {
+	l, ok := s.leases.Get(name)
+	if !ok {
+		return 0
+	}
+	return s.blockedMS(l)
+}
+
+func (s *State) blockedMS(l *Lease) uint64 {
+	if !s.before(l.LastToken) {
+		return 0
+	}
+	return left(s.graceUntil(l), s.clockMS)
+}
+
+// Blocked returns the blocked names among the next limit leases after "after", in name order.
+// The search goes on after next; "": it is complete.
+func (s *State) Blocked(after string, limit int) (names []string, next string) {
+	page, more := scan(s.leases, "", after, limit, func(*Lease) bool { return true })
+	for _, l := range page {
+		if s.blockedMS(l) > 0 {
+			names = append(names, l.Name)
+		}
+	}
+	if more {
+		next = page[len(page)-1].Name
+	}
+	return names, next
+}
+
+// unblock ends holders from before the newest jump, and their graces. It never touches a lease
+// that was granted since. Waiters are left to the next Advances (P2, P12).
+func (s *State) unblock(c *fsmpb.Unblock) *fsmpb.Outcome {
+	if len(c.Names) > MaxUnblock {
+		return invalid("names")
+	}
+	o := &fsmpb.Outcome{}
+	if c.RestoreFloor != s.restored {
+		return o
+	}
+	for _, name := range c.Names {
+		l, ok := s.leases.Get(name)
+		if !ok || s.blockedMS(l) == 0 {
+			continue
+		}
+		for l.Live() {
+			l = s.end(l, l.Holders[0], fsmpb.Reason_REASON_RESTORED, s.clockMS)
+		}
+		free := *l
+		free.GraceUntilMS = 0
+		s.setLease(name, &free)
+		o.Unblocked = append(o.Unblocked, name)
+	}
+	return o
+}
