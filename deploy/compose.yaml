@@ -2,7 +2,9 @@
 # For real use, run each node on a machine of its own.
 x-node: &node
   image: fencepost
-  build: {context: .., dockerfile: deploy/Containerfile}
+  pull_policy: never # n1 builds it; in a registry, this name is somebody else's
+  read_only: true
+  cap_drop: [ALL]
   restart: unless-stopped
   stop_grace_period: 30s
   environment: &environment
@@ -15,6 +17,8 @@ x-node: &node
 services:
   n1:
     <<: *node
+    build: {context: .., dockerfile: deploy/Containerfile}
+    pull_policy: build
     environment: {<<: *environment, FENCEPOST_NAME: n1, FENCEPOST_ADVERTISE_HTTP: "n1:7001", FENCEPOST_ADVERTISE_RAFT: "n1:7101"}
     ports: ["127.0.0.1:7001:7001"]
     volumes: ["n1:/data"]

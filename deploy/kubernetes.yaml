@@ -5,8 +5,10 @@
 #   kubectl create secret generic fencepost --from-file=auth.yaml
 #   kubectl apply -f deploy/kubernetes.yaml
 #
+# Each node needs a machine of its own: with fewer machines, a pod stays Pending.
 # For five nodes, change replicas, --peers and --expect before the first start.
 # Programs in the same namespace reach it at http://fencepost:7001. Traffic is not encrypted: see docs/operations/tls.md.
+# Nothing here takes backups: see docs/operations/backups.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -23,15 +25,20 @@ spec:
       labels: {app: fencepost}
     spec:
       terminationGracePeriodSeconds: 30
+      affinity:
+        podAntiAffinity: # a machine with two of three voters would take the majority down with it
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: fencepost}}}
       topologySpreadConstraints:
-        - {topologyKey: kubernetes.io/hostname, maxSkew: 1, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: fencepost}}}
         - {topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: fencepost}}}
       automountServiceAccountToken: false
+      enableServiceLinks: false # they would set variables such as FENCEPOST_PORT, and those are read as flags
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch # or each start makes the node's private files writable for the group
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: fencepost
@@ -56,6 +63,7 @@ spec:
           startupProbe: # a node checks all its data before it answers
             httpGet: {path: /livez, port: http}
             periodSeconds: 5
+            timeoutSeconds: 5
             failureThreshold: 120
           livenessProbe:
             httpGet: {path: /livez, port: http}
