@@ -22,19 +22,42 @@ func (s *State) blockedMS(l *Lease) uint64 {
 	return left(s.graceUntil(l), s.clockMS)
 }
 
-// Blocked returns the blocked names among the next limit leases after "after", in name order.
-// The search goes on after next; "": it is complete.
-func (s *State) Blocked(after string, limit int) (names []string, next string) {
-	page, more := scan(s.leases, "", after, limit, func(*Lease) bool { return true })
-	for _, l := range page {
-		if s.blockedMS(l) > 0 {
-			names = append(names, l.Name)
-		}
+// A Block is a name that a lease from before a restore or recovery keeps from everybody.
+type Block struct {
+	Name   string
+	Holder string // who was granted it last
+	LeftMS uint64
+}
+
+// BlockOf returns what blocks a name; none if nothing does.
+func (s *State) BlockOf(name string) []Block {
+	if l, ok := s.leases.Get(name); ok {
+		return s.blocks([]*Lease{l})
 	}
+	return nil
+}
+
+// Blocks returns those among the next limit leases after "after", in name order.
+// The search goes on after next; "": it is complete.
+func (s *State) Blocks(after string, limit int) (found []Block, next string) {
+	page, more := scan(s.leases, "", after, limit, func(*Lease) bool { return true })
 	if more {
 		next = page[len(page)-1].Name
 	}
-	return names, next
+	return s.blocks(page), next
+}
+
+func (s *State) blocks(leases []*Lease) (found []Block) {
+	for _, l := range leases {
+		if ms := s.blockedMS(l); ms > 0 {
+			h := l.former
+			if l.Live() {
+				h = l.Holders[len(l.Holders)-1]
+			}
+			found = append(found, Block{l.Name, h.Holder, ms})
+		}
+	}
+	return found
 }
 
 // unblock ends holders from before the newest jump, and their graces. It never touches a lease

@@ -119,6 +119,14 @@ func descriptions() []described {
 			}},
 		},
 		{
+			operation: route(http.MethodPost, "/v1/unblock"),
+			id:        "unblock", tag: "Leases", summary: "End the wait after a restore",
+			description: "After a restore or recovery, each lease from before blocks its name until its time and grace would have ended, because its holder may still be at work. " +
+				"This ends that wait, and waiters get the lease in order. Make sure that the former holders have stopped. It never ends a lease that was granted since, so it may be repeated freely.",
+			request: wire.UnblockRequest{Name: "nightly-job"},
+			answer:  wire.Unblocked{Count: 1, Leases: []wire.BlockedLease{{Name: "nightly-job", Holder: "worker-1", BlockedMS: 86_000_000}}},
+		},
+		{
 			operation: route(http.MethodGet, "/v1/kv/{key}"),
 			id:        "getKey", tag: "Keys", summary: "Read a key",
 			description: "The answer is the bare value, or, with Accept: application/json, a document about it. The version is in ETag, the lease that the key belongs to in Fencing-Lease, " +
@@ -185,8 +193,8 @@ func descriptions() []described {
 		{
 			operation: route(methodUnlock, terraformPath+"{name}"),
 			id:        "unlockState", tag: "Terraform", summary: "Unlock a state",
-			description: "Without a body, whoever has the lock: that is terraform force-unlock.",
-			request:     lock, answer: wire.Released{Released: true}, problems: []wire.Code{wire.CodeLeaseLost},
+			description: "Without a body, whoever has the lock: that is terraform force-unlock. lease_held: a lock from before a restore blocks the state, which only POST /v1/unblock ends.",
+			request:     lock, answer: wire.Released{Released: true}, problems: []wire.Code{wire.CodeLeaseLost, wire.CodeLeaseHeld},
 		},
 		{
 			operation: route(http.MethodGet, "/v1/watch"),

@@ -37,6 +37,7 @@ type memory struct {
 	onRenew    func() error
 	seeRenew   func([]*fsmpb.Renewal)
 	onRead     func() error
+	onUnblock  func() error
 	onJoin     func(*fsmpb.Node) error
 	onBackup   func() (*backup.Backup, error)
 	onRestore  func(*backup.Spool, cluster.RestoreOptions) (cluster.Restored, error)
@@ -143,6 +144,15 @@ func (m *memory) Remove(_ context.Context, name string, force bool) error {
 }
 
 func (m *memory) Transfer(_ context.Context, to string) (string, error) { return m.onTransfer(to) }
+
+func (m *memory) Unblock(_ context.Context, _ time.Time, c *fsmpb.Unblock) (cluster.Reply[*fsmpb.Outcome], error) {
+	if m.onUnblock != nil {
+		if err := m.onUnblock(); err != nil {
+			return cluster.Reply[*fsmpb.Outcome]{}, err
+		}
+	}
+	return m.Apply(&fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}}), nil
+}
 
 func (m *memory) Ready() error { return m.ready }
 func (m *memory) Live() error  { return m.live }

@@ -115,3 +115,12 @@ func (l leases) list(x *exchange) error {
 	}
 	return x.ok(answer, 384*len(page)+64)
 }
+
+func (l leases) unblock(x *exchange) error {
+	var q wire.UnblockRequest
+	if err := document.Decode(x.body, &q); err != nil {
+		return err
+	}
+	r, err := l.service.Unblock(x.r.Context(), &x.caller, x.attempt(), q)
+	return respond(x, r, err)
+}

@@ -55,6 +55,7 @@ func operations(h handlers) []operation {
 		{method: http.MethodGet, path: "/v1/leases/{name}", query: readQuery, need: may(access.Read), class: admission.Common, run: h.leases.get, stream: wire.StreamOpGetLease},
 		{method: http.MethodGet, path: "/v1/leases", query: listQuery, need: may(access.Read), class: admission.Heavy, run: h.leases.list},
 		{method: http.MethodPost, path: "/v1/renew", need: each, class: admission.Batch, body: batchBody, run: h.leases.renewMany},
+		{method: http.MethodPost, path: "/v1/unblock", need: admin, class: admission.Unqueued, body: jsonBody, run: h.leases.unblock},
 		{method: http.MethodGet, path: "/v1/kv/{key}", query: readQuery, need: may(access.Read), class: admission.Keys, run: h.keys.get, stream: wire.StreamOpGet},
 		{method: http.MethodPut, path: "/v1/kv/{key}", need: may(access.Write), class: admission.Keys, body: valueBody, run: h.keys.put, stream: wire.StreamOpPut},
 		{method: http.MethodDelete, path: "/v1/kv/{key}", need: may(access.Write), class: admission.Keys, body: fenceOnly, run: h.keys.remove, stream: wire.StreamOpDelete},

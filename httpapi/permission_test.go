@@ -100,6 +100,7 @@ func TestEveryRouteHasItsPermission(t *testing.T) {
 		{"POST /v1/leases/jobs/a/cancel", "", " worker ops all a node "},
 		{"POST /v1/renew", `{"leases":[{"name":"jobs/a","token":1}]}`, " worker all a node "},
 		{"POST /v1/renew", `{"leases":[{"name":"jobs/a","token":1},{"name":"else","token":1}]}`, " all a node "},
+		{"POST /v1/unblock", `{"name":"jobs/a"}`, " ops all a node "},
 		{"GET /v1/kv/jobs/k", "", " reader worker all a node "},
 		{"GET /v1/kv/else", "", " all a node "},
 		{"PUT /v1/kv/jobs/k", "v", " worker all a node "},

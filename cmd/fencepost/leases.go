@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/user"
+	"slices"
 	"strings"
 	"time"
 
@@ -118,7 +119,7 @@ func newReleaseCommand(env *environment) *cobra.Command {
 				err = env.printf(wire.Released{Released: released}, "released\n")
 			}
 			if err == nil && !released {
-				return fmt.Errorf("token %d does not hold lease %s, so nothing was released", token, args[0])
+				return fmt.Errorf("token %d does not hold lease %s, so nothing was released%s", token, args[0], blockedHint(ctx, c, args[0]))
 			}
 			return err
 		}),
@@ -145,6 +146,9 @@ func newLeasesCommand(env *environment) *cobra.Command {
 			if len(all) == 0 {
 				fmt.Fprintf(env.stderr, "No lease on record begins with %q.\n", strings.Join(args, ""))
 			}
+			if slices.ContainsFunc(all, func(l wire.Lease) bool { return l.Blocked }) {
+				fmt.Fprintln(env.stderr, "blocked: by a lease from before a restore or recovery. See 'fencepost unblock --help'.")
+			}
 			return env.table(map[string]any{"leases": all}, leaseRows(all)...)
 		}),
 	}
@@ -159,6 +163,9 @@ func leaseRows(leases []wire.Lease) [][]string {
 			held := "no"
 			if l.GraceMS > 0 {
 				held = "grace"
+			}
+			if l.Blocked {
+				held = "blocked"
 			}
 			rows = append(rows, []string{l.Name, held, "-", "-", "-", "-", "-", last, "0/" + number(l.Slots), queue})
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"fencepost/client"
 	"fencepost/cluster/recovery"
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/cmd/fencepost/internal/exit"
@@ -36,7 +37,8 @@ This is the last resort: writes that this node does not have are lost. Before yo
 docs/operations/recovery.md has every step. Afterwards:
 
   - All keys of that node are there.
-  - All leases are over. Each name stays blocked until its last holder's time is up.
+  - All leases are over. Each name stays blocked until its last holder's time is up,
+    or an admin runs 'fencepost unblock'.
   - Old tokens are refused, and new tokens are greater than any old one.
   - The other nodes have to be wiped. Then they join as new members.
 
@@ -123,4 +125,88 @@ func printAfterRecovery(w io.Writer, r *recovery.Report, dir string) {
 	fmt.Fprintf(w, "2. Wipe the data directories of %s before you start them: they join as new members.\n", others)
 	fmt.Fprintln(w, "   Two that were started without it would be a cluster of their own, with the old tokens.")
 	fmt.Fprintln(w, "3. 'fencepost cluster status' shows all of them as voters when they have caught up.")
+	if r.Held > 0 {
+		fmt.Fprintln(w, "4. Once the former holders have stopped, 'fencepost unblock --all' frees their names early.")
+	}
+}
+
+func newUnblockCommand(env *environment) *cobra.Command {
+	var q client.UnblockRequest
+	var yes bool
+	c := &cobra.Command{
+		Use: "unblock NAME | --all", Short: "Free names that leases from before a restore or recovery still block",
+		Long: `Free names that leases from before a restore or recovery still block. It needs an admin.
+
+A restore or recovery ends all leases, but their holders may not have noticed. So each
+name stays blocked until its lease would have ended. This command ends that wait, and
+waiters get the lease in order. It never ends a lease that was granted since.
+
+` + unblockRisk + `
+
+The command lists the names with their former holders, and asks for confirmation.
+It exits with 1 if NAME is not blocked. The leader writes what was freed to its audit log.`,
+		Args: arguments(0, "NAME"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch q.Name = strings.Join(args, ""); {
+			case q.All == (len(args) == 1), !q.All && q.Name == "":
+				return exit.UsageError(errors.New("give either the NAME of one lease, or --all"))
+			case env.output == outputJSON && !yes && !q.DryRun:
+				return exit.UsageError(errors.New("-o json can't ask for confirmation: add --yes"))
+			case !yes && !q.DryRun:
+				if found, err := unblock(cmd, env, client.UnblockRequest{Name: q.Name, All: q.All, DryRun: true}); err != nil || found == 0 {
+					return err
+				}
+				if fmt.Fprintln(env.stdout, "\n"+unblockRisk); !confirmed(cmd.Context(), env) {
+					return errors.New("nothing was changed: the answer was not yes")
+				}
+			}
+			_, err := unblock(cmd, env, q)
+			return err
+		},
+	}
+	f := c.Flags()
+	f.BoolVar(&q.All, "all", false, "free every name that is blocked")
+	f.BoolVar(&q.DryRun, "dry-run", false, "only list what is blocked")
+	f.BoolVar(&yes, "yes", false, "do not ask")
+	return c
+}
+
+const unblockRisk = `Make sure that the former holders have stopped. Their tokens are refused, but one that
+still runs could work beside the new holder on anything that doesn't check tokens.`
+
+// unblock makes one call, and prints its answer. It has a timeout of its own, since a person may take long to confirm.
+func unblock(cmd *cobra.Command, env *environment, q client.UnblockRequest) (count uint64, err error) {
+	err = env.connected(func(ctx context.Context, c *client.Client, _ []string) error {
+		r, err := c.Unblock(ctx, q)
+		if err != nil {
+			return err
+		}
+		if count = r.Count; count == 0 {
+			none := "no lease from before a restore or recovery blocks " + cmp.Or(q.Name, "any name")
+			if !q.All { // like a release without effect: the name may be misspelt, or held since
+				return errors.New(none + ": 'fencepost leases' shows who holds what")
+			}
+			return env.printf(r, "%s\n", none)
+		}
+		rows := [][]string{{"NAME", "FORMER HOLDER", "TIME LEFT"}}
+		for _, l := range r.Leases {
+			rows = append(rows, []string{l.Name, l.Holder, display.Millis(l.BlockedMS)})
+		}
+		if err := env.table(r, rows...); err != nil || env.output == outputJSON {
+			return err
+		}
+		if q.DryRun {
+			return env.printf(nil, "%d blocked\n", count)
+		}
+		return env.printf(nil, "%d unblocked\n", count)
+	})(cmd, nil)
+	return count, err
+}
+
+// blockedHint is the end of the message of a release that had no effect. It is empty unless a restore is the cause.
+func blockedHint(ctx context.Context, c *client.Client, name string) string {
+	if l, err := c.GetLease(ctx, name); err == nil && l.Blocked {
+		return fmt.Sprintf(": a lease from before a restore or recovery blocks it for another %s. An admin can end that with: fencepost unblock %s", display.Millis(l.GraceMS), display.Quoted(name))
+	}
+	return ""
 }

@@ -151,7 +151,8 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.printf(r, "restored %d keys of cluster %s at index %d, taken %s\ntokens up to %d are refused from now on, and new ones are greater\n",
+			return env.printf(r, "restored %d keys of cluster %s at index %d, taken %s\ntokens up to %d are refused from now on, and new ones are greater\n"+
+				"leases from before block their names until their time is up: see 'fencepost unblock --help'\n",
 				r.Keys, r.ClusterID, r.BackupIndex, r.Taken, r.Index)
 		},
 	}

@@ -81,6 +81,8 @@ type ReleaseRequest struct {
 type Released struct {
 	// false: the token no longer held the lease.
 	Released bool `json:"released"`
+	// For people. Present if nothing was released, and a lease from before a restore or recovery blocks the name.
+	Detail string `json:"detail,omitzero"`
 }
 
 // Lease is a lease on record. Of several holders, holder to metadata are those of the one that ends first.
@@ -101,6 +103,8 @@ type Lease struct {
 	QueueLength uint64 `json:"queue_length"`
 	// For how many more milliseconds nobody is granted the lease, because it has expired.
 	GraceMS uint64 `json:"grace_ms"`
+	// grace_ms is what was left of a lease from before a restore or recovery. An admin can end that wait: POST /v1/unblock.
+	Blocked bool   `json:"blocked,omitzero"`
 	Slots   uint64 `json:"slots" jsonschema:"minimum=1"`
 	// How many slots can be acquired now.
 	Free    uint64   `json:"free"`

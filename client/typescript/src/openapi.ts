@@ -540,6 +540,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/unblock": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * End the wait after a restore
+         * @description After a restore or recovery, each lease from before blocks its name until its time and grace would have ended, because its holder may still be at work. This ends that wait, and waiters get the lease in order. Make sure that the former holders have stopped. It never ends a lease that was granted since, so it may be repeated freely.
+         */
+        post: operations["unblock"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/watch": {
         parameters: {
             query?: never;
@@ -661,6 +681,17 @@ export interface components {
             metadata: {
                 [key: string]: string;
             };
+        };
+        /** @description BlockedLease is a lease from before a restore or recovery. */
+        BlockedLease: {
+            name: string;
+            /** @description Who was granted it last, and may still be at work. */
+            holder: string;
+            /**
+             * Format: int64
+             * @description For how many more milliseconds it would have blocked its name.
+             */
+            blocked_ms: number;
         };
         /** @description Caller is the answer to GET /v1/whoami. Names are allowed by what they begin with: "" is all of them. */
         Caller: {
@@ -1022,6 +1053,8 @@ export interface components {
              * @description For how many more milliseconds nobody is granted the lease, because it has expired.
              */
             grace_ms: number;
+            /** @description grace_ms is what was left of a lease from before a restore or recovery. An admin can end that wait: POST /v1/unblock. */
+            blocked?: boolean;
             /** Format: int64 */
             slots: number;
             /**
@@ -1371,6 +1404,8 @@ export interface components {
         Released: {
             /** @description false: the token no longer held the lease. */
             released: boolean;
+            /** @description For people. Present if nothing was released, and a lease from before a restore or recovery blocks the name. */
+            detail?: string;
         };
         /** @description The node was removed from the cluster */
         RemovedProblem: {
@@ -1750,6 +1785,26 @@ export interface components {
             /** @enum {string} */
             code: "unauthenticated";
         };
+        /** @description UnblockRequest is the body of POST /v1/unblock. It has either name or all. */
+        UnblockRequest: {
+            /** @description Of one lease. */
+            name?: string;
+            /** @description Every name that is blocked. */
+            all?: boolean;
+            /** @description Change nothing, and only tell what is blocked. */
+            dry_run?: boolean;
+        };
+        /** @description Unblocked is the answer to POST /v1/unblock. */
+        Unblocked: {
+            /**
+             * Format: int64
+             * @description How many names this request has freed, or would free. 0: none was blocked.
+             */
+            count: number;
+            /** @description The first 1,000 of them, in name order. */
+            leases: components["schemas"]["BlockedLease"][];
+            dry_run: boolean;
+        };
         /** @description The member does not answer at these addresses */
         UnprovenAddressProblem: {
             /** @description For people. */
@@ -1951,6 +2006,20 @@ export interface components {
             };
             content: {
                 "application/problem+json": components["schemas"]["LeaseLostProblem"];
+            };
+        };
+        /** @description The token does not hold the lease. Somebody holds the lease. */
+        LeaseLostOrLeaseHeld: {
+            headers: {
+                "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                "X-Request-Id": components["headers"]["X-Request-Id"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["LeaseLostProblem"] | components["schemas"]["LeaseHeldProblem"];
             };
         };
         /** @description A healthy member has this name. The node was removed from the cluster. The member does not answer at these addresses. The node is of another cluster. */
@@ -4164,6 +4233,80 @@ export interface operations {
             422: components["responses"]["TokenNotIssuedOrKeyReused"];
             428: components["responses"]["TokenRequired"];
             429: components["responses"]["TooManyRequestsOrQuotaReached"];
+            500: components["responses"]["Internal"];
+            503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
+            504: components["responses"]["OutcomeUnknown"];
+        };
+    };
+    unblock: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
+                /** @description local: a follower redirects to the leader instead of forwarding. */
+                "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "name": "nightly-job"
+                 *     }
+                 */
+                "application/json": components["schemas"]["UnblockRequest"];
+            };
+        };
+        responses: {
+            /** @description Done. */
+            200: {
+                headers: {
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    /**
+                     * @example {
+                     *       "count": 1,
+                     *       "leases": [
+                     *         {
+                     *           "name": "nightly-job",
+                     *           "holder": "worker-1",
+                     *           "blocked_ms": 86000000
+                     *         }
+                     *       ],
+                     *       "dry_run": false
+                     *     }
+                     */
+                    "application/json": components["schemas"]["Unblocked"];
+                };
+            };
+            /** @description With Fencepost-Route: local, at a follower: the leader has the answer. */
+            307: {
+                headers: {
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    Location: components["headers"]["Location"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthenticated"];
+            403: components["responses"]["Forbidden"];
+            413: components["responses"]["TooLarge"];
+            429: components["responses"]["TooManyRequests"];
             500: components["responses"]["Internal"];
             503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
             504: components["responses"]["OutcomeUnknown"];

@@ -38,7 +38,7 @@ func (s *Service) Acquire(ctx context.Context, c *Caller, q Acquire) (r Result[*
 	reply, err := s.node.Acquire(ctx, q.Received, command)
 	r.Meta = Meta{Index: reply.Index, Key: key.text, Claim: reply.Claim}
 	if err := (asked{c, q.Name, key}).verdict(reply, err); err != nil {
-		return r, err
+		return r, s.explainBlock(ctx, q.Name, err)
 	}
 	if reply.Waited > 0 && command.Request != nil { // without one it was in no queue, and can't be cancelled
 		if err := s.stillMayHave(ctx, c, command); err != nil {

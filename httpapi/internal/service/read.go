@@ -71,6 +71,7 @@ func (s *Service) GetLease(ctx context.Context, c *Caller, q Read) (r Result[*wi
 	r.Meta, err = s.Read(ctx, q.Attempt, q.Stale, func(s *fsm.State) {
 		l.Lease, _ = s.Lease(q.Name)
 		l.queued, l.clockMS, waiters = s.QueueLength(q.Name), s.ClockMS(), s.Waiters(q.Name, WaitersShown)
+		l.restoreFloor = s.RestoreFloor()
 	})
 	if err != nil || l.Lease == nil {
 		return r, cmp.Or(err, problem.New(wire.CodeNotFound, "no lease of this name is on record"))
@@ -94,7 +95,7 @@ func (s *Service) ListLeases(ctx context.Context, c *Caller, q List) (r Result[P
 		leases, more := s.Leases(q.Prefix, q.After, q.Limit)
 		r.Value = Page[SeenLease]{make([]SeenLease, len(leases)), more}
 		for i, l := range leases {
-			r.Value.Items[i] = SeenLease{l, s.QueueLength(l.Name), s.ClockMS()}
+			r.Value.Items[i] = SeenLease{l, s.QueueLength(l.Name), s.ClockMS(), s.RestoreFloor()}
 		}
 	})
 	return r, err
@@ -103,8 +104,9 @@ func (s *Service) ListLeases(ctx context.Context, c *Caller, q List) (r Result[P
 // SeenLease is a lease as a read saw it.
 type SeenLease struct {
 	*fsm.Lease
-	queued  int
-	clockMS uint64
+	queued       int
+	clockMS      uint64
+	restoreFloor uint64
 }
 
 // Document is what a read answers. A lease that has ended has no holder; its token is still
@@ -125,7 +127,7 @@ func (l SeenLease) Document() *wire.Lease {
 	return &wire.Lease{
 		Name: l.Name, Held: l.Live(), Holder: first.Holder, Token: first.Token, TTLMS: first.TTLMS, ExpiresInMS: first.ExpiresInMS,
 		Renewals: first.Renewals, Metadata: first.Metadata, LastToken: l.LastToken, QueueLength: uint64(l.queued), GraceMS: grace,
-		Slots: l.Slots, Free: free, Holders: holders,
+		Blocked: grace > 0 && l.LastToken <= l.restoreFloor, Slots: l.Slots, Free: free, Holders: holders,
 	}
 }
 

@@ -37,6 +37,11 @@ func (s *Service) Release(ctx context.Context, c *Caller, q Release) (r Result[*
 	}
 	reply, err := s.node.Release(ctx, q.Received, command)
 	r.Meta, r.Value = Meta{Index: reply.Index, Key: key.text}, &wire.Released{Released: reply.Outcome.GetReleased()}
+	if err == nil && !r.Value.Released {
+		if ms := s.blockedMS(ctx, q.Name); ms > 0 {
+			r.Value.Detail = blockedDetail(q.Name, ms)
+		}
+	}
 	return r, asked{c, q.Name, key}.verdict(reply, err)
 }
 

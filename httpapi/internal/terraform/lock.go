@@ -62,8 +62,11 @@ func (b *Backend) Unlock(ctx context.Context, c *service.Caller, q Request, id s
 	if err == nil && h != nil && id != "" {
 		err = checkLock(h, id)
 	}
-	if err != nil || h == nil {
+	if err != nil {
 		return none, err
+	}
+	if h == nil {
+		return none, b.service.CheckNotBlocked(ctx, q.Name)
 	}
 	return b.service.Release(ctx, c, service.Release{Attempt: q.unremembered(), Name: q.Name, ReleaseRequest: wire.ReleaseRequest{Token: h.Token}})
 }

@@ -103,7 +103,11 @@ func (a *asked) differs(o *fsmpb.Outcome) string {
 		var got wire.Renewed
 		return within(&got.ExpiresInMS, o.ExpiresInMs, a.unlike(&got, &wire.Renewed{Name: o.Name, Token: o.Token, TTLMS: o.TtlMs}, &got.ExpiresInMS))
 	case callRelease:
-		return a.unlike(&wire.Released{}, &wire.Released{Released: o.Released}, nil)
+		var told wire.Released
+		if o.Released || json.Unmarshal(a.Answer, &told) != nil {
+			told.Detail = "" // words for people, which only a release without effect may have
+		}
+		return a.unlike(&wire.Released{}, &wire.Released{Released: o.Released, Detail: told.Detail}, nil)
 	case callCancel:
 		return a.unlike(&wire.Cancelled{}, &wire.Cancelled{Cancelled: o.Cancelled}, nil)
 	}

@@ -127,7 +127,7 @@ func leaseOf(m *model.Machine, l *model.Lease) wire.Lease {
 		}
 	}
 	if w.GraceMS > 0 {
-		w.Free = 0
+		w.Free, w.Blocked = 0, l.LastToken <= m.RestoreFloor
 	}
 	return w
 }

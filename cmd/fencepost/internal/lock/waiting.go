@@ -63,6 +63,8 @@ func waitingFor(ctx context.Context, c *client.Client, name string) (who string,
 		return "", err
 	case err == nil && l.Held:
 		return fmt.Sprintf("held by %s with token %d", l.Holder, l.Token), nil
+	case err == nil && l.Blocked:
+		return "which a lease from before a restore or recovery blocks (see 'fencepost unblock --help')", nil
 	case err == nil && l.GraceMS > 0:
 		return "whose last holder may still be at work", nil
 	}
