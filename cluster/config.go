@@ -14,6 +14,7 @@ import (
 
 	"fencepost/cluster/certs"
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/transport"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -41,6 +42,8 @@ type Config struct {
 	// RaftSecret has to be the same on all nodes. Others are turned away from the Raft port; "":
 	// whoever knows the cluster's id is let in.
 	RaftSecret string
+	// RaftSecrets takes the place of RaftSecret, unless it is nil. They may change while the node runs.
+	RaftSecrets transport.Keyring
 
 	Heartbeat   time.Duration // a follower that hears nothing for so long stands for election
 	Election    time.Duration // an election that takes longer is started again

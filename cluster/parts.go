@@ -32,7 +32,7 @@ func (n *Node) openParts() (*parts, error) {
 		return nil, err
 	}
 	network, err := transport.Open(n.cfg.RaftAddr, transport.Options{
-		ClusterID: id.ClusterID, Advertise: n.cfg.advertiseRaft(), Secret: n.cfg.RaftSecret, TLS: n.cfg.RaftTLS, Timeout: n.cfg.RPC, Log: n.cfg.Logger.Named("transport"),
+		ClusterID: id.ClusterID, Advertise: n.cfg.advertiseRaft(), Secret: n.cfg.RaftSecret, Secrets: n.cfg.RaftSecrets, TLS: n.cfg.RaftTLS, Timeout: n.cfg.RPC, Log: n.cfg.Logger.Named("transport"),
 	})
 	if err != nil {
 		return nil, errors.Join(err, store.Close())

@@ -53,8 +53,11 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire
 type goneKey struct{}
 
 // WithDisconnectCheck makes a context for Acquire, which calls gone just before it answers a waiter
-// with the lease. If gone returns true, Acquire acts as if ctx had ended.
+// with the lease. If gone returns true, Acquire acts as if ctx had ended. Earlier checks stay.
 func WithDisconnectCheck(ctx context.Context, gone func() bool) context.Context {
+	if earlier, ok := ctx.Value(goneKey{}).(func() bool); ok {
+		return context.WithValue(ctx, goneKey{}, func() bool { return gone() || earlier() })
+	}
 	return context.WithValue(ctx, goneKey{}, gone)
 }
 
@@ -130,9 +133,24 @@ func (n *Node) awaitGrant(ctx context.Context, ended <-chan struct{}, w *waits.W
 	}
 }
 
+type withdrawing struct{}
+
+// Withdrawing marks a Cancel that the client has not asked for. It does at once what the end of the
+// waiter grace would do, and so spares a lease that another attempt was answered with. Its outcome
+// says Cancelled if the request has neither a place nor a lease.
+func Withdrawing(ctx context.Context) context.Context {
+	return context.WithValue(ctx, withdrawing{}, true)
+}
+
 // Cancel proposes the end of a wait, or of a grant that nobody picked up.
 func (n *Node) Cancel(ctx context.Context, received time.Time, c *fsmpb.Cancel) (Reply[*fsmpb.Outcome], error) {
-	return n.mutate(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
+	if ctx.Value(withdrawing{}) == nil {
+		return n.mutate(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
+	}
+	n.waits.Withdraw(ctx, c)
+	var remains bool
+	n.machine.View(func(s *fsm.State) { _, _, remains = s.Attempt(c.Principal, c.Request) })
+	return Reply[*fsmpb.Outcome]{Outcome: &fsmpb.Outcome{Name: c.Name, Cancelled: !remains}}, nil
 }
 
 // Write proposes a guarded write. If its request has no key, but a time until when one would be

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/forward"
@@ -28,7 +29,8 @@ func (a authenticator) identify(r *http.Request, c *service.Caller) error {
 	switch {
 	case scheme == forward.SchemeOfNodes:
 		path, query := forward.RawTarget(r)
-		body, err := p.Verify(secret, access.Request{
+		proof := access.Proof{Basic: secret, Extended: r.Header.Get(wire.HeaderSignatures), Client: r.Header.Get(wire.HeaderClient)}
+		proven, err := p.Check(proof, access.Request{
 			Method: r.Method, Host: r.Host, Target: path + query, Principal: r.Header.Get(wire.HeaderPrincipal),
 		}, cmp.Or[io.ReadCloser](r.Body, http.NoBody))
 		if err != nil {
@@ -38,23 +40,31 @@ func (a authenticator) identify(r *http.Request, c *service.Caller) error {
 			return c.Deny("the request was sent to another node")
 		}
 		if r.ContentLength != 0 {
-			r.Body = body
+			r.Body = proven.Body
 		}
-		c.Node, c.Principal = true, r.Header.Get(wire.HeaderPrincipal)
+		if proven.Client != "" {
+			c.From, c.Via = proven.Client, c.From
+		}
+		c.Node, c.NodeSecret, c.Principal = true, proven.Secret, r.Header.Get(wire.HeaderPrincipal)
 		return nil
 	case strings.EqualFold(scheme, "Bearer"), strings.EqualFold(scheme, "Basic"):
 		c.Bearer = strings.TrimSpace(secret)
 		if _, password, ok := r.BasicAuth(); ok { // all that some programs can send, such as Terraform
 			c.Bearer = password
-			if p.ByToken(password) == "" { // base64 carries a file's line end along
+			if p.Token(password).Principal == "" { // base64 carries a file's line end along
 				c.Bearer = strings.TrimSpace(password)
 			}
 		}
-		c.Principal = p.ByToken(c.Bearer)
+		if c.Token = p.Token(c.Bearer); access.Expired(c.Token.Expires) {
+			return c.Deny("the token of " + c.Token.Principal + " expired at " + c.Token.Expires.Format(time.RFC3339))
+		}
+		c.Principal = c.Token.Principal
+		c.AuditOldToken()
 	case scheme == "" && r.TLS != nil && len(r.TLS.PeerCertificates) > 0:
-		c.Principal = p.ByCertificate(r.TLS.PeerCertificates[0].Subject.CommonName)
+		c.Certificate = r.TLS.PeerCertificates[0].Subject.CommonName
+		c.Principal = p.ByCertificate(c.Certificate)
 	}
-	for _, name := range [...]string{wire.HeaderForwarded, wire.HeaderRelay, wire.HeaderClaim, wire.HeaderUnclaim, wire.HeaderPrincipal} {
+	for _, name := range [...]string{wire.HeaderForwarded, wire.HeaderRelay, wire.HeaderClaim, wire.HeaderUnclaim, wire.HeaderPrincipal, wire.HeaderClient, wire.HeaderSignatures} {
 		delete(r.Header, name)
 	}
 	if scheme != "" && c.Principal == "" {
@@ -70,6 +80,7 @@ type permission func(c *service.Caller, name string) error
 func everybody(*service.Caller, string) error        { return nil }
 func known(c *service.Caller, _ string) error        { return c.Known() }
 func admin(c *service.Caller, _ string) error        { return c.Admin() }
+func backingUp(c *service.Caller, _ string) error    { return c.MayBackUp() }
 func nodes(c *service.Caller, _ string) error        { return c.NodeOrAdmin() }
 func releasing(c *service.Caller, name string) error { return c.MayRelease(name) }
 

@@ -8,6 +8,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/httpapi/internal/connection"
 	"fencepost/httpapi/internal/document"
+	"fencepost/httpapi/internal/forward"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
@@ -46,13 +47,34 @@ func claims(x *exchange) bool {
 	return x.forwarded() && (x.r.Header.Get(wire.HeaderClaim) != "" || x.r.Header.Get(wire.HeaderUnclaim) != "")
 }
 
+// givesBack says that a node returns a lease or a place in the queue. That needs no permission: the
+// principal may just have lost it.
+func givesBack(x *exchange) bool {
+	return x.caller.Node && x.route.stream == wire.StreamOpAcquire && claims(x) && x.r.Header.Get(wire.HeaderUnclaim) != ""
+}
+
+// forwardWait forwards an acquire that may wait, for as long as the caller may have the lease. Only this
+// node knows the caller's credentials, and the leader may not have the changed permissions yet.
+func forwardWait(f *forward.Forwarder, x *exchange, q *forward.Request, name string) error {
+	wait := x.caller.Waiting(x.r.Context(), name)
+	wait.Begin()
+	q.Request = x.r.WithContext(wait.Context)
+	err := f.Forward(&x.w, q)
+	if wait.End(); err != nil {
+		if refusal := wait.Refusal(); refusal != nil && f.Withdraw(q) {
+			return refusal
+		}
+	}
+	return err
+}
+
 func (l leases) claim(x *exchange, q service.Acquire) error {
 	unclaim := x.r.Header.Get(wire.HeaderUnclaim)
 	attempt, err := strconv.ParseUint(x.r.Header.Get(wire.HeaderClaim)+unclaim, 10, 64)
 	if err != nil {
 		return problem.Invalid(wire.HeaderClaim, "must be the number of an attempt")
 	}
-	return respond(x, service.Result[struct{}]{}, l.service.Claim(&x.caller, q, attempt, unclaim == ""))
+	return respond(x, service.Result[struct{}]{}, l.service.Claim(x.r.Context(), &x.caller, q, attempt, unclaim == ""))
 }
 
 func (l leases) cancel(x *exchange) error {

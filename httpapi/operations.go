@@ -73,7 +73,7 @@ func operations(h handlers) []operation {
 		{method: http.MethodDelete, path: "/v1/cluster/members/{name}", query: " force ", need: admin, class: admission.Unqueued, body: noBody, moves: true, run: h.members.remove},
 		{method: http.MethodPost, path: "/v1/cluster/transfer", need: admin, class: admission.Unqueued, body: jsonBody, moves: true, run: h.members.transfer},
 		{method: http.MethodGet, path: "/v1/cluster/formation", need: nodes, class: admission.Unqueued, run: h.members.formation},
-		{method: http.MethodGet, path: "/v1/snapshot", query: readQuery, need: admin, class: admission.Unqueued, run: h.backups.take},
+		{method: http.MethodGet, path: "/v1/snapshot", query: readQuery, need: backingUp, class: admission.Unqueued, run: h.backups.take},
 		{method: http.MethodPost, path: "/v1/snapshot/restore", query: " force above confirm_jump ", need: admin, class: admission.Unqueued, body: backupBody, upload: true, run: h.backups.restore},
 		{method: http.MethodGet, path: "/v1/whoami", need: known, class: admission.Unqueued, run: whoami},
 		{method: http.MethodGet, path: "/livez", need: everybody, class: admission.Probe, run: h.health.live},

@@ -37,6 +37,7 @@ func newGuardedHandler(t testing.TB, log hclog.Logger) (*memory, *Handler) {
 		"other":   {Acquire: []string{"jobs/"}, Write: []string{"jobs/"}},
 		"watcher": {Watch: []string{"jobs/"}},
 		"ops":     {Admin: true},
+		"archive": {Backup: true},
 		"tf":      {Read: []string{"tf/"}, Acquire: []string{"tf/"}, Write: []string{"tf/"}},
 		"all":     {Read: all, Acquire: all, Write: all, Watch: all, Admin: true},
 	} {
@@ -72,22 +73,22 @@ func bearer(name string) string { return "Bearer " + name + name }
 func TestEveryRouteHasItsPermission(t *testing.T) {
 	a := newGuardedAPI(t, nil)
 	const nobody, node = "nobody", "a node"
-	callers := []string{nobody, "reader", "worker", "watcher", "ops", "all", node}
+	callers := []string{nobody, "reader", "worker", "watcher", "ops", "archive", "all", node}
 	rows := []struct {
 		call, body string
 		may        string // callers, with spaces around each; the others get 401 or 403
 	}{
-		{"GET /livez", "", " nobody reader worker watcher ops all a node "},
-		{"GET /readyz", "", " nobody reader worker watcher ops all a node "},
-		{"GET /", "", " nobody reader worker watcher ops all a node "},
-		{"GET /ui", "", " nobody reader worker watcher ops all a node "},
-		{"GET /ui/", "", " nobody reader worker watcher ops all a node "}, // it has to ask for the token first
-		{"GET /ui/static/app.js", "", " nobody reader worker watcher ops all a node "},
-		{"GET /v1/openapi.json", "", " nobody reader worker watcher ops all a node "},
-		{"GET /metrics", "", " reader worker watcher ops all a node "},
-		{"GET /v1/whoami", "", " reader worker watcher ops all a node "},
-		{"GET /v1/cluster", "", " reader worker watcher ops all a node "},
-		{"GET /v1/stream", "", " reader worker watcher ops all a node "},
+		{"GET /livez", "", " nobody reader worker watcher ops archive all a node "},
+		{"GET /readyz", "", " nobody reader worker watcher ops archive all a node "},
+		{"GET /", "", " nobody reader worker watcher ops archive all a node "},
+		{"GET /ui", "", " nobody reader worker watcher ops archive all a node "},
+		{"GET /ui/", "", " nobody reader worker watcher ops archive all a node "}, // it has to ask for the token first
+		{"GET /ui/static/app.js", "", " nobody reader worker watcher ops archive all a node "},
+		{"GET /v1/openapi.json", "", " nobody reader worker watcher ops archive all a node "},
+		{"GET /metrics", "", " reader worker watcher ops archive all a node "},
+		{"GET /v1/whoami", "", " reader worker watcher ops archive all a node "},
+		{"GET /v1/cluster", "", " reader worker watcher ops archive all a node "},
+		{"GET /v1/stream", "", " reader worker watcher ops archive all a node "},
 		{"GET /v1/leases/jobs/a", "", " reader worker all a node "},
 		{"GET /v1/leases/else", "", " all a node "},
 		{"GET /v1/leases?prefix=jobs/", "", " reader worker all a node "},
@@ -123,7 +124,7 @@ func TestEveryRouteHasItsPermission(t *testing.T) {
 		{"POST /v1/cluster/members", `{}`, " ops all a node "},
 		{"DELETE /v1/cluster/members/n9", "", " ops all a node "},
 		{"GET /v1/cluster/formation", "", " ops all a node "},
-		{"HEAD /v1/snapshot", "", " ops all a node "},
+		{"HEAD /v1/snapshot", "", " ops archive all a node "},
 		{"POST /v1/snapshot/restore", "x", " ops all a node "},
 	}
 	covered, streamed := map[string]bool{}, map[string]bool{}
@@ -204,6 +205,7 @@ func TestAPlaceInTheQueueIsItsPrincipalsAlone(t *testing.T) {
 func TestWhoAmI(t *testing.T) {
 	for who, want := range map[string]string{
 		"ops":     `{"principal":"ops","read":[],"acquire":[],"write":[],"watch":[],"admin":true}`,
+		"archive": `{"principal":"archive","read":[],"acquire":[],"write":[],"watch":[],"admin":false,"backup":true}`,
 		"worker":  `{"principal":"worker","read":["jobs/"],"acquire":["jobs/"],"write":["jobs/"],"watch":[],"admin":false}`,
 		"nobody?": `{"principal":"","read":[""],"acquire":[""],"write":[""],"watch":[""],"admin":true}`,
 	} {

@@ -64,7 +64,7 @@ func (p apiPage) index() {
 	if len(needs) != len(descriptions()) {
 		p.t.Fatalf("operations.go has %d permissions for %d calls", len(needs), len(descriptions()))
 	}
-	words := strings.NewReplacer("everybody", "none", "known", "any principal", "each", "checked for each name", "releasing", "acquire, or admin", "nodes", "a node, or admin")
+	words := strings.NewReplacer("everybody", "none", "known", "any principal", "each", "checked for each name", "backingup", "backup, or admin", "releasing", "acquire, or admin", "nodes", "a node, or admin")
 	punctuation := regexp.MustCompile(`[^a-z0-9-]`)
 	seen := map[string]int{}
 	p.Table("call", "purpose", "[permission](../operations/security.md)")

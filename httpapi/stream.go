@@ -92,12 +92,13 @@ func (s *operationStream) Accept(line []byte) (multiplex.Operation, error) {
 	if err := document.DecodeLine(line, &o.StreamRequest); err != nil {
 		return nil, err
 	}
-	if source := s.h.auth.access; source != nil && source.Policy() != s.policy {
+	if source := s.h.auth.access; source != nil && (source.Policy() != s.policy || access.Expired(s.caller.Token.Expires)) {
 		s.policy = source.Policy()
 		now := s.caller
 		if now.Principal = ""; s.h.auth.identify(s.r, &now) != nil || now.Principal != s.caller.Principal {
 			return nil, problem.New(wire.CodeUnauthenticated, "the credentials of this stream are no longer valid")
 		}
+		s.caller = now // its token may expire at another time
 	}
 	status := s.h.node.Status()
 	if !status.IsLeader {

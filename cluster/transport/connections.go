@@ -25,6 +25,7 @@ type Options struct {
 	ClusterID string
 	Advertise string        // host:port at which the others reach this node
 	Secret    string        // both sides prove that they know it; "": nobody has to
+	Secrets   Keyring       // takes the place of Secret, unless it is nil
 	TLS       *certs.Source // nil: plain TCP
 	Timeout   time.Duration // of a connection attempt, and of an exchange of small messages
 	Log       hclog.Logger
@@ -74,8 +75,8 @@ type streamLayer struct {
 	net.Listener
 	advertised net.Addr
 	greeting   string
-	secret     string
-	own        string // what the others dial: without it, a proof could be passed on to another node
+	secrets    Keyring // nil: nobody has to prove anything
+	own        string  // what the others dial: without it, a proof could be passed on to another node
 	log        hclog.Logger
 	tls        *tlsLayer // nil: no TLS
 	dial       Dialer
@@ -89,7 +90,7 @@ type streamLayer struct {
 
 func newStreamLayer(l net.Listener, advertised net.Addr, dial Dialer, o Options) *streamLayer {
 	s := &streamLayer{
-		Listener: l, advertised: advertised, greeting: greetingMagic + o.ClusterID, secret: o.Secret, own: o.Advertise, log: o.Log, tls: newTLSLayer(o.TLS), dial: dial,
+		Listener: l, advertised: advertised, greeting: greetingMagic + o.ClusterID, secrets: o.keyring(), own: o.Advertise, log: o.Log, tls: newTLSLayer(o.TLS), dial: dial,
 		greeted: make(chan net.Conn), done: make(chan struct{}),
 	}
 	s.wg.Go(s.accept)
@@ -156,12 +157,14 @@ func (s *streamLayer) welcome(c net.Conn) (_ net.Conn, ours bool) {
 		s.log.Warn("refused a Raft connection of another cluster", "from", c.RemoteAddr().String())
 		return c, false
 	}
-	if s.secret != "" {
+	if s.secrets != nil {
 		c.SetWriteDeadline(bound)
-		if err := proveAsListener(c, s.secret, s.greeting+s.own); err != nil {
+		secret, err := proveAsListener(c, s.secrets.NodeSecrets(), s.greeting+s.own)
+		if err != nil {
 			s.log.Warn("refused a Raft connection", "from", c.RemoteAddr().String(), "error", err)
 			return c, false
 		}
+		c = &provenConn{c, s.secrets, secret}
 	}
 	c.SetDeadline(time.Time{})
 	return c, true
@@ -177,29 +180,43 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 }
 
 func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	if s.secrets == nil {
+		c, _, err := s.connect(address, timeout)
+		return c, err
+	}
+	c := &renewedConn{secrets: s.secrets, connect: func() (net.Conn, string, error) { return s.connect(address, timeout) }}
+	if err := c.renew(); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// connect opens a connection, and says which secret both sides have proved.
+func (s *streamLayer) connect(address raft.ServerAddress, timeout time.Duration) (_ net.Conn, secret string, _ error) {
 	c, err := s.dial(string(address), timeout)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	if s.tls != nil {
 		secured, err := s.tls.dialled(c, string(address), timeout)
 		if err != nil {
 			c.Close()
-			return nil, err
+			return nil, "", err
 		}
 		c = secured
 	}
 	c.SetDeadline(time.Now().Add(timeout))
 	_, err = io.WriteString(c, s.greeting)
-	if err == nil && s.secret != "" {
-		err = proveAsDialer(c, s.secret, s.greeting+string(address))
+	if err == nil && s.secrets != nil {
+		secret, err = proveAsDialer(c, s.secrets.NodeSecrets(), s.greeting+string(address))
+		c = &provenConn{c, s.secrets, secret}
 	}
 	if err != nil {
 		c.Close()
-		return nil, err
+		return nil, "", err
 	}
 	c.SetDeadline(time.Time{})
-	return &sizedConn{Conn: c}, nil
+	return &sizedConn{Conn: c}, secret, nil
 }
 
 func dialTCP(address string, timeout time.Duration) (net.Conn, error) {

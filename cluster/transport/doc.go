@@ -8,6 +8,7 @@
 // changes what hashicorp/raft sends and takes where that alone would be unsafe or slow:
 //
 //	connections.go who may connect; secret.go how both sides prove that they know the secret
+//	rotation.go    open connections follow a change of the secret
 //	terms.go       messages of absurd terms are refused
 //	heartbeats.go  which heartbeats may overtake other messages
 //	transport.go   commits are announced only once the leader has them on its disk, and nodes that

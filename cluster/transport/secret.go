@@ -1,18 +1,28 @@
 package transport
 
 import (
+	"bytes"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"io"
+	"slices"
 )
 
 // Both sides of a connection prove that they know the secret, and neither sends it: each answers
 // the other's random challenge. So whoever listens at a dead node's address learns nothing, and
 // what was overheard is of no use for another connection.
+//
+// A node may have several secrets. The listener answers first, so the dialer's challenge ends with a
+// hint at each of its secrets, and the listener takes the newest that both have. To nodes of 0.1.0
+// the hints are random bytes, and they get the oldest secret.
 
-const challengeBytes = 32
+const (
+	challengeBytes = 32
+	nonceBytes     = 16 // of the dialer's challenge; the rest has room for hints
+	hintBytes      = 4
+)
 
 var errSecret = errors.New("the other side does not know the secret of this cluster's nodes")
 
@@ -32,38 +42,63 @@ func challenge() []byte {
 	return b
 }
 
-func proveAsDialer(c io.ReadWriter, secret, greeting string) error {
-	own := challenge()
+// hint only helps to choose a secret, and proves nothing.
+func hint(secret string, nonce []byte) []byte {
+	return proof(secret, "", "hint", nonce, nil)[:hintBytes]
+}
+
+func hintingChallenge(secrets []string) []byte {
+	b := challenge()
+	for i, secret := range secrets[:min(len(secrets), (challengeBytes-nonceBytes)/hintBytes)] {
+		copy(b[nonceBytes+i*hintBytes:], hint(secret, b[:nonceBytes]))
+	}
+	return b
+}
+
+// hinted is the newest secret that a challenge hints at, or else the oldest.
+func hinted(secrets []string, challenge []byte) string {
+	for _, secret := range slices.Backward(secrets) {
+		if bytes.Contains(challenge[nonceBytes:], hint(secret, challenge[:nonceBytes])) {
+			return secret
+		}
+	}
+	return secrets[0]
+}
+
+func proveAsDialer(c io.ReadWriter, secrets []string, greeting string) (secret string, err error) {
+	own := hintingChallenge(secrets)
 	if _, err := c.Write(own); err != nil {
-		return err
+		return "", err
 	}
 	got := make([]byte, challengeBytes+sha256.Size)
 	if _, err := io.ReadFull(c, got); err != nil {
-		return errors.Join(errSecret, err)
+		return "", errors.Join(errSecret, err)
 	}
 	theirs := got[:challengeBytes]
-	if !hmac.Equal(got[challengeBytes:], proof(secret, greeting, "listener", own, theirs)) {
-		return errSecret
+	for _, secret := range secrets {
+		if hmac.Equal(got[challengeBytes:], proof(secret, greeting, "listener", own, theirs)) {
+			_, err := c.Write(proof(secret, greeting, "dialer", own, theirs))
+			return secret, err
+		}
 	}
-	_, err := c.Write(proof(secret, greeting, "dialer", own, theirs))
-	return err
+	return "", errSecret
 }
 
-func proveAsListener(c io.ReadWriter, secret, greeting string) error {
+func proveAsListener(c io.ReadWriter, secrets []string, greeting string) (secret string, err error) {
 	theirs := make([]byte, challengeBytes)
 	if _, err := io.ReadFull(c, theirs); err != nil {
-		return errors.Join(errSecret, err)
+		return "", errors.Join(errSecret, err)
 	}
-	own := challenge()
+	own, secret := challenge(), hinted(secrets, theirs)
 	if _, err := c.Write(append(own, proof(secret, greeting, "listener", theirs, own)...)); err != nil {
-		return err
+		return "", err
 	}
 	got := make([]byte, sha256.Size)
 	if _, err := io.ReadFull(c, got); err != nil {
-		return errors.Join(errSecret, err)
+		return "", errors.Join(errSecret, err)
 	}
 	if !hmac.Equal(got, proof(secret, greeting, "dialer", theirs, own)) {
-		return errSecret
+		return "", errSecret
 	}
-	return nil
+	return secret, nil
 }

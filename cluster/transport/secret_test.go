@@ -27,11 +27,11 @@ func TestBothSidesProveTheSecret(t *testing.T) {
 		a, b := net.Pipe()
 		listened := make(chan error, 1)
 		go func() {
-			err := proveAsListener(b, tt.listener, tt.listenerCluster)
+			_, err := proveAsListener(b, []string{tt.listener}, tt.listenerCluster)
 			b.Close()
 			listened <- err
 		}()
-		err := proveAsDialer(a, tt.dialer, tt.dialerCluster)
+		_, err := proveAsDialer(a, []string{tt.dialer}, tt.dialerCluster)
 		a.Close()
 		if err2 := <-listened; (err == nil) != tt.ok || (err2 == nil) != tt.ok {
 			t.Errorf("%s: %v, %v", tt.name, err, err2)
@@ -48,7 +48,7 @@ func TestAMirrorKnowsNoSecret(t *testing.T) {
 		io.CopyN(b, b, challengeBytes)
 		b.Write(make([]byte, 32))
 	}()
-	if err := proveAsDialer(a, "s", "c1"); !errors.Is(err, errSecret) {
+	if _, err := proveAsDialer(a, []string{"s"}, "c1"); !errors.Is(err, errSecret) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -1,23 +1,26 @@
 package main
 
 import (
-	"crypto/rand"
+	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/permissions"
 	"fencepost/cmd/fencepost/internal/stream"
 	"fencepost/httpapi/access"
 )
 
 func newAuthCommand(env *environment) *cobra.Command {
 	var path string
-	c := newGroupCommand("auth", "Manage who may use the cluster", newAuthAddCommand(env, &path), newAuthListCommand(env, &path), newAuthRemoveCommand(env, &path), newAuthCanCommand(env, &path))
+	c := newGroupCommand("auth", "Manage who may use the cluster", newAuthAddCommand(env, &path), newAuthListCommand(env, &path), newAuthRemoveCommand(env, &path), newAuthCanCommand(env, &path),
+		newAuthGrantCommand(env, &path), newAuthRevokeCommand(env, &path), newAuthRotateCommand(env, &path), newAuthRotateSecretCommand(env, &path), newAuthWaitCommand(env, &path))
 	c.Long = `Manage who may use the cluster.
 
 The file has the programs and people that may use the cluster (principals), the hashes
@@ -33,7 +36,10 @@ is not allowed is refused. An admin manages members and backups. A fencing token
 only for the principal that has acquired the lease.
 
 The file also has a secret by which nodes recognize each other. Keep it private.
-Changes keep its owner, group, mode and comments, so you can make them as root.`
+Changes keep its owner, group, mode and comments, so you can make them as root.
+
+Upgrade all nodes before you use rotate, rotate-secret, --expires or --backup: a node of
+0.1.0 rejects such a file.`
 	for _, sub := range c.Commands() {
 		sub.Flags().StringVar(&path, "auth-file", "auth.yaml", "the file with principals and permissions")
 		sub.PreRunE = func(*cobra.Command, []string) error {
@@ -52,46 +58,245 @@ func (e *environment) warnAbout(p *access.Policy) {
 	}
 }
 
+// editExisting is access.Edit for commands that make no new file. It returns the policy as it was saved.
+func editExisting(path string, change func(*access.Policy) error) (saved *access.Policy, err error) {
+	if _, err := os.Stat(path); err != nil {
+		return nil, fmt.Errorf("open the permissions: %w", err)
+	}
+	err = access.Edit(path, func(p *access.Policy) error { saved = p; return change(p) })
+	return saved, err
+}
+
+// editPrincipal changes a principal that exists, and returns it.
+func editPrincipal(path, name string, change func(*access.Principal) error) (one *access.Principal, err error) {
+	_, err = editExisting(path, func(p *access.Policy) error {
+		if one = p.Principals[name]; one == nil {
+			return fmt.Errorf("%s has no principal %q", path, name)
+		}
+		return change(one)
+	})
+	return one, err
+}
+
+func permissionFlags(c *cobra.Command, p *access.Principal) {
+	f := c.Flags()
+	f.StringArrayVar(&p.Read, "read", nil, "may read leases and keys that begin with this; you can repeat the flag, as the next three")
+	f.StringArrayVar(&p.Acquire, "acquire", nil, "may acquire leases that begin with this")
+	f.StringArrayVar(&p.Write, "write", nil, "may write keys that begin with this")
+	f.StringArrayVar(&p.Watch, "watch", nil, "may watch events of leases and keys that begin with this")
+	f.BoolVar(&p.Admin, "admin", false, "may change the members of the cluster, and save and restore backups")
+	f.BoolVar(&p.Backup, "backup", false, "may save backups, which have all keys, but not restore them")
+}
+
+// printToken prints a token alone on standard output, and what happened on standard error.
+func (e *environment) printToken(token, happened, ifLost string, document any) (err error) {
+	if e.output == outputJSON {
+		err = e.printJSON(document)
+	} else if fmt.Fprintln(e.stderr, happened); token != "" {
+		_, err = fmt.Fprintln(e.stdout, token)
+	}
+	if err != nil {
+		return fmt.Errorf("print the token: %w; %s to get a new one", err, ifLost)
+	}
+	return nil
+}
+
+const expiresAtOnce = "--expires must be in the future; for a token that never expires, leave it out"
+
 func newAuthAddCommand(env *environment, path *string) *cobra.Command {
 	one := &access.Principal{}
+	var expires permissions.Deadline
 	c := &cobra.Command{
 		Use: "add NAME", Short: "Add a principal, and print its token", Args: arguments(1, "NAME"),
 		Long: `Add a principal, and print its token. The token is shown only once: the file has its
-hash. Adding a principal that exists replaces its token and permissions.
+hash. Adding a principal that exists replaces its tokens and permissions. To change
+only one of these, use rotate, or grant and revoke.
 
 With --certificate it needs no token, but a client certificate with that common name.`,
 		RunE: func(_ *cobra.Command, args []string) error {
-			token := ""
-			if one.Certificate == "" {
-				token = "fp_" + rand.Text()
-				one.TokenHash = access.Hash(token)
+			name, token, replaced := args[0], "", false
+			switch {
+			case access.Expired(expires.Time):
+				return exit.UsageError(errors.New(expiresAtOnce))
+			case one.Certificate == "":
+				token = access.NewToken()
+				one.TokenHash, one.TokenExpires = access.Hash(token), expires.Time
+			case !expires.Time.IsZero():
+				return exit.UsageError(errors.New("--expires is for a token, and does not go with --certificate"))
 			}
-			err := access.Edit(*path, func(p *access.Policy) error { p.Principals[args[0]] = one; return nil })
+			err := access.Edit(*path, func(p *access.Policy) error {
+				replaced, p.Principals[name] = p.Principals[name] != nil, one
+				return nil
+			})
 			if err != nil {
 				return err
 			}
-			env.warnAbout(&access.Policy{Principals: map[string]*access.Principal{args[0]: one}})
-			if env.output == outputJSON {
-				return env.printJSON(map[string]string{"name": args[0], "token": token})
+			env.warnAbout(&access.Policy{Principals: map[string]*access.Principal{name: one}})
+			happened, document := fmt.Sprintf("Added %s to %s.", name, *path), map[string]any{"name": name, "token": token}
+			if replaced {
+				happened = fmt.Sprintf("Replaced %s in %s: its earlier credentials and permissions are gone.", name, *path)
+				document["replaced"] = true
 			}
-			fmt.Fprintf(env.stderr, "Added %s to %s.\n", args[0], *path)
-			if token == "" {
-				return nil
+			return env.printToken(token, happened, "repeat the command", document)
+		},
+	}
+	permissionFlags(c, one)
+	c.Flags().StringVar(&one.Certificate, "certificate", "", "common name of the client certificate that it uses in place of a token")
+	c.Flags().Var(&expires, "expires", "when the token stops working: a duration such as 90d, a date, or a time in RFC 3339")
+	return c
+}
+
+func newAuthGrantCommand(env *environment, path *string) *cobra.Command {
+	return changingPermissions(env, path, &cobra.Command{
+		Use: "grant NAME", Short: "Give a principal more permissions",
+		Long: `Give a principal more permissions. Its tokens stay as they are.
+
+  fencepost auth grant payroll --read bonus/ --write bonus/`,
+	}, func(name string, to, more *access.Principal) ([]string, error) {
+		env.warnAbout(&access.Policy{Principals: map[string]*access.Principal{name: more}})
+		return permissions.Grant(name, to, more), nil
+	})
+}
+
+func newAuthRevokeCommand(env *environment, path *string) *cobra.Command {
+	return changingPermissions(env, path, &cobra.Command{
+		Use: "revoke NAME", Short: "Take permissions from a principal",
+		Long: `Take permissions from a principal. Its tokens stay as they are.
+
+Give each prefix as it was granted. If one was not, nothing is changed. A warning says
+what another prefix still allows.
+
+Without --acquire, a principal's waiters leave their queues at once. Its holders can't
+renew, so their leases expire.`,
+	}, permissions.Revoke)
+}
+
+// changingPermissions completes a command that changes a principal by the permissions in its flags.
+func changingPermissions(env *environment, path *string, c *cobra.Command, change func(name string, one, given *access.Principal) (warnings []string, err error)) *cobra.Command {
+	given := &access.Principal{}
+	permissionFlags(c, given)
+	c.Args = arguments(1, "NAME")
+	c.RunE = func(_ *cobra.Command, args []string) error {
+		if !permissions.Any(given) {
+			return exit.UsageError(errors.New("name a permission: --read, --acquire, --write, --watch, --admin or --backup"))
+		}
+		var warnings []string
+		one, err := editPrincipal(*path, args[0], func(one *access.Principal) (err error) {
+			warnings, err = change(args[0], one, given)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for _, w := range warnings {
+			env.warn("%s", w)
+		}
+		return env.printf(permissions.Document(args[0], one), "%s now has %s\n", args[0], permissions.Flags(one))
+	}
+	return c
+}
+
+const rotateHelp = `Print a new token for a principal. The old one works, too, until you drop it:
+
+  fencepost auth rotate payroll > new.token   # copy the file to all nodes
+  fencepost auth wait                         # then give the clients the new token
+  fencepost auth rotate payroll --finish      # copy the file again
+
+With --keep-old, the old token also ends by itself; --keep-old 0s ends a leaked one at
+once. A rotation never extends the old token's own expiry. Permissions and leases stay.`
+
+func newAuthRotateCommand(env *environment, path *string) *cobra.Command {
+	var r permissions.Rotation
+	var finish bool
+	c := &cobra.Command{
+		Use: "rotate NAME", Short: "Print a new token, and keep the old one working", Args: arguments(1, "NAME"), Long: rotateHelp,
+		RunE: func(_ *cobra.Command, args []string) error {
+			name, token := args[0], ""
+			if finish && r != (permissions.Rotation{}) {
+				return exit.UsageError(errors.New("--finish makes no token, and does not go with --expires, --keep-old or --replace-new"))
+			} else if access.Expired(r.Expires.Time) {
+				return exit.UsageError(errors.New(expiresAtOnce))
 			}
-			if _, err := fmt.Fprintln(env.stdout, token); err != nil {
-				return fmt.Errorf("print the token: %w; repeat the command to get a new one", err)
+			one, err := editPrincipal(*path, name, func(one *access.Principal) (err error) {
+				if finish {
+					return permissions.FinishRotation(name, one)
+				}
+				token, err = r.Begin(name, one)
+				return err
+			})
+			if err != nil {
+				return err
 			}
-			return nil
+			document := permissions.Document(name, one)
+			if finish {
+				return env.printf(document, "dropped the old token of %s\n", name)
+			}
+			document["token"] = token
+			ifLost := "repeat the command"
+			if one.OldTokenHash != "" {
+				ifLost += " with --replace-new"
+			}
+			return env.printToken(token, permissions.Rotated(name, one), ifLost, document)
 		},
 	}
 	f := c.Flags()
-	f.StringArrayVar(&one.Read, "read", nil, "may read leases and keys that begin with this; you can repeat the flag, as the next three")
-	f.StringArrayVar(&one.Acquire, "acquire", nil, "may acquire leases that begin with this")
-	f.StringArrayVar(&one.Write, "write", nil, "may write keys that begin with this")
-	f.StringArrayVar(&one.Watch, "watch", nil, "may watch events of leases and keys that begin with this")
-	f.BoolVar(&one.Admin, "admin", false, "may change the members of the cluster, and save and restore backups")
-	f.StringVar(&one.Certificate, "certificate", "", "common name of the client certificate that it uses in place of a token")
+	f.Var(&r.Expires, "expires", "when the new token stops working: a duration such as 90d, a date, or a time in RFC 3339")
+	f.Var(&r.KeepOld, "keep-old", "when the old token stops working, in the same forms")
+	f.BoolVar(&r.ReplaceNew, "replace-new", false, "replace the new token of an unfinished rotation, for example because it was lost")
+	f.BoolVar(&finish, "finish", false, "drop the old token")
 	return c
+}
+
+func newAuthRotateSecretCommand(env *environment, path *string) *cobra.Command {
+	var finish bool
+	c := &cobra.Command{
+		Use: "rotate-secret", Short: "Replace the secret by which nodes recognize each other", Args: arguments(0),
+		Long: `Replace the secret by which nodes recognize each other, while they run:
+
+  fencepost auth rotate-secret            # copy the file to all nodes
+  fencepost auth wait
+  fencepost auth rotate-secret --finish   # copy the file again
+  fencepost auth wait
+
+Run the commands on one copy of the file. Nodes may get it in any order, and restart at
+any time. Don't finish before all have the first step: a node without it is cut off.`,
+		RunE: func(*cobra.Command, []string) error {
+			p, err := editExisting(*path, func(p *access.Policy) error { return permissions.RotateSecret(p, finish) })
+			if err != nil {
+				return err
+			}
+			happened, next := "added a new node secret", ", and then 'fencepost auth rotate-secret --finish'"
+			if finish {
+				happened, next = "dropped the old node secret", ""
+			}
+			return env.printf(map[string]any{"permissions": p.Digest(), "finished": finish},
+				"%s; the file's digest is %s\nCopy it to all nodes, run 'fencepost auth wait'%s.\n", happened, p.Digest(), next)
+		},
+	}
+	c.Flags().BoolVar(&finish, "finish", false, "drop the old secret")
+	return c
+}
+
+func newAuthWaitCommand(env *environment, path *string) *cobra.Command {
+	return &cobra.Command{
+		Use: "wait", Short: "Wait until all nodes use this file", Args: arguments(0),
+		Long: `Wait until all members of the cluster at --endpoints use this file. If one doesn't
+within --timeout, the command names it, and exits with 3.
+
+It compares the file's digest with those that 'cluster status' shows under PERMISSIONS.
+Any principal may ask.`,
+		RunE: env.connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			p, err := access.Load(*path)
+			if err != nil {
+				return err
+			}
+			members, err := permissions.Wait(ctx, c, p.Digest())
+			if err != nil {
+				return err
+			}
+			return env.printf(map[string]any{"permissions": p.Digest(), "nodes": members}, "%d of %[1]d nodes use the permissions %s\n", members, p.Digest())
+		}),
+	}
 }
 
 func newAuthListCommand(env *environment, path *string) *cobra.Command {
@@ -103,34 +308,13 @@ func newAuthListCommand(env *environment, path *string) *cobra.Command {
 				return err
 			}
 			env.warnAbout(p)
-			documents := []map[string]any{}                                       // without the token hashes
-			list := func(s []string) []string { return append([]string{}, s...) } // never null
-			rows := [][]string{{"NAME", "WITH", "READ", "ACQUIRE", "WRITE", "WATCH", "ADMIN"}}
-			for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
-				one := p.Principals[name]
-				documents = append(documents, map[string]any{
-					"name": name, "certificate": one.Certificate, "admin": one.Admin,
-					"read": list(one.Read), "acquire": list(one.Acquire), "write": list(one.Write), "watch": list(one.Watch),
-				})
-				with, admin := "token", "-"
-				if one.Certificate != "" {
-					with = "certificate " + one.Certificate
-				}
-				if one.Admin {
-					admin = "yes"
-				}
-				rows = append(rows, []string{name, with, prefixes(one.Read), prefixes(one.Acquire), prefixes(one.Write), prefixes(one.Watch), admin})
+			if p.OldNodeSecret != "" {
+				env.warn("the old node secret is still accepted: 'fencepost auth rotate-secret --help' shows how to finish")
 			}
-			return env.table(map[string]any{"principals": documents}, rows...)
+			documents, rows := permissions.List(p)
+			return env.table(map[string]any{"principals": documents, "permissions": p.Digest()}, rows...)
 		},
 	}
-}
-
-func prefixes(list []string) string {
-	if len(list) == 0 {
-		return "-"
-	}
-	return strings.Join(list, "* ") + "*"
 }
 
 func newAuthRemoveCommand(env *environment, path *string) *cobra.Command {
@@ -159,7 +343,8 @@ func newAuthCanCommand(env *environment, path *string) *cobra.Command {
 
   fencepost auth can payroll write salary/2026
 
-The actions are read, acquire, write, watch and admin.`,
+The actions are read, acquire, write, watch, admin and backup. A principal whose tokens
+have all expired may do nothing.`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			p, err := access.Load(*path)
 			if err != nil {
@@ -173,6 +358,9 @@ The actions are read, acquire, write, watch and admin.`,
 			allowed := p.Allows(args[0], action, prefix)
 			if p.Principals[args[0]] == nil {
 				return fmt.Errorf("%s has no principal %q", *path, args[0])
+			}
+			if allowed && !permissions.CanAuthenticate(p.Principals[args[0]]) {
+				allowed = false // warnAbout has said why
 			}
 			if allowed || env.output == outputJSON {
 				err = env.printf(map[string]bool{"allowed": allowed}, "yes\n")

@@ -34,7 +34,7 @@ func TestAuthCommands(t *testing.T) {
 		{[]string{"can", "payroll", "write", "bonus"}, exitRefused, "no"},
 		{[]string{"can", "payroll", "admin"}, exitRefused, "no"},
 		{[]string{"can", "ops", "admin"}, 0, "yes"},
-		{[]string{"can", "payroll", "wite", "x"}, exitUsage, "read acquire write watch admin"},
+		{[]string{"can", "payroll", "wite", "x"}, exitUsage, "read acquire write watch admin backup"},
 		{[]string{"can", "nobody", "write", "x"}, exitRefused, `no principal "nobody"`},
 		{[]string{"list"}, 0, "salary/*"},
 		{[]string{"remove", "payroll"}, 0, "removed payroll"},

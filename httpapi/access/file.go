@@ -3,7 +3,6 @@ package access
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -63,7 +62,7 @@ func withoutValues(err error) error {
 
 // New is a policy without principals, for a new cluster.
 func New() *Policy {
-	return &Policy{NodeSecret: rand.Text() + rand.Text(), Principals: map[string]*Principal{}}
+	return &Policy{NodeSecret: NewSecret(), Principals: map[string]*Principal{}}
 }
 
 // A Source is the policy of a file, as it is now. A nil Source is a cluster that is open to all.
@@ -71,11 +70,11 @@ type Source struct {
 	path     string
 	log      hclog.Logger
 	now      atomic.Pointer[Policy]
-	rejected atomic.Pointer[error]     // the result of the last reload; nil: there was none
-	reading  atomic.Pointer[time.Time] // when the running reload began; nil: none runs
-	secret   string                    // node_secret at the start, which Raft keeps using
-	version  string                    // of the file that is in use
-	told     string                    // the last error
+	rejected atomic.Pointer[error]         // the result of the last reload; nil: there was none
+	reading  atomic.Pointer[time.Time]     // when the running reload began; nil: none runs
+	replaced atomic.Pointer[chan struct{}] // closed when the policy is
+	version  string                        // of the file that is in use
+	told     string                        // the last error
 }
 
 // Open reads the file. Run keeps up with its changes.
@@ -85,13 +84,17 @@ func Open(path string, log hclog.Logger) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Source{path: path, log: log, secret: p.NodeSecret, version: version}
+	s := &Source{path: path, log: log, version: version}
 	s.use(p)
 	return s, nil
 }
 
 func (s *Source) use(p *Policy) {
+	p.secrets = p.secretsAfter(s.Policy())
 	s.now.Store(p)
+	if replaced := s.replaced.Swap(new(make(chan struct{}))); replaced != nil {
+		close(*replaced)
+	}
 	for _, w := range p.Warnings() {
 		s.log.Warn("check the permissions", "file", s.path, "why", w)
 	}
@@ -99,6 +102,9 @@ func (s *Source) use(p *Policy) {
 
 // Policy is what the file said when it was last valid.
 func (s *Source) Policy() *Policy { return s.now.Load() }
+
+// Changed is closed when the file has been reloaded. Call it before Policy, so as to miss no change.
+func (s *Source) Changed() <-chan struct{} { return *s.replaced.Load() }
 
 // Run reloads the file when it changes, until ctx ends. An invalid one is logged, and changes
 // nothing.
@@ -121,8 +127,8 @@ func (s *Source) Rejected() error {
 	if err := s.rejected.Load(); err != nil && *err != nil {
 		return *err
 	}
-	if s.Policy().NodeSecret != s.secret {
-		return fmt.Errorf("%s: node_secret has changed, but Raft keeps the old one: change it back, or stop all nodes and start them again. The rest of the file is in use", s.path)
+	if s.Policy().keepsReplacedSecret() {
+		return fmt.Errorf("%s: %s", s.path, replacedSecret)
 	}
 	return nil
 }
@@ -145,9 +151,9 @@ func (s *Source) reload() {
 	}
 	s.version, s.told = version, ""
 	s.use(p)
-	s.log.Info("the permissions were read anew", "principals", len(p.Principals))
-	if p.NodeSecret != s.secret {
-		s.log.Error("node_secret has changed, but Raft keeps the old one until this node is restarted")
+	s.log.Info("the permissions were read anew", "principals", len(p.Principals), "digest", p.Digest())
+	if p.keepsReplacedSecret() {
+		s.log.Error(replacedSecret)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -24,34 +25,87 @@ type Request struct {
 	Principal            string // in whose name; "": the node's own
 }
 
-// Sign is the proof that a node sends a request with this body: the secret itself is never sent.
-func (p *Policy) Sign(r Request, body []byte) string {
+// A Proof shows that a node sends a request: the secret itself is never sent.
+type Proof struct {
+	// Basic is made with the oldest secret, and is all that nodes of 0.1.0 send and check.
+	Basic string
+	// Extended has a signature by each secret, which also covers Client.
+	Extended string
+	// Client is the address from which the principal has sent the request; "": unknown.
+	Client string
+}
+
+// Sign is the basic proof that a node sends a request with this body.
+func (p *Policy) Sign(r Request, body []byte) string { return p.Prove(r, "", body).Basic }
+
+// Prove signs a request with this body, which came from the address client.
+func (p *Policy) Prove(r Request, client string, body []byte) Proof {
 	at := strconv.FormatInt(time.Now().UnixMilli(), 10)
 	sum := sha256.Sum256(body)
 	digest := hex.EncodeToString(sum[:])
-	return at + "." + digest + "." + p.mac(r, at, digest)
+	secrets := p.NodeSecrets()
+	signatures := make([]string, len(secrets))
+	for i, secret := range secrets {
+		signatures[i] = r.mac(secret, at, digest, client)
+	}
+	return Proof{at + "." + digest + "." + r.mac(secrets[0], at, digest), strings.Join(signatures, "."), client}
 }
 
-func (p *Policy) mac(r Request, at, digest string) string {
-	mac := hmac.New(sha256.New, []byte(p.NodeSecret))
-	for _, part := range []string{r.Method, r.Host, r.Target, r.Principal, at, digest} {
+func (r Request) mac(secret string, more ...string) string {
+	mac := hmac.New(sha256.New, []byte(secret))
+	for _, part := range append([]string{r.Method, r.Host, r.Target, r.Principal}, more...) {
 		fmt.Fprintf(mac, "%d:%s", len(part), part)
 	}
 	return hex.EncodeToString(mac.Sum(nil))
 }
 
-// Verify checks a proof. The body has to be read through the reader that it returns, which fails
-// at its end if it is not the one that was signed.
+// Proven is what a valid Proof shows.
+type Proven struct {
+	Secret string        // the newest that both nodes have
+	Client string        // "": it was not signed
+	Body   io.ReadCloser // fails at its end if it is not the one that was signed
+}
+
+// Verify checks a basic proof. The body has to be read through the reader that it returns.
 func (p *Policy) Verify(proof string, r Request, body io.ReadCloser) (io.ReadCloser, error) {
-	parts := strings.Split(proof, ".")
-	if len(parts) != 3 || !hmac.Equal([]byte(parts[2]), []byte(p.mac(r, parts[0], parts[1]))) {
-		return nil, errors.New("the request is not from a node of this cluster")
+	proven, err := p.Check(Proof{Basic: proof}, r, body)
+	return proven.Body, err
+}
+
+var errNoNode = errors.New("the request is not from a node of this cluster")
+
+// Check checks a proof. An extended part that is not valid is ignored: nodes of 0.1.0 pass on
+// whatever their client has sent in its place.
+func (p *Policy) Check(proof Proof, r Request, body io.ReadCloser) (Proven, error) {
+	parts := strings.SplitN(proof.Basic, ".", 4)
+	if len(parts) != 3 {
+		return Proven{}, errNoNode
 	}
-	ms, err := strconv.ParseInt(parts[0], 10, 64)
+	at, digest := parts[0], parts[1]
+	proven := Proven{Secret: p.signer(strings.SplitN(proof.Extended, ".", maxSecrets), r, at, digest, proof.Client), Client: proof.Client}
+	if proven.Secret == "" {
+		proven = Proven{Secret: p.signer(parts[2:], r, at, digest)}
+	}
+	if proven.Secret == "" {
+		return Proven{}, errNoNode
+	}
+	ms, err := strconv.ParseInt(at, 10, 64)
 	if off := time.Since(time.UnixMilli(ms)).Abs(); err != nil || off > clocksDiffer {
-		return nil, fmt.Errorf("the clocks of the nodes differ by %s", off.Round(time.Minute))
+		return Proven{}, fmt.Errorf("the clocks of the nodes differ by %s", off.Round(time.Minute))
 	}
-	return &signedBody{ReadCloser: body, want: parts[1], sum: sha256.New()}, nil
+	proven.Body = &signedBody{ReadCloser: body, want: digest, sum: sha256.New()}
+	return proven, nil
+}
+
+// signer is the newest secret that has made one of the signatures; "": none has.
+func (p *Policy) signer(signatures []string, r Request, more ...string) string {
+	for _, secret := range slices.Backward(p.NodeSecrets()) {
+		want := []byte(r.mac(secret, more...))
+		if slices.ContainsFunc(signatures, func(s string) bool { return hmac.Equal([]byte(s), want) }) {
+			return secret
+		}
+	}
+	return ""
 }
 
 type signedBody struct {

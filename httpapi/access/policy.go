@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -14,22 +15,28 @@ import (
 // An Action is something that a permission allows.
 type Action string
 
-// The actions. All but Admin are allowed for names that begin with a prefix.
+// The actions. All but Admin and Backup are allowed for names that begin with a prefix.
 const (
 	Read    Action = "read"    // leases and keys
 	Acquire Action = "acquire" // leases: also renew and release
 	Write   Action = "write"   // keys
 	Watch   Action = "watch"   // the events of leases and keys
 	Admin   Action = "admin"   // members, backups, and whatever else concerns the whole cluster
+	Backup  Action = "backup"  // taking one, which admins may, too
 )
 
 // Actions are all of them.
-func Actions() []Action { return []Action{Read, Acquire, Write, Watch, Admin} }
+func Actions() []Action { return []Action{Read, Acquire, Write, Watch, Admin, Backup} }
 
 // A Principal is a person or a program that uses the cluster.
 type Principal struct {
 	// TokenHash is the SHA-256 of the bearer token, in hex.
 	TokenHash string `yaml:"token_sha256,omitempty"`
+	// TokenExpires is when the token stops working; zero: never.
+	TokenExpires time.Time `yaml:"token_expires,omitempty"`
+	// OldTokenHash is a second token, which works until a rotation is finished, or until OldTokenExpires.
+	OldTokenHash    string    `yaml:"old_token_sha256,omitempty"`
+	OldTokenExpires time.Time `yaml:"old_token_expires,omitempty"`
 	// Certificate is the common name of the client certificate.
 	Certificate string `yaml:"certificate,omitempty"`
 
@@ -39,6 +46,7 @@ type Principal struct {
 	Write   []string `yaml:"write,omitempty,flow"`
 	Watch   []string `yaml:"watch,omitempty,flow"`
 	Admin   bool     `yaml:"admin,omitempty"`
+	Backup  bool     `yaml:"backup,omitempty"`
 }
 
 // prefixes are the names for which the principal may do something.
@@ -59,11 +67,14 @@ func (p *Principal) prefixes(a Action) []string {
 // Policy is what the file says. It is not changed once it is in use.
 type Policy struct {
 	// NodeSecret is what nodes prove to each other that they belong together with.
-	NodeSecret string                `yaml:"node_secret"`
-	Principals map[string]*Principal `yaml:"principals"`
+	NodeSecret string `yaml:"node_secret"`
+	// OldNodeSecret is accepted, too, until a rotation is finished.
+	OldNodeSecret string                `yaml:"old_node_secret,omitempty"`
+	Principals    map[string]*Principal `yaml:"principals"`
 
 	// Whose they are, by the hash of the token and by the common name. validate sets them.
 	tokens, certificates map[string]string
+	secrets              []string // that a running node accepts; a Source sets them
 }
 
 const (
@@ -75,6 +86,9 @@ func (p *Policy) validate() error {
 	var errs []error
 	if len(p.NodeSecret) < minSecret {
 		errs = append(errs, fmt.Errorf("node_secret must have at least %d characters", minSecret))
+	}
+	if p.OldNodeSecret != "" && (len(p.OldNodeSecret) < minSecret || p.OldNodeSecret == p.NodeSecret) {
+		errs = append(errs, fmt.Errorf("old_node_secret must have at least %d characters, and differ from node_secret", minSecret))
 	}
 	p.tokens, p.certificates = map[string]string{}, map[string]string{}
 	for name, one := range p.Principals {
@@ -88,11 +102,19 @@ func (p *Policy) validate() error {
 			bad("token_sha256 or certificate is missing")
 			continue
 		}
-		if b, err := hex.DecodeString(one.TokenHash); one.TokenHash != "" && (err != nil || len(b) != sha256.Size) {
-			bad("token_sha256 must be 64 hexadecimal digits")
-		}
-		if other := own(p.tokens, strings.ToLower(one.TokenHash), name); other != "" {
-			bad("has the same token as %q", other)
+		for _, t := range []struct {
+			field, hash string
+			expires     time.Time
+		}{{"token", one.TokenHash, one.TokenExpires}, {"old_token", one.OldTokenHash, one.OldTokenExpires}} {
+			if b, err := hex.DecodeString(t.hash); t.hash != "" && (err != nil || len(b) != sha256.Size) {
+				bad("%s_sha256 must be 64 hexadecimal digits", t.field)
+			}
+			if t.hash == "" && !t.expires.IsZero() {
+				bad("%s_expires needs %s_sha256", t.field, t.field)
+			}
+			if other := own(p.tokens, strings.ToLower(t.hash), name); other != "" {
+				bad("has the same token as %q", other)
+			}
 		}
 		if other := own(p.certificates, one.Certificate, name); other != "" {
 			bad("has the same certificate as %q", other)
@@ -127,21 +149,18 @@ func (p *Policy) Allows(principal string, a Action, name string) bool {
 	if one == nil {
 		return false
 	}
-	if a == Admin {
-		return one.Admin
+	if a == Admin || a == Backup {
+		return one.Admin || a == Backup && one.Backup
 	}
 	return slices.ContainsFunc(one.prefixes(a), func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
-
-// ByToken is whose bearer token this is; "": nobody's.
-func (p *Policy) ByToken(token string) (principal string) { return p.tokens[Hash(token)] }
 
 // Digest is short, and differs between files that say different things. It gives nothing away: the
 // secret of the nodes is part of what it was made of.
 func (p *Policy) Digest() string {
 	text, err := yaml.Marshal(p) // in the order of names
 	if err != nil {
-		panic(err) // it has only text and lists
+		panic(err) // it has only text, times and lists
 	}
 	return Hash(string(text))[:8]
 }
@@ -149,10 +168,4 @@ func (p *Policy) Digest() string {
 // ByCertificate is whose certificate has this common name; "": nobody's.
 func (p *Policy) ByCertificate(commonName string) (principal string) {
 	return p.certificates[commonName]
-}
-
-// Hash is how a token is stored.
-func Hash(token string) string {
-	sum := sha256.Sum256([]byte(token))
-	return hex.EncodeToString(sum[:])
 }

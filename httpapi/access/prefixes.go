@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/text/unicode/norm"
@@ -20,17 +21,21 @@ func (p *Principal) UnmarshalYAML(decode func(any) error) error {
 	}
 	*p = Principal{
 		TokenHash: strings.TrimSpace(typed.TokenHash), Certificate: strings.TrimRight(typed.Certificate, "\r\n"),
-		Read: typed.Read, Acquire: typed.Acquire, Write: typed.Write, Watch: typed.Watch, Admin: typed.Admin,
+		Read: typed.Read, Acquire: typed.Acquire, Write: typed.Write, Watch: typed.Watch, Admin: typed.Admin, Backup: typed.Backup,
+		TokenExpires: typed.TokenExpires.UTC(), OldTokenHash: strings.TrimSpace(typed.OldTokenHash), OldTokenExpires: typed.OldTokenExpires.UTC(),
 	}
 	return nil
 }
 
 // principal is a Principal as people write it.
 type principal struct {
-	TokenHash                   string `yaml:"token_sha256"`
+	TokenHash                   string    `yaml:"token_sha256"`
+	TokenExpires                time.Time `yaml:"token_expires"`
+	OldTokenHash                string    `yaml:"old_token_sha256"`
+	OldTokenExpires             time.Time `yaml:"old_token_expires"`
 	Certificate                 string
 	Read, Acquire, Write, Watch prefixList
-	Admin                       bool
+	Admin, Backup               bool
 }
 
 // prefixList is a list of prefixes, or a single one. The decoder takes null for no prefix.
@@ -81,6 +86,9 @@ func (p *Policy) Warnings() (all []error) {
 		all = append(all, errors.New("node_secret begins or ends with white space, which is part of the secret: all nodes need the same"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
+		if expires := p.Principals[name].TokenExpires; Expired(expires) {
+			all = append(all, fmt.Errorf("principal %q: its token expired at %s", name, expires.Format(time.RFC3339)))
+		}
 		for _, a := range Actions() {
 			for _, prefix := range p.Principals[name].prefixes(a) {
 				if err := ReviewPrefix(prefix); err != nil {

@@ -13,7 +13,7 @@ import (
 
 const fileHeading = "# Who may use this cluster. Every node needs this file. 'fencepost auth --help' explains it.\n"
 
-// rewrite returns the text of a file that says p, changing only the lines of principals
+// rewrite returns the text of a file that says p, changing only the lines of secrets and principals
 // that differ from old. It edits lines because the YAML encoder drops blank lines and
 // moves comments. The parser checks the result. If editing lines is not enough (flow style,
 // or an anchor that others use), the file is written anew, with its comments on top.
@@ -31,6 +31,12 @@ func rewrite(old string, p *Policy) (string, error) {
 		if !reflect.DeepEqual(before.Principals[name], p.Principals[name]) {
 			text = setPrincipal(text, name, p.Principals[name])
 		}
+	}
+	if before.NodeSecret != p.NodeSecret {
+		text = setSecret(text, "node_secret", p.NodeSecret)
+	}
+	if before.OldNodeSecret != p.OldNodeSecret {
+		text = setSecret(text, "old_node_secret", p.OldNodeSecret)
 	}
 	if strings.Contains(old, "\r\n") {
 		text = strings.ReplaceAll(text, "\n", "\r\n")
@@ -56,13 +62,11 @@ func encode(v any) (string, error) {
 // setPrincipal adds, replaces or (with nil) removes one entry. It returns text unchanged
 // if it can't.
 func setPrincipal(text, name string, one *Principal) string {
-	var doc yaml.Node
+	doc, lines := parseLines(text)
 	entry, err := encode(map[string]*Principal{name: one})
-	if err != nil || yaml.Unmarshal([]byte(text), &doc) != nil || len(doc.Content) == 0 ||
-		strings.ContainsAny(text, "\r\u0085\u2028\u2029") { // YAML counts these as line breaks
+	if err != nil || doc == nil {
 		return text
 	}
-	lines := slices.Collect(strings.Lines(text))
 	head, all := field(doc.Content[0], "principals")
 	if head == nil {
 		return text + "principals:\n" + indent(entry, 2)
@@ -81,8 +85,40 @@ func setPrincipal(text, name string, one *Principal) string {
 	if one == nil {
 		return strings.Join(slices.Delete(lines, from, to), "")
 	}
-	entry = carryComments(lines[from:to], entry, comments(&doc))
+	entry = carryComments(lines[from:to], entry, comments(doc))
 	return strings.Join(slices.Replace(lines, from, to, indent(entry, depth)), "")
+}
+
+// setSecret adds, replaces or (with "") removes a field beside node_secret. It returns text
+// unchanged if it can't.
+func setSecret(text, name, secret string) string {
+	doc, lines := parseLines(text)
+	entry, err := encode(map[string]string{name: secret})
+	if err != nil || doc == nil {
+		return text
+	}
+	key, _ := field(doc.Content[0], name)
+	if first, _ := field(doc.Content[0], "node_secret"); key == nil && first != nil {
+		return strings.Join(slices.Insert(lines, blockEnd(lines, first), indent(entry, first.Column-1)), "")
+	} else if key == nil {
+		return text
+	}
+	from, to := key.Line-1, blockEnd(lines, key)
+	if secret == "" {
+		return strings.Join(slices.Delete(lines, from, to), "")
+	}
+	entry = carryComments(lines[from:to], entry, comments(doc))
+	return strings.Join(slices.Replace(lines, from, to, indent(entry, key.Column-1)), "")
+}
+
+// parseLines returns nil unless the lines are those that the nodes of the document count.
+func parseLines(text string) (doc *yaml.Node, lines []string) {
+	doc = new(yaml.Node)
+	if yaml.Unmarshal([]byte(text), doc) != nil || len(doc.Content) == 0 ||
+		strings.ContainsAny(text, "\r\u0085\u2028\u2029") { // YAML counts these as line breaks
+		return nil, nil
+	}
+	return doc, slices.Collect(strings.Lines(text))
 }
 
 func field(mapping *yaml.Node, name string) (key, value *yaml.Node) {

@@ -60,6 +60,12 @@ type Caller struct {
 	Write     []string `json:"write"`
 	Watch     []string `json:"watch"`
 	Admin     bool     `json:"admin"`
+	// It may take backups, even if it is no admin.
+	Backup bool `json:"backup,omitempty"`
+	// When the bearer token of this request expires, in RFC 3339. Absent: never.
+	TokenExpires string `json:"token_expires,omitempty"`
+	// The bearer token of this request is the old one of a rotation, and is going to be dropped.
+	OldToken bool `json:"old_token,omitempty"`
 }
 
 // FloorLease is the live lease whose old token holds the floor down, so that watermarks of

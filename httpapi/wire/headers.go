@@ -32,11 +32,16 @@ const (
 	HeaderRelay = "Fencepost-Relay"
 	// HeaderPrincipal names whoever sent the request that a node forwards.
 	HeaderPrincipal = "Fencepost-Principal"
+	// HeaderClient is the address from which a forwarded request came, for the audit log.
+	HeaderClient = "Fencepost-Client"
+	// HeaderSignatures has a node's signatures of a request and of its HeaderClient, one by each node secret.
+	HeaderSignatures = "Fencepost-Signatures"
 	// HeaderClaim is on the leader's answer to a forwarded acquire whose lease it will
 	// cancel if the client can't be answered. The forwarding node repeats the request with
 	// this header, and answers its client only if that succeeds.
 	HeaderClaim = "Fencepost-Claim"
-	// HeaderUnclaim takes a claim back: the client has gone before it was answered.
+	// HeaderUnclaim takes a claim back: the client has gone before it was answered. With 0, it
+	// withdraws a waiter that was revoked.
 	HeaderUnclaim = "Fencepost-Unclaim"
 )
 

@@ -702,6 +702,12 @@ export interface components {
             write: string[];
             watch: string[];
             admin: boolean;
+            /** @description It may take backups, even if it is no admin. */
+            backup?: boolean;
+            /** @description When the bearer token of this request expires, in RFC 3339. Absent: never. */
+            token_expires?: string;
+            /** @description The bearer token of this request is the old one of a rotation, and is going to be dropped. */
+            old_token?: boolean;
         };
         /** @description CancelRequest is the body of POST /v1/leases/{name}/cancel. */
         CancelRequest: {

@@ -19,6 +19,9 @@ const NewLeaderGrace = 5 * time.Second
 // cancelRetry spaces attempts at a Cancel that failed.
 const cancelRetry = 50 * time.Millisecond
 
+// detachLook is how often Withdraw looks whether the attempts have ended.
+const detachLook = 10 * time.Millisecond
+
 // cancelsAtOnce bounds how many Cancels are under way.
 const cancelsAtOnce = 64
 
@@ -325,6 +328,23 @@ func (q *Waits) orphans() (ws []*Wait) {
 		})
 	})
 	return ws
+}
+
+// Withdraw cancels a request without the grace, as soon as no attempt is attached to it. It returns
+// when that is committed, or ctx ends. A lease that was delivered stays.
+func (q *Waits) Withdraw(ctx context.Context, c *fsmpb.Cancel) {
+	for {
+		q.mu.Lock()
+		w := q.byKey[waitKey(c.Principal, c.Request)]
+		attached := w != nil && w.attached > 0
+		q.mu.Unlock()
+		if w != nil && !attached {
+			q.cancelWaiter(ctx, w)
+		}
+		if !attached || !await.Sleep(ctx, detachLook) {
+			return
+		}
+	}
 }
 
 // cancelAll cancels requests, and returns when that is committed or the term is over.

@@ -113,6 +113,11 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to hop) error {
 	switch {
 	case resp.Header.Get(wire.HeaderNode) == "": // whoever listens there is no fencepost; its 404 says nothing about leases
 		return notForwarded(q.mutation())
+	case resp.StatusCode == http.StatusUnauthorized && q.Principal != "": // the client's credentials were not sent, and are not at fault
+		if q.mutation() && connections.Load() > 1 {
+			return notForwarded(true)
+		}
+		return problem.New(wire.CodeNoLeader, "the leader does not accept this node's signature: their node_secret or their clocks differ")
 	case !q.mutation():
 		return passStream(w, q, resp)
 	case notAccepted && connections.Load() > 1:
@@ -182,6 +187,13 @@ func (f *Forwarder) claimed(q *Request, from hop, grant http.Header) bool {
 	}
 	f.tellLeader(q, from, wire.HeaderUnclaim, attempt) // if that fails, the lease lives for its TTL
 	return false
+}
+
+// Withdraw has the leader take a forwarded acquire out of the queue at once, after Forward has
+// returned. False: it may still have its place, or the lease.
+func (f *Forwarder) Withdraw(q *Request) bool {
+	to := f.nextHop(q)
+	return to.url != "" && f.tellLeader(q, to, wire.HeaderUnclaim, []string{"0"}) != ""
 }
 
 // tellLeader repeats a request with one more header, whether or not the client is still here.

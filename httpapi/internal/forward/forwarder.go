@@ -78,7 +78,8 @@ func (f *Forwarder) Close() {
 type Request struct {
 	*http.Request
 	ID        string         // for logs
-	Principal string         // that asks
+	Principal string         // that asks,
+	Client    string         // and its address
 	Status    cluster.Status // of this node; it is renewed if the request has waited
 	Content   []byte         // the body, which has been read,
 	Streamed  bool           // unless it is passed on as it comes

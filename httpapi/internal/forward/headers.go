@@ -27,7 +27,13 @@ func SignNode(s *access.Source, r *http.Request) {
 			body, _ = io.ReadAll(b) // of memory
 		}
 	}
-	r.Header.Set("Authorization", SchemeOfNodes+" "+s.Policy().Sign(access.Request{Method: r.Method, Host: r.URL.Host, Target: r.URL.RequestURI()}, body))
+	setProof(r.Header, s.Policy().Prove(access.Request{Method: r.Method, Host: r.URL.Host, Target: r.URL.RequestURI()}, "", body))
+}
+
+func setProof(h http.Header, p access.Proof) {
+	h["Authorization"] = []string{SchemeOfNodes + " " + p.Basic}
+	h[wire.HeaderSignatures] = []string{p.Extended}
+	h[wire.HeaderClient] = []string{p.Client}
 }
 
 // RawTarget is the path and the query (with its question mark) of a request,
@@ -85,9 +91,9 @@ func (f *Forwarder) outgoing(ctx context.Context, q *Request, to hop, upload io.
 	}
 	if f.access != nil { // tell the other node who asks, and prove that a node says so
 		header[wire.HeaderPrincipal] = []string{q.Principal}
-		header["Authorization"] = []string{SchemeOfNodes + " " + f.access.Policy().Sign(access.Request{
+		setProof(header, f.access.Policy().Prove(access.Request{
 			Method: out.Method, Host: out.Host, Target: path + query, Principal: q.Principal,
-		}, q.Content)}
+		}, q.Client, q.Content))
 	}
 	return out.WithContext(ctx), nil
 }

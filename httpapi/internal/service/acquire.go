@@ -3,12 +3,14 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/access"
@@ -31,11 +33,17 @@ func (l *Limits) AcquireDefaults() wire.AcquireRequest {
 
 // Acquire returns when the lease is granted or refused, or ctx ends.
 func (s *Service) Acquire(ctx context.Context, c *Caller, q Acquire) (r Result[*wire.Acquired], err error) {
-	command, key, err := s.acquireCommand(c, &q)
-	if err != nil {
+	if err := s.allow(c, access.Acquire, "name", q.Name); err != nil {
 		return r, err
 	}
-	reply, err := s.node.Acquire(ctx, q.Received, command)
+	command, key, err := s.acquireCommand(c, &q)
+	if err != nil {
+		if follower, ok := errors.AsType[*NotLeaderError](err); ok && q.WaitMS > 0 {
+			follower.Waits = q.Name
+		}
+		return r, err
+	}
+	reply, err := s.acquireWhileAllowed(ctx, c, q.Received, command)
 	r.Meta = Meta{Index: reply.Index, Key: key.text, Claim: reply.Claim}
 	if err := (asked{c, q.Name, key}).verdict(reply, err); err != nil {
 		return r, s.explainBlock(ctx, q.Name, err)
@@ -54,8 +62,35 @@ func (s *Service) Acquire(ctx context.Context, c *Caller, q Acquire) (r Result[*
 	return r, nil
 }
 
+// acquireWhileAllowed takes a waiter out of the queue as soon as it is revoked.
+func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received time.Time, a *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
+	if a.WaitMs == 0 || c.Guard.access == nil {
+		return s.node.Acquire(ctx, received, a)
+	}
+	wait := c.Waiting(ctx, a.Name)
+	watched := cluster.WhenQueued(wait.Context, func() { cluster.Queued(ctx); wait.Begin() })
+	reply, err := s.node.Acquire(cluster.WithDisconnectCheck(watched, wait.over), received, a)
+	if wait.End(); err != nil {
+		if refusal := wait.Refusal(); refusal != nil && s.withdraw(ctx, a) {
+			return reply, refusal
+		}
+	}
+	return reply, err
+}
+
+// withdrawBound is how long it may take to withdraw a waiter. Beyond that, the waiter grace does it.
+const withdrawBound = 1500 * time.Millisecond
+
+// withdraw ends a wait whose attempt has ended. False: it may still have its place, or the lease.
+func (s *Service) withdraw(ctx context.Context, a *fsmpb.Acquire) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawBound)
+	defer cancel()
+	reply, err := s.node.Cancel(cluster.Withdrawing(ctx), time.Now(), &fsmpb.Cancel{Name: a.Name, Principal: a.Principal, Request: a.Request})
+	return err == nil && reply.Outcome.GetCancelled()
+}
+
 func (s *Service) acquireCommand(c *Caller, q *Acquire) (*fsmpb.Acquire, Key, error) {
-	if err := cmp.Or(s.allow(c, access.Acquire, "name", q.Name), s.limits.CheckAcquire(&q.AcquireRequest)); err != nil {
+	if err := s.limits.CheckAcquire(&q.AcquireRequest); err != nil {
 		return nil, Key{}, err
 	}
 	key, err := s.KeyAtLeader(q.Attempt, time.Duration(q.WaitMS)*time.Millisecond)
@@ -117,11 +152,20 @@ func (s *Service) stillMayHave(ctx context.Context, c *Caller, a *fsmpb.Acquire)
 }
 
 // Claim is for the node that has forwarded an acquire, and got Meta.Claim. With keep, it is about
-// to answer its client; otherwise it has lost it.
-func (s *Service) Claim(c *Caller, q Acquire, attempt uint64, keep bool) error {
+// to answer its client; otherwise it has lost it. Attempt 0 without keep withdraws a revoked waiter.
+func (s *Service) Claim(ctx context.Context, c *Caller, q Acquire, attempt uint64, keep bool) error {
+	if keep || !c.Node {
+		if err := s.allow(c, access.Acquire, "name", q.Name); err != nil {
+			return err
+		}
+	}
 	command, _, err := s.acquireCommand(c, &q)
 	switch {
 	case err != nil:
+	case !keep && attempt == 0:
+		if !s.withdraw(ctx, command) {
+			return problem.New(wire.CodeOutcomeUnknown, "the request may still have its place in the queue, or the lease")
+		}
 	case !keep:
 		s.node.Unclaim(command, attempt)
 	case !s.node.Claim(command, attempt):

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"strings"
 	"sync"
 	"time"
 
@@ -15,9 +14,10 @@ import (
 
 // A Guard knows who may do what, and keeps the audit log. It is safe for concurrent use.
 type Guard struct {
-	access   *access.Source // nil: everybody may do everything
-	audit    hclog.Logger   // of refusals for lack of permission, and of what admins do
-	refusals refusalLimit
+	access    *access.Source // nil: everybody may do everything
+	audit     hclog.Logger   // of refusals for lack of permission, and of what admins do
+	refusals  refusalLimit
+	oldTokens sync.Map // by principal, the minute in which it last used its old token
 }
 
 // NewGuard makes a Guard.
@@ -29,12 +29,16 @@ func NewGuard(source *access.Source, audit hclog.Logger) *Guard {
 type Caller struct {
 	Guard     *Guard
 	Principal string // "": nobody has authenticated
-	Bearer    string // the token that it has proved itself with; "": something else
 	Node      bool   // another node asks, for the principal or for itself
 
-	From, Method, Path string // for the audit log
+	// What it has proved itself with: one of the three.
+	Bearer, Certificate, NodeSecret string
+	Token                           access.Token // what the permissions said of Bearer then
 
-	audited bool // as an admin
+	From, Method, Path string // for the audit log
+	Via                string // the node that has forwarded it, if From is the client
+
+	audited bool // by auditCall
 }
 
 // Client is whom limits apply to: the principal, or else the address.
@@ -69,6 +73,8 @@ func (c *Caller) May(a access.Action, name string) error {
 		return nil
 	case c.Principal == "":
 		return c.Deny("")
+	case a == access.Backup:
+		return c.Deny(c.Principal + " is no admin, and may not take backups")
 	case a == access.Admin:
 		return c.Deny(c.Principal + " is no admin")
 	case name == "":
@@ -82,7 +88,19 @@ func (c *Caller) Admin() error {
 	if err := c.May(access.Admin, ""); err != nil {
 		return err
 	}
-	c.auditAdmin()
+	c.auditCall("admin")
+	return nil
+}
+
+// MayBackUp is for taking a backup.
+func (c *Caller) MayBackUp() error {
+	if c.unrestricted() || c.isAdmin() {
+		return c.Admin()
+	}
+	if err := c.May(access.Backup, ""); err != nil {
+		return err
+	}
+	c.auditCall("backup")
 	return nil
 }
 
@@ -101,11 +119,6 @@ func (c *Caller) MayRelease(name string) error {
 		return c.Admin()
 	}
 	return c.May(access.Acquire, name)
-}
-
-// StillWatches says whether the caller of a watch still may, and its token has not been replaced.
-func (c *Caller) StillWatches(prefix string) bool {
-	return c.unrestricted() || c.allowed(access.Watch, prefix) && (c.Bearer == "" || c.Guard.access.Policy().ByToken(c.Bearer) == c.Principal)
 }
 
 // knows says whether the caller may hear of a lease, in the answer to a request about a name.
@@ -132,56 +145,9 @@ func (c *Caller) Describe() (*wire.Caller, error) {
 	if p == nil {
 		return nil, c.Deny(c.Principal + " is no principal any more") // since a moment ago
 	}
-	return &wire.Caller{Principal: c.Principal, Read: p.Read, Acquire: p.Acquire, Write: p.Write, Watch: p.Watch, Admin: p.Admin}, nil
-}
-
-// auditAdmin writes a line about what an admin does.
-func (c *Caller) auditAdmin() {
-	if c.Guard.access != nil && !c.audited {
-		c.audited = true
-		c.Guard.audit.Info("admin", "principal", c.Principal, "from", c.From, "method", c.Method, "path", shortened(c.Path))
+	d := &wire.Caller{Principal: c.Principal, Read: p.Read, Acquire: p.Acquire, Write: p.Write, Watch: p.Watch, Admin: p.Admin, Backup: p.Backup, OldToken: c.Token.Old}
+	if !c.Token.Expires.IsZero() {
+		d.TokenExpires = c.Token.Expires.Format(time.RFC3339)
 	}
-}
-
-// auditRefusal writes a line about a refusal. Of very many at a time it leaves some out, and
-// says how many: nobody may fill the disk with them.
-func (c *Caller) auditRefusal(why string) {
-	if more, ok := c.Guard.refusals.next(time.Now()); ok {
-		c.Guard.audit.Warn("refused", "principal", c.Principal, "from", c.From, "method", c.Method, "path", shortened(c.Path), "why", shortened(why), "left_out_before", more)
-	}
-}
-
-// shortened is the beginning of a text that a client has chosen.
-func shortened(s string) string {
-	const most = 200
-	if len(s) > most {
-		s = strings.ToValidUTF8(s[:most], "") + "..."
-	}
-	return s
-}
-
-// refusalsPerSecond is how many refusals are written to the log.
-const refusalsPerSecond = 50
-
-// refusalLimit counts the refusals of a second.
-type refusalLimit struct {
-	mu      sync.Mutex // guards what follows
-	second  int64
-	written int
-	leftOut int // since the last that was written
-}
-
-func (l *refusalLimit) next(now time.Time) (leftOut int, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if s := now.Unix(); s != l.second {
-		l.second, l.written = s, 0
-	}
-	if l.written >= refusalsPerSecond {
-		l.leftOut++
-		return 0, false
-	}
-	l.written++
-	leftOut, l.leftOut = l.leftOut, 0
-	return leftOut, true
+	return d, nil
 }

@@ -81,6 +81,7 @@ type Result[T any] struct {
 type NotLeaderError struct {
 	Patience time.Duration // how long the request asks to be kept waiting
 	KeyLife  time.Duration // not 0: it lacks an Idempotency-Key, and needs one that lasts so long
+	Waits    string        // the lease that it may wait for; "": none
 }
 
 func (*NotLeaderError) Error() string { return "this node does not lead" }

@@ -60,7 +60,7 @@ func (r *flagReview) isOneOf(groups ...string) bool {
 }
 
 func (r *flagReview) isClient() bool {
-	local := r.isOneOf("server", "dev", "demo", "recover", "auth", "debug", "guard", "version") || r.command == "snapshot inspect"
+	local := r.isOneOf("server", "dev", "demo", "recover", "auth", "debug", "guard", "version") && r.command != "auth wait" || r.command == "snapshot inspect"
 	return !local || r.command == "demo worker"
 }
 
@@ -103,7 +103,7 @@ func (r *flagReview) values() {
 			target, err := os.Readlink(filepath.Join(r.text("data-dir"), name))
 			r.note("data-dir", err == nil, "has a link from %s to %s: the recovered data takes the place of the link, and its target is no longer used", name, target)
 		}
-	case "auth add", "auth remove":
+	case "auth add", "auth remove", "auth rotate", "auth rotate-secret", "auth grant", "auth revoke":
 		if info, err := os.Stat(r.text("auth-file")); err == nil && info.Mode().IsRegular() && datadir.StatOf(info).Links > 1 {
 			r.warnings = append(r.warnings, "--auth-file has other hard links, which keep the old content: a node that reads one of them still accepts the old tokens")
 		}

@@ -32,7 +32,7 @@ func (c *Config) usePermissions(ctx context.Context) (*access.Source, error) {
 	go s.Run(ctx)
 	cfg.SignRequest = func(r *http.Request) { httpapi.SignNode(s, r) }
 	cfg.PermissionsRejected = s.Rejected
-	cfg.RaftSecret = s.Policy().NodeSecret
+	cfg.RaftSecrets = s
 	cfg.Permissions = func() string { return s.Policy().Digest() }
 	return s, nil
 }

@@ -27,6 +27,10 @@ func Print(w io.Writer, s *wire.Cluster) error {
 		fmt.Fprintf(w, "OTHER PERMISSIONS: the --auth-file of %s differs from the leader's: copy the right one to all nodes\n\n", others)
 	}
 	rows := [][]string{{"NODE", "ROLE", "STATE", "BEHIND", "LAST CONTACT", "HTTP", "RAFT", "VERSION"}}
+	guarded := slices.ContainsFunc(s.Nodes, func(n wire.Node) bool { return n.Permissions != "" })
+	if guarded {
+		rows[0] = append(rows[0], "PERMISSIONS")
+	}
 	for _, n := range s.Nodes {
 		behind, contact := "-", "-"
 		if n.AppliedIndex > 0 {
@@ -35,7 +39,11 @@ func Print(w io.Writer, s *wire.Cluster) error {
 		if !n.Leader && answers(n) {
 			contact = display.Millis(n.LastContactMS) + " ago"
 		}
-		rows = append(rows, []string{n.Name, n.Role, nodeState(n), behind, contact, n.HTTPAddr, n.RaftAddr, n.Version})
+		row := []string{n.Name, n.Role, nodeState(n), behind, contact, n.HTTPAddr, n.RaftAddr, n.Version}
+		if guarded {
+			row = append(row, cmp.Or(n.Permissions, "-"))
+		}
+		rows = append(rows, row)
 	}
 	if err := display.Table(w, rows...); err != nil {
 		return err

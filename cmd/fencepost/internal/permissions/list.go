@@ -1,0 +1,78 @@
+package permissions
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"fencepost/httpapi/access"
+)
+
+// List has the principals as documents and as the rows of a table, without the hashes of their tokens.
+func List(p *access.Policy) (documents []map[string]any, rows [][]string) {
+	documents = []map[string]any{} // never null
+	rows = [][]string{{"NAME", "WITH", "READ", "ACQUIRE", "WRITE", "WATCH", "ADMIN", "BACKUP"}}
+	for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
+		one := p.Principals[name]
+		documents = append(documents, Document(name, one))
+		rows = append(rows, []string{
+			name, credentials(one), prefixes(one.Read), prefixes(one.Acquire), prefixes(one.Write), prefixes(one.Watch),
+			yesOrDash(one.Admin), yesOrDash(p.Allows(name, access.Backup, "")),
+		})
+	}
+	return documents, rows
+}
+
+// Document is a principal for -o json. An expiry of "" is never.
+func Document(name string, p *access.Principal) map[string]any {
+	list := func(s []string) []string { return append([]string{}, s...) } // never null
+	return map[string]any{
+		"name": name, "certificate": p.Certificate, "admin": p.Admin, "backup": p.Backup,
+		"read": list(p.Read), "acquire": list(p.Acquire), "write": list(p.Write), "watch": list(p.Watch),
+		"token_expires": Timestamp(p.TokenExpires), "old_token": p.OldTokenHash != "", "old_token_expires": Timestamp(p.OldTokenExpires),
+	}
+}
+
+func credentials(p *access.Principal) string {
+	var all []string
+	if p.Certificate != "" {
+		all = append(all, "certificate "+p.Certificate)
+	}
+	if p.TokenHash != "" {
+		all = append(all, "token"+until(p.TokenExpires))
+	}
+	if p.OldTokenHash != "" {
+		all = append(all, "old token"+until(p.OldTokenExpires))
+	}
+	return strings.Join(all, ", ")
+}
+
+func until(expires time.Time) string {
+	switch {
+	case expires.IsZero():
+		return ""
+	case access.Expired(expires):
+		return " EXPIRED " + Timestamp(expires)
+	}
+	return " until " + Timestamp(expires)
+}
+
+// CanAuthenticate says whether a principal has a certificate, or a token that has not expired.
+func CanAuthenticate(p *access.Principal) bool {
+	return p.Certificate != "" || p.TokenHash != "" && !access.Expired(p.TokenExpires) || oldTokenWorks(p)
+}
+
+func prefixes(list []string) string {
+	if len(list) == 0 {
+		return "-"
+	}
+	return strings.Join(list, "* ") + "*"
+}
+
+func yesOrDash(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "-"
+}

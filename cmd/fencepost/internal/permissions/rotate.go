@@ -1,0 +1,88 @@
+package permissions
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"fencepost/httpapi/access"
+)
+
+// A Rotation gives a principal a new token.
+type Rotation struct {
+	Expires    Deadline // of the new token
+	KeepOld    Deadline // the old token's own expiry holds if that is earlier
+	ReplaceNew bool     // of a rotation under way, in place of beginning one
+}
+
+// Begin returns the new token. The token that clients use goes on working.
+func (r Rotation) Begin(name string, p *access.Principal) (token string, err error) {
+	switch {
+	case p.TokenHash == "":
+		return "", fmt.Errorf("%s has no token, but the certificate %q: issue a new certificate with that common name", name, p.Certificate)
+	case r.ReplaceNew && p.OldTokenHash == "":
+		return "", fmt.Errorf("%s has only one token: leave out --replace-new", name)
+	case r.ReplaceNew || access.Expired(p.TokenExpires): // the old one stays
+	case oldTokenWorks(p):
+		return "", fmt.Errorf("%s has two tokens already, and a third would end one that may be in use. "+
+			"Drop the old one first with --finish; if the new one was lost, use --replace-new", name)
+	default:
+		p.OldTokenHash, p.OldTokenExpires = p.TokenHash, p.TokenExpires
+	}
+	if until := r.KeepOld.Time; !until.IsZero() && (p.OldTokenExpires.IsZero() || until.Before(p.OldTokenExpires)) {
+		p.OldTokenExpires = until
+	}
+	if !oldTokenWorks(p) {
+		p.OldTokenHash, p.OldTokenExpires = "", time.Time{}
+	}
+	token = access.NewToken()
+	p.TokenHash, p.TokenExpires = access.Hash(token), r.Expires.Time
+	return token, nil
+}
+
+func oldTokenWorks(p *access.Principal) bool {
+	return p.OldTokenHash != "" && !access.Expired(p.OldTokenExpires)
+}
+
+// Rotated says which tokens a principal has after Begin.
+func Rotated(name string, p *access.Principal) string {
+	text := fmt.Sprintf("%s has a new token, which %s. ", name, lifetime(p.TokenExpires))
+	if p.OldTokenHash == "" {
+		return text + "The old one no longer works."
+	}
+	return text + fmt.Sprintf("The old one %s; 'fencepost auth rotate --finish' drops it.", lifetime(p.OldTokenExpires))
+}
+
+func lifetime(expires time.Time) string {
+	if expires.IsZero() {
+		return "does not expire"
+	}
+	return "expires at " + Timestamp(expires)
+}
+
+// FinishRotation drops a principal's old token.
+func FinishRotation(name string, p *access.Principal) error {
+	switch {
+	case p.OldTokenHash == "":
+		return fmt.Errorf("%s has no old token: there is no rotation to finish", name)
+	case access.Expired(p.TokenExpires) && oldTokenWorks(p):
+		return fmt.Errorf("the new token of %s has expired, so it would have none: get another with 'fencepost auth rotate'", name)
+	}
+	p.OldTokenHash, p.OldTokenExpires = "", time.Time{}
+	return nil
+}
+
+// RotateSecret adds a new node secret, or with finish drops the old one.
+func RotateSecret(p *access.Policy, finish bool) error {
+	switch {
+	case finish && p.OldNodeSecret == "":
+		return errors.New("the file has no old_node_secret: there is no rotation to finish")
+	case finish:
+		p.OldNodeSecret = ""
+	case p.OldNodeSecret != "":
+		return errors.New("the file has two node secrets already: when all nodes have it, drop the old one with --finish")
+	default:
+		p.NodeSecret, p.OldNodeSecret = access.NewSecret(), p.NodeSecret
+	}
+	return nil
+}
