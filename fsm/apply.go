@@ -108,6 +108,10 @@ func (s *State) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, []E
 		o = s.restoreCommit(op.RestoreCommit)
 	case *fsmpb.Command_Unblock:
 		o = s.unblock(op.Unblock)
+	case *fsmpb.Command_DeletePrefix:
+		o = s.deletePrefix(op.DeletePrefix)
+	case *fsmpb.Command_BackupSaved:
+		s.backupSavedMS, o = op.BackupSaved.UnixMs, &fsmpb.Outcome{}
 	case *fsmpb.Command_Tick:
 		o = &fsmpb.Outcome{}
 	default:

@@ -21,6 +21,9 @@ func (s *State) Digest() uint64 {
 	if s.restored != 0 { // a state that never jumped has the digest it always had
 		h = h.u64(s.restored)
 	}
+	if s.backupSavedMS != 0 {
+		h = h.str("backup").u64(s.backupSavedMS)
+	}
 	if g := s.staging; g != nil {
 		h = h.str("staging", g.id).u64(g.backupIndex, g.ttlMS, g.deadlineMS, uint64(g.keys.Len()), g.sum)
 	}
@@ -113,6 +116,9 @@ func (h hashed) outcome(o *fsmpb.Outcome) hashed {
 		flag(o.Released).pairs(o.Metadata).u64(uint64(len(o.Ops)))
 	for _, op := range o.Ops {
 		h = h.str(op.Key).u64(uint64(op.Kind), op.Version, op.Watermark).flag(op.Deleted)
+	}
+	if d := o.Deletion; d != nil {
+		h = h.str(d.Next).u64(d.Keys, d.Bytes, d.Kept, d.AsOf)
 	}
 	return h
 }

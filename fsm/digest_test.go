@@ -70,7 +70,8 @@ func fullRecords() []*fsmpb.Record {
 		Token: 2, LastToken: 3, PreviousToken: 4, TtlMs: 5, ExpiresInMs: 6, Metadata: pair, Released: true,
 		Watermark: 7, Version: 8, OpIndex: 9, Key: "k", Ticket: 12, Slots: 13, Take: 14, OldestToken: 15, QueueLength: 16,
 		GraceMs: 17, Attempt: 18, Cancelled: true,
-		Ops: []*fsmpb.OpOutcome{{Kind: fsmpb.WriteOp_KIND_PUT, Key: "k", Version: 10, Deleted: true, Watermark: 11}},
+		Deletion: &fsmpb.Deletion{Keys: 1, Bytes: 2, Kept: 3, AsOf: 4, Next: "n"},
+		Ops:      []*fsmpb.OpOutcome{{Kind: fsmpb.WriteOp_KIND_PUT, Key: "k", Version: 10, Deleted: true, Watermark: 11}},
 	}
 	outcome.Writes = []*fsmpb.Outcome{proto.CloneOf(outcome)}
 	holder := func(token uint64) *fsmpb.HolderRecord {
@@ -81,7 +82,7 @@ func fullRecords() []*fsmpb.Record {
 	}
 	return []*fsmpb.Record{
 		{Record: &fsmpb.Record_Header{Header: &fsmpb.Header{
-			Version: snapshotVersion, ClusterId: "c", Index: 1000, Base: 100, ClockMs: 50, Floor: 1, LastToken: 900, RestoreFloor: 1,
+			Version: snapshotVersion, ClusterId: "c", Index: 1000, Base: 100, ClockMs: 50, Floor: 1, LastToken: 900, RestoreFloor: 1, BackupSavedUnixMs: 7,
 		}}},
 		{Record: &fsmpb.Record_Node{Node: &fsmpb.Node{
 			Name: "n", Id: "i", RaftAddr: "r", HttpAddr: "h", Voter: true, Version: "v", Understands: 1,

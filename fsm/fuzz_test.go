@@ -36,6 +36,8 @@ func someCommands() []*fsmpb.Command {
 		{OpenLanes: true, Op: &fsmpb.Command_Releases{Releases: &fsmpb.Releases{Releases: []*fsmpb.Release{
 			release.GetRelease(), {Name: "c", Token: 2, Request: &fsmpb.Request{Key: keyInLane("a", 1), Path: "p"}},
 		}}}},
+		{Op: &fsmpb.Command_DeletePrefix{DeletePrefix: &fsmpb.DeletePrefix{Prefix: "a", After: "a/a", AsOf: 1, Principal: "p", Limit: 1}}},
+		backupSavedOf(7),
 		{Op: &fsmpb.Command_Unblock{Unblock: &fsmpb.Unblock{Names: []string{"a/b", "c"}, RestoreFloor: 1}}},
 		{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: &fsmpb.Node{Name: "n", Id: "i"}, ClusterId: "c"}}},
 		{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: "n", Id: "i"}}},

@@ -104,6 +104,7 @@ func (g *generator) operation(t *rapid.T) *fsmpb.Command {
 	kinds := []string{
 		"acquire", "acquire", "acquire", "acquire", "acquire", "write", "write", "write", "write", "writes", "writes", "renew", "release", "release", "releases",
 		"cancel", "cancel", "advance", "advance", "advance", "tick", "node", "repeat", "repeat", "garbage", "restore", "restore", "restore", "unblock",
+		"delete prefix", "backup saved",
 	}
 	switch kind := pick(t, "kind", kinds...); {
 	case kind == "acquire":
@@ -130,6 +131,10 @@ func (g *generator) operation(t *rapid.T) *fsmpb.Command {
 		return g.restore.next(t, g)
 	case kind == "unblock":
 		return g.unblock(t)
+	case kind == "delete prefix":
+		return g.deletePrefix(t)
+	case kind == "backup saved":
+		return backupSavedOf(g.nowMS)
 	case kind == "node":
 		return g.node(t)
 	case kind == "repeat" && len(g.past) > 0:

@@ -207,8 +207,8 @@ func throughSnapshot(t rapid.TB, s *State) *State {
 // compareWithModel compares all that both have.
 func compareWithModel(t rapid.TB, s *State, m *model.Machine) {
 	t.Helper()
-	numbers := fmt.Sprint(s.ClusterID(), s.Index(), s.ClockMS(), s.Floor(), s.RestoreFloor(), s.LastToken(), s.Totals())
-	if want := fmt.Sprint(m.ClusterID, m.Index, m.Clock, m.Floor, m.RestoreFloor, m.LastGranted, m.Totals); numbers != want {
+	numbers := fmt.Sprint(s.ClusterID(), s.Index(), s.ClockMS(), s.Floor(), s.RestoreFloor(), s.LastToken(), s.Totals(), s.BackupSavedUnixMS())
+	if want := fmt.Sprint(m.ClusterID, m.Index, m.Clock, m.Floor, m.RestoreFloor, m.LastGranted, m.Totals, m.BackupSaved); numbers != want {
 		t.Fatalf("got numbers %s, want %s", numbers, want)
 	}
 	c, present := s.Counts(), 0

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -23,6 +24,7 @@ import (
 //	backup         takes one, which later restores are of
 //	restore-begin ID ttl=, restore-chunk ID, restore-commit ID [above= since= key=]    with all keys of the backup
 //	unblock NAME,NAME [floor=]
+//	delete-prefix PREFIX [after= as-of= limit= principal= key=], backup-saved at=
 //	clock +5s      the leader's reading moves; the next entry carries it; clock -5s moves it back
 //	term 2         Raft's term from here on
 //	lanes on       entries may open lanes from here on; or off
@@ -184,6 +186,12 @@ func (r *scriptRun) entry(l *scriptLine, below []string) *fsmpb.Command {
 			c.RestoreFloor = l.num("floor")
 		}
 		return &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}}
+	case "delete-prefix":
+		return &fsmpb.Command{Op: &fsmpb.Command_DeletePrefix{DeletePrefix: &fsmpb.DeletePrefix{
+			Prefix: l.name, After: l.arg("after"), AsOf: l.num("as-of"), Limit: cmp.Or(uint32(l.num("limit")), MaxDeletionLimit), Principal: principal, Request: l.request(nil),
+		}}}
+	case "backup-saved":
+		return backupSavedOf(l.num("at"))
 	case "advance":
 		return &fsmpb.Command{Op: &fsmpb.Command_Advance{Advance: &fsmpb.Advance{}}}
 	case "tick":

@@ -112,6 +112,10 @@ func outcomeWords(o *fsmpb.Outcome) string {
 	p.num("version", o.Version)
 	p.num("op", uint64(o.OpIndex))
 	p.str("key", o.Key)
+	p.num("deleted", o.Deletion.GetKeys())
+	p.num("bytes", o.Deletion.GetBytes())
+	p.num("kept", o.Deletion.GetKept())
+	p.str("next", o.Deletion.GetNext())
 	p.str("unblocked", strings.Join(o.Unblocked, ","))
 	return p.String()
 }

@@ -65,6 +65,8 @@ type State struct {
 	lastToken uint64 // newest token ever granted
 	totals    Totals
 
+	backupSavedMS uint64 // see BackupSavedUnixMS
+
 	leases   *table.Table[Lease]
 	keys     *table.Table[Key]
 	waiters  *btree.BTreeG[*Waiter] // by name and ticket
@@ -172,6 +174,9 @@ func (s *State) ClockMS() uint64   { return s.clockMS }
 func (s *State) Floor() uint64     { return s.floor }
 func (s *State) LastToken() uint64 { return s.lastToken }
 func (s *State) Totals() Totals    { return s.totals }
+
+// BackupSavedUnixMS is when a client last confirmed that it had stored a backup; 0: never.
+func (s *State) BackupSavedUnixMS() uint64 { return s.backupSavedMS }
 
 // Counts says how full the state is.
 func (s *State) Counts() Counts {

@@ -24,6 +24,12 @@ const (
 // sinceUnblock brought fsmpb.Unblock, which is refused for as long as a member is older.
 const sinceUnblock = 3
 
+// These, too, are refused for as long as a member is older.
+const (
+	sinceDeletePrefix = 3
+	sinceBackupSaved  = 3
+)
+
 // ErrUnknown is in the chain of every error about an entry or a snapshot that
 // has what this version does not know: a node that meets one must stop, because
 // to skip it would be to diverge (P14).
@@ -39,6 +45,11 @@ func since(name protoreflect.FullName) uint32 {
 		return SinceSharedReleases
 	case "Command.unblock", "Unblock.names", "Unblock.restore_floor", "Outcome.unblocked":
 		return sinceUnblock
+	case "Command.delete_prefix", "DeletePrefix.prefix", "DeletePrefix.after", "DeletePrefix.as_of", "DeletePrefix.principal", "DeletePrefix.request", "DeletePrefix.limit",
+		"Outcome.deletion", "Deletion.keys", "Deletion.bytes", "Deletion.kept", "Deletion.as_of", "Deletion.next":
+		return sinceDeletePrefix
+	case "Command.backup_saved", "BackupSaved.unix_ms", "Header.backup_saved_unix_ms":
+		return sinceBackupSaved
 	}
 	return 1
 }

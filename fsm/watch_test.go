@@ -175,7 +175,7 @@ func (w *watcher) watchOwners(t *rapid.T, s *State, events []Event) {
 	for _, e := range events {
 		moved[e.Name] = moved[e.Name] || e.Kind == EventMoved
 		was, existed := w.owners[e.Name]
-		if (e.Kind == EventPut || e.Kind == EventDeleted || e.Kind == EventFenced) && existed && was != "" && w.leaseOf[e.Token] != was {
+		if (e.Kind == EventPut || e.Kind == EventDeleted && e.Token != 0 || e.Kind == EventFenced) && existed && was != "" && w.leaseOf[e.Token] != was {
 			t.Fatalf("P16: %s is %s's, and token %d of %s has %s it", e.Name, was, e.Token, w.leaseOf[e.Token], e.Kind)
 		}
 	}

@@ -28,9 +28,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 
 	var counts fsm.Counts
 	var totals fsm.Totals
-	var floor, index uint64
+	var floor, index, backupMS uint64
 	_, err := c.node.Read(context.Background(), true, func(s *fsm.State) {
-		counts, totals, floor, index = s.Counts(), s.Totals(), s.Floor(), s.Index()
+		counts, totals, floor, index, backupMS = s.Counts(), s.Totals(), s.Floor(), s.Index(), s.BackupSavedUnixMS()
 	})
 	if err != nil {
 		return // the rest is missing from the scrape rather than wrong
@@ -41,6 +41,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge("waiters", "Requests queued for a lease.", uint64(counts.Waiters))
 	gauge("keys", "Guarded keys with a value.", uint64(counts.Keys))
 	gauge("data_bytes", "Bytes of keys, values and watermarks that count against the quota.", uint64(counts.DataBytes))
+	gauge("last_backup_timestamp_seconds", "When a client last reported that it had stored a whole backup, in Unix time; 0 if none has.", backupMS/1000)
 	counter := func(name, what string, v uint64, labels prometheus.Labels) {
 		send(prometheus.CounterValue, name+"_total", what+" since the cluster was made.", v, labels)
 	}

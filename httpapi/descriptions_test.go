@@ -173,6 +173,18 @@ func descriptions() []described {
 			problems: append([]wire.Code{wire.CodeNotFound}, fenced...),
 		},
 		{
+			operation: route(http.MethodPost, "/v1/delete-prefix"),
+			id:        "deletePrefix", tag: "Keys", summary: "Delete keys by prefix, as an admin",
+			description: "It needs no token, and deletes keys of any lease. Their watermarks and owners stay. " +
+				"One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. " +
+				"Until next is empty, repeat it with next as after, and with the as_of of the first answer. With as_of, no quota refuses it.",
+			request: wire.DeletePrefixRequest{Prefix: "reports/", DryRun: true},
+			answer: wire.DeletedPrefix{
+				Count: 1, Bytes: 5, AsOf: 58, DryRun: true, Keys: []wire.MatchedKey{{Key: "reports/today", Version: 57, Bytes: 5, Lease: "jobs/nightly"}},
+			},
+			problems: []wire.Code{wire.CodeKeyExpired, wire.CodeKeyReused, wire.CodeQuotaReached},
+		},
+		{
 			operation: route(http.MethodGet, terraformPath+"{name}"),
 			id:        "getState", tag: "Terraform", summary: "Read a state", description: "For the backend http of Terraform and OpenTofu.",
 			answer: contentTypeJSON, problems: []wire.Code{wire.CodeNotFound},
@@ -270,6 +282,13 @@ func descriptions() []described {
 			request:  wire.ContentTypeBackup,
 			answer:   wire.Restored{Restored: true, Index: 4194304, ClusterID: "6f1d09aa", BackupIndex: 57, Taken: "2026-01-02T03:04:05Z", Keys: 12, DataBytes: 4096},
 			problems: []wire.Code{wire.CodeOtherCluster, wire.CodeKeyExpired, wire.CodeKeyReused, wire.CodeQuotaReached},
+		},
+		{
+			operation: route(http.MethodPost, "/v1/snapshot/saved"),
+			id:        "backupSaved", tag: "Operations", summary: "Record that a backup was stored",
+			description: "Sets fencepost_last_backup_timestamp_seconds on all nodes. Send it once the backup is verified and on disk, as `fencepost snapshot save` does. It may be repeated freely.",
+			request:     wire.BackupSavedRequest{ClusterID: "c1", Index: 41},
+			answer:      wire.BackupSaved{Recorded: true},
 		},
 		{
 			operation: route(http.MethodGet, "/v1/whoami"),

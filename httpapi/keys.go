@@ -17,7 +17,7 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// keys has the handlers of /v1/kv and /v1/txn.
+// keys has the handlers of /v1/kv, /v1/txn and /v1/delete-prefix.
 type keys struct {
 	service *service.Service
 	arrays  json.Options // to decode requests that have arrays
@@ -46,6 +46,19 @@ func (ks keys) txn(x *exchange) error {
 		return err
 	}
 	r, err := ks.service.Txn(x.r.Context(), &x.caller, q)
+	return respond(x, r, err)
+}
+
+func (ks keys) deletePrefix(x *exchange) error {
+	var d document.DeletePrefix
+	if err := document.Decode(x.body, &d); err != nil {
+		return err
+	}
+	q := service.DeletePrefix{Attempt: x.attempt(), DeletePrefixRequest: d.DeletePrefixRequest, AsOfGiven: d.AsOf != nil}
+	if q.AsOfGiven {
+		q.AsOf = *d.AsOf
+	}
+	r, err := ks.service.DeletePrefix(x.r.Context(), &x.caller, q)
 	return respond(x, r, err)
 }
 

@@ -12,6 +12,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/cluster/backup"
 	"fencepost/fsm"
+	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/internal/forward"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/internal/service"
@@ -62,6 +63,15 @@ func (bs backups) take(x *exchange) error {
 		panic(http.ErrAbortHandler) // so that half a backup does not look whole
 	}
 	return nil
+}
+
+func (bs backups) saved(x *exchange) error {
+	var q wire.BackupSavedRequest
+	if err := document.Decode(x.body, &q); err != nil {
+		return err
+	}
+	r, err := bs.service.BackupSaved(x.r.Context(), &x.caller, x.attempt(), q)
+	return respond(x, r, err)
 }
 
 // restore verifies the body whole, on disk, before anything else happens.

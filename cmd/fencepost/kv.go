@@ -13,13 +13,14 @@ import (
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/options"
+	"fencepost/cmd/fencepost/internal/prefix"
 	"fencepost/cmd/fencepost/internal/stream"
 	"fencepost/httpapi/wire"
 )
 
 func newKVCommand(env *environment) *cobra.Command {
 	c := newGroupCommand("kv", "Read keys, and write them with a token",
-		newGetCommand(env), newPutCommand(env), newDeleteCommand(env), newKeyListCommand(env), newFenceCommand(env), newMoveCommand(env))
+		newGetCommand(env), newPutCommand(env), newDeleteCommand(env), newDeletePrefixCommand(env), newKeyListCommand(env), newFenceCommand(env), newMoveCommand(env))
 	c.Long = `Read keys, and write them with a token.
 
 Every write needs the token of a lease. A write is refused if somebody else has
@@ -132,7 +133,7 @@ func newDeleteCommand(env *environment) *cobra.Command {
 	var w writing
 	c := &cobra.Command{
 		Use: "delete KEY --token N", SuggestFor: []string{"del", "rm", "remove"}, Short: "Delete a key", Args: arguments(1, "KEY"),
-		Long: "Delete a key. A token that was too old to change it is still refused after that.",
+		Long: "Delete a key. A token that was too old to change it is still refused after that.\nAn admin can delete many keys with 'fencepost kv delete-prefix'.",
 		RunE: w.connected(env, func(ctx context.Context, c *client.Client, key string, write client.Write) error {
 			r, err := c.Delete(ctx, key, write)
 			if err != nil {
@@ -143,6 +144,77 @@ func newDeleteCommand(env *environment) *cobra.Command {
 	}
 	w.flags(c, env)
 	return c
+}
+
+const deletePrefixHelp = `Delete all keys that begin with PREFIX, whichever lease owns them. It is for admins.
+
+PREFIX is literal: "job" matches "jobs/a" too, and * is no wildcard. It can't be empty.
+The command shows what it would delete, and asks. Keys that are written meanwhile are
+kept. Leases are not touched, and a token that was too old for a key is still refused.
+
+It works in steps, and --timeout applies to each. If it stops halfway, it says how much it
+has deleted and exits with 4. Repeat it to delete the rest.`
+
+func newDeletePrefixCommand(env *environment) *cobra.Command {
+	var d prefix.Deletion
+	var dryRun, yes bool
+	c := &cobra.Command{
+		Use: "delete-prefix PREFIX", Short: "Delete all keys that begin with a prefix, as an admin", Long: deletePrefixHelp, Args: arguments(1, "PREFIX"),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			switch d.Prefix, d.Timeout = args[0], env.timeout; {
+			case d.Prefix == "":
+				return exit.UsageError(errors.New("the prefix is empty, which would delete all keys: is a variable not set?"))
+			case !dryRun && !yes && (env.output == outputJSON || env.config == stream.Stdio):
+				return exit.UsageError(errors.New("-o json and --config - can't ask for confirmation: add --yes or --dry-run"))
+			}
+			if d.Client, err = env.client(client.WithConnectTimeout(env.patience)); err != nil {
+				return err
+			}
+			defer d.Client.Close()
+			if dryRun {
+				return env.listPrefix(cmd.Context(), d)
+			}
+			return env.deletePrefix(cmd.Context(), d, yes)
+		},
+	}
+	f := c.Flags()
+	f.BoolVar(&dryRun, "dry-run", false, "change nothing: list the keys, with their count and bytes")
+	f.BoolVar(&yes, "yes", false, "do not ask")
+	options.Number(f, &d.AsOf, "as-of", 1, wire.MaxNumber, "keep keys written after this index, which a dry run prints (default: now)")
+	return c
+}
+
+func (e *environment) listPrefix(ctx context.Context, d prefix.Deletion) (err error) {
+	var r prefix.Report
+	if e.output == outputJSON {
+		r, err = d.Collect(ctx)
+	} else {
+		r, err = d.List(ctx, e.stdout)
+	}
+	if err != nil {
+		return err
+	}
+	return e.printf(r, "%s\n", r)
+}
+
+func (e *environment) deletePrefix(ctx context.Context, d prefix.Deletion, yes bool) error {
+	if !yes {
+		r, err := d.Preview(ctx, e.stdout)
+		if err != nil {
+			return err
+		}
+		if fmt.Fprintln(e.stdout, r); r.Count == 0 {
+			return nil
+		}
+		if d.AsOf = r.AsOf; !confirmed(ctx, e) {
+			return errors.New("nothing was deleted: the answer was not yes. In a script, add --yes")
+		}
+	}
+	r, err := d.Delete(ctx)
+	if err != nil && exit.Code(err) != exit.Unknown {
+		return err
+	}
+	return cmp.Or(err, e.printf(r, "%s\n", r))
 }
 
 func newFenceCommand(env *environment) *cobra.Command {

@@ -57,8 +57,9 @@ func (i backupInfo) print(env *environment, what string) error {
 }
 
 func newSnapshotSaveCommand(env *environment) *cobra.Command {
-	return &cobra.Command{
-		Use: "save FILE", Short: "Save a backup of all keys to a file", Args: arguments(1, "FILE"),
+	var keep int
+	c := &cobra.Command{
+		Use: "save {FILE | DIRECTORY --keep N}", Short: "Save a backup of all keys to a file", Args: arguments(1, "FILE"),
 		Long: `Save a backup of all keys to a file, while the cluster goes on working.
 
 The file appears only when the backup is complete and checked. Leases are not part of a
@@ -68,24 +69,47 @@ An existing file keeps its owner, group and mode, and symbolic links are followe
 With - as FILE, the backup goes to standard output and the summary to standard error.
 Pipes and devices are written to as they are. The exit code is 0 only for a whole backup:
 
-  set -o pipefail; fencepost snapshot save - | gzip > backup.gz`,
+  set -o pipefail; fencepost snapshot save - | gzip > backup.gz
+
+With --keep, the backup gets a name of its own in DIRECTORY. Once it is complete, older
+backups of the same cluster with such names are deleted. Other files are left alone.
+
+At the end, the command tells the cluster that the backup is saved, for its metrics.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := env.client()
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			b, err := env.backups().Save(cmd.Context(), c, args[0])
-			if err != nil {
-				return err
-			}
-			info, report := backupInfoOf(args[0], b), *env
-			if stream.Names(args[0], env.stdout) {
-				report.stdout = env.stderr
-			}
-			return info.print(&report, "saved")
+			return env.saveBackup(cmd.Context(), c, args[0], keep)
 		},
 	}
+	options.Number(c.Flags(), &keep, "keep", 1, 100_000, "save into a directory, and keep this many backups there")
+	return c
+}
+
+func (e *environment) saveBackup(ctx context.Context, c *client.Client, path string, keep int) (err error) {
+	var b *fsm.Backup
+	if keep > 0 {
+		path, b, err = e.backups().SaveInto(ctx, c, path)
+	} else {
+		b, err = e.backups().Save(ctx, c, path)
+	}
+	if err != nil {
+		return err
+	}
+	e.backups().Report(ctx, c, b)
+	if keep > 0 {
+		// Only a warning: a scheduler that retried would soon replace all backups with new ones.
+		if err := backupfile.Prune(path, b, keep); err != nil {
+			e.warn("the backup is saved, but deleting older ones failed: %v", err)
+		}
+	}
+	report := *e
+	if stream.Names(path, e.stdout) {
+		report.stdout = e.stderr
+	}
+	return backupInfoOf(path, b).print(&report, "saved")
 }
 
 func newSnapshotInspectCommand(env *environment) *cobra.Command {

@@ -118,7 +118,9 @@ func describe(e *wire.Event) string {
 		say(e.Lease == "", "open to all leases")
 		say(true, "token %d", e.Token)
 	case wire.EventPut, wire.EventDeleted, wire.EventFenced:
-		say(true, "token %d", e.Token)
+		say(e.Token > 0, "token %d", e.Token)
+		say(e.Token == 0, "by prefix")
+		say(e.Principal != "", "by %s", e.Principal)
 		say(e.Version > 0, "version %d", e.Version)
 	}
 	say(e.QueueLength > 0, "%d waiting", e.QueueLength)

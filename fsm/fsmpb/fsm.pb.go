@@ -327,6 +327,8 @@ type Command struct {
 	//	*Command_Writes
 	//	*Command_Releases
 	//	*Command_Unblock
+	//	*Command_DeletePrefix
+	//	*Command_BackupSaved
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -525,6 +527,24 @@ func (x *Command) GetUnblock() *Unblock {
 	return nil
 }
 
+func (x *Command) GetDeletePrefix() *DeletePrefix {
+	if x != nil {
+		if x, ok := x.Op.(*Command_DeletePrefix); ok {
+			return x.DeletePrefix
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetBackupSaved() *BackupSaved {
+	if x != nil {
+		if x, ok := x.Op.(*Command_BackupSaved); ok {
+			return x.BackupSaved
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -589,6 +609,14 @@ type Command_Unblock struct {
 	Unblock *Unblock `protobuf:"bytes,24,opt,name=unblock,proto3,oneof"`
 }
 
+type Command_DeletePrefix struct {
+	DeletePrefix *DeletePrefix `protobuf:"bytes,25,opt,name=delete_prefix,json=deletePrefix,proto3,oneof"`
+}
+
+type Command_BackupSaved struct {
+	BackupSaved *BackupSaved `protobuf:"bytes,26,opt,name=backup_saved,json=backupSaved,proto3,oneof"`
+}
+
 func (*Command_Acquire) isCommand_Op() {}
 
 func (*Command_Renew) isCommand_Op() {}
@@ -618,6 +646,10 @@ func (*Command_Writes) isCommand_Op() {}
 func (*Command_Releases) isCommand_Op() {}
 
 func (*Command_Unblock) isCommand_Op() {}
+
+func (*Command_DeletePrefix) isCommand_Op() {}
+
+func (*Command_BackupSaved) isCommand_Op() {}
 
 // Request identifies a mutation that is applied once (P11).
 type Request struct {
@@ -2036,6 +2068,213 @@ func (x *Unblock) GetRestoreFloor() uint64 {
 	return 0
 }
 
+// DeletePrefix deletes values whose keys begin with a prefix, whoever owns them.
+type DeletePrefix struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`          // never empty
+	After         string                 `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`            // only keys behind this one
+	AsOf          uint64                 `protobuf:"varint,3,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"` // values with a greater version stay; 0: the index of this entry
+	Principal     string                 `protobuf:"bytes,4,opt,name=principal,proto3" json:"principal,omitempty"`
+	Request       *Request               `protobuf:"bytes,5,opt,name=request,proto3" json:"request,omitempty"`
+	Limit         uint32                 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"` // how many records it looks at
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeletePrefix) Reset() {
+	*x = DeletePrefix{}
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeletePrefix) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeletePrefix) ProtoMessage() {}
+
+func (x *DeletePrefix) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeletePrefix.ProtoReflect.Descriptor instead.
+func (*DeletePrefix) Descriptor() ([]byte, []int) {
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *DeletePrefix) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *DeletePrefix) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *DeletePrefix) GetAsOf() uint64 {
+	if x != nil {
+		return x.AsOf
+	}
+	return 0
+}
+
+func (x *DeletePrefix) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *DeletePrefix) GetRequest() *Request {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *DeletePrefix) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+// Deletion is what a DeletePrefix did.
+type Deletion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          uint64                 `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"` // of their values
+	Kept          uint64                 `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`   // values that are newer than as_of
+	AsOf          uint64                 `protobuf:"varint,4,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	Next          string                 `protobuf:"bytes,5,opt,name=next,proto3" json:"next,omitempty"` // the "after" of the next command; empty: no record is left
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Deletion) Reset() {
+	*x = Deletion{}
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Deletion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Deletion) ProtoMessage() {}
+
+func (x *Deletion) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
+func (*Deletion) Descriptor() ([]byte, []int) {
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Deletion) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *Deletion) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Deletion) GetKept() uint64 {
+	if x != nil {
+		return x.Kept
+	}
+	return 0
+}
+
+func (x *Deletion) GetAsOf() uint64 {
+	if x != nil {
+		return x.AsOf
+	}
+	return 0
+}
+
+func (x *Deletion) GetNext() string {
+	if x != nil {
+		return x.Next
+	}
+	return ""
+}
+
+// BackupSaved records that a client has stored a whole backup.
+type BackupSaved struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UnixMs        uint64                 `protobuf:"varint,1,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"` // by the proposer's wall clock; for people, it decides nothing
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupSaved) Reset() {
+	*x = BackupSaved{}
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupSaved) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupSaved) ProtoMessage() {}
+
+func (x *BackupSaved) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupSaved.ProtoReflect.Descriptor instead.
+func (*BackupSaved) Descriptor() ([]byte, []int) {
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *BackupSaved) GetUnixMs() uint64 {
+	if x != nil {
+		return x.UnixMs
+	}
+	return 0
+}
+
 // Outcome is what an entry decided about its request. Which fields are set
 // depends on the command and the code; an Outcome is never changed once made.
 type Outcome struct {
@@ -2077,13 +2316,14 @@ type Outcome struct {
 	Writes        []*Outcome `protobuf:"bytes,29,rep,name=writes,proto3" json:"writes,omitempty"`                             // of Writes, in the order asked
 	Releases      []*Outcome `protobuf:"bytes,30,rep,name=releases,proto3" json:"releases,omitempty"`                         // of Releases, in the order asked
 	Unblocked     []string   `protobuf:"bytes,31,rep,name=unblocked,proto3" json:"unblocked,omitempty"`                       // of Unblock: the names that were blocked, in the order asked
+	Deletion      *Deletion  `protobuf:"bytes,32,opt,name=deletion,proto3" json:"deletion,omitempty"`                         // of DeletePrefix
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2095,7 +2335,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2108,7 +2348,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Outcome) GetCode() Code {
@@ -2328,6 +2568,13 @@ func (x *Outcome) GetUnblocked() []string {
 	return nil
 }
 
+func (x *Outcome) GetDeletion() *Deletion {
+	if x != nil {
+		return x.Deletion
+	}
+	return nil
+}
+
 type OpOutcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          WriteOp_Kind           `protobuf:"varint,1,opt,name=kind,proto3,enum=fencepost.fsm.v1.WriteOp_Kind" json:"kind,omitempty"`
@@ -2341,7 +2588,7 @@ type OpOutcome struct {
 
 func (x *OpOutcome) Reset() {
 	*x = OpOutcome{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2353,7 +2600,7 @@ func (x *OpOutcome) String() string {
 func (*OpOutcome) ProtoMessage() {}
 
 func (x *OpOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2366,7 +2613,7 @@ func (x *OpOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpOutcome.ProtoReflect.Descriptor instead.
 func (*OpOutcome) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OpOutcome) GetKind() WriteOp_Kind {
@@ -2427,7 +2674,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2686,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2699,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -2632,23 +2879,24 @@ func (*Record_Staged) isRecord_Record() {}
 func (*Record_Backup) isRecord_Record() {}
 
 type Header struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of the format
-	ClusterId     string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"` // public index of the last entry applied
-	Base          uint64                 `protobuf:"varint,4,opt,name=base,proto3" json:"base,omitempty"`
-	ClockMs       uint64                 `protobuf:"varint,5,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
-	Floor         uint64                 `protobuf:"varint,6,opt,name=floor,proto3" json:"floor,omitempty"`
-	LastToken     uint64                 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`
-	Totals        *Totals                `protobuf:"bytes,8,opt,name=totals,proto3" json:"totals,omitempty"`
-	RestoreFloor  uint64                 `protobuf:"varint,9,opt,name=restore_floor,json=restoreFloor,proto3" json:"restore_floor,omitempty"` // the floor that the newest jump of the index set
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Version           uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of the format
+	ClusterId         string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Index             uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"` // public index of the last entry applied
+	Base              uint64                 `protobuf:"varint,4,opt,name=base,proto3" json:"base,omitempty"`
+	ClockMs           uint64                 `protobuf:"varint,5,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
+	Floor             uint64                 `protobuf:"varint,6,opt,name=floor,proto3" json:"floor,omitempty"`
+	LastToken         uint64                 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`
+	Totals            *Totals                `protobuf:"bytes,8,opt,name=totals,proto3" json:"totals,omitempty"`
+	RestoreFloor      uint64                 `protobuf:"varint,9,opt,name=restore_floor,json=restoreFloor,proto3" json:"restore_floor,omitempty"`                     // the floor that the newest jump of the index set
+	BackupSavedUnixMs uint64                 `protobuf:"varint,12,opt,name=backup_saved_unix_ms,json=backupSavedUnixMs,proto3" json:"backup_saved_unix_ms,omitempty"` // of the last BackupSaved
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2660,7 +2908,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2673,7 +2921,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Header) GetVersion() uint32 {
@@ -2739,6 +2987,13 @@ func (x *Header) GetRestoreFloor() uint64 {
 	return 0
 }
 
+func (x *Header) GetBackupSavedUnixMs() uint64 {
+	if x != nil {
+		return x.BackupSavedUnixMs
+	}
+	return 0
+}
+
 // BackupHeader begins a backup: the keys at one index, and nothing else.
 type BackupHeader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2754,7 +3009,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2766,7 +3021,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2779,7 +3034,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BackupHeader) GetVersion() uint32 {
@@ -2836,7 +3091,7 @@ type StagingRecord struct {
 
 func (x *StagingRecord) Reset() {
 	*x = StagingRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2848,7 +3103,7 @@ func (x *StagingRecord) String() string {
 func (*StagingRecord) ProtoMessage() {}
 
 func (x *StagingRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2861,7 +3116,7 @@ func (x *StagingRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagingRecord.ProtoReflect.Descriptor instead.
 func (*StagingRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StagingRecord) GetId() string {
@@ -2911,7 +3166,7 @@ type Totals struct {
 
 func (x *Totals) Reset() {
 	*x = Totals{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2923,7 +3178,7 @@ func (x *Totals) String() string {
 func (*Totals) ProtoMessage() {}
 
 func (x *Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2936,7 +3191,7 @@ func (x *Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Totals.ProtoReflect.Descriptor instead.
 func (*Totals) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Totals) GetGrants() uint64 {
@@ -3026,7 +3281,7 @@ type LeaseRecord struct {
 
 func (x *LeaseRecord) Reset() {
 	*x = LeaseRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3038,7 +3293,7 @@ func (x *LeaseRecord) String() string {
 func (*LeaseRecord) ProtoMessage() {}
 
 func (x *LeaseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3051,7 +3306,7 @@ func (x *LeaseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRecord.ProtoReflect.Descriptor instead.
 func (*LeaseRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LeaseRecord) GetName() string {
@@ -3122,7 +3377,7 @@ type HolderRecord struct {
 
 func (x *HolderRecord) Reset() {
 	*x = HolderRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3134,7 +3389,7 @@ func (x *HolderRecord) String() string {
 func (*HolderRecord) ProtoMessage() {}
 
 func (x *HolderRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3147,7 +3402,7 @@ func (x *HolderRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HolderRecord.ProtoReflect.Descriptor instead.
 func (*HolderRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HolderRecord) GetHolder() string {
@@ -3238,7 +3493,7 @@ type WaiterRecord struct {
 
 func (x *WaiterRecord) Reset() {
 	*x = WaiterRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3250,7 +3505,7 @@ func (x *WaiterRecord) String() string {
 func (*WaiterRecord) ProtoMessage() {}
 
 func (x *WaiterRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3263,7 +3518,7 @@ func (x *WaiterRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaiterRecord.ProtoReflect.Descriptor instead.
 func (*WaiterRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WaiterRecord) GetTicket() uint64 {
@@ -3303,7 +3558,7 @@ type KeyRecord struct {
 
 func (x *KeyRecord) Reset() {
 	*x = KeyRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3315,7 +3570,7 @@ func (x *KeyRecord) String() string {
 func (*KeyRecord) ProtoMessage() {}
 
 func (x *KeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3328,7 +3583,7 @@ func (x *KeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRecord.ProtoReflect.Descriptor instead.
 func (*KeyRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *KeyRecord) GetKey() string {
@@ -3405,7 +3660,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3417,7 +3672,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3430,7 +3685,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RequestRecord) GetPrincipal() string {
@@ -3500,7 +3755,7 @@ type Trailer struct {
 
 func (x *Trailer) Reset() {
 	*x = Trailer{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[34]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3512,7 +3767,7 @@ func (x *Trailer) String() string {
 func (*Trailer) ProtoMessage() {}
 
 func (x *Trailer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[34]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3525,7 +3780,7 @@ func (x *Trailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trailer.ProtoReflect.Descriptor instead.
 func (*Trailer) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{34}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Trailer) GetRecords() uint64 {
@@ -3553,7 +3808,7 @@ var File_fsm_fsmpb_fsm_proto protoreflect.FileDescriptor
 
 const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\n" +
-	"\x13fsm/fsmpb/fsm.proto\x12\x10fencepost.fsm.v1\"\xb8\a\n" +
+	"\x13fsm/fsmpb/fsm.proto\x12\x10fencepost.fsm.v1\"\xc3\b\n" +
 	"\aCommand\x12\x15\n" +
 	"\x06now_ms\x18\x01 \x01(\x04R\x05nowMs\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +
@@ -3575,7 +3830,9 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x0erestore_commit\x18\x15 \x01(\v2\x1f.fencepost.fsm.v1.RestoreCommitH\x00R\rrestoreCommit\x122\n" +
 	"\x06writes\x18\x16 \x01(\v2\x18.fencepost.fsm.v1.WritesH\x00R\x06writes\x128\n" +
 	"\breleases\x18\x17 \x01(\v2\x1a.fencepost.fsm.v1.ReleasesH\x00R\breleases\x125\n" +
-	"\aunblock\x18\x18 \x01(\v2\x19.fencepost.fsm.v1.UnblockH\x00R\aunblockB\x04\n" +
+	"\aunblock\x18\x18 \x01(\v2\x19.fencepost.fsm.v1.UnblockH\x00R\aunblock\x12E\n" +
+	"\rdelete_prefix\x18\x19 \x01(\v2\x1e.fencepost.fsm.v1.DeletePrefixH\x00R\fdeletePrefix\x12B\n" +
+	"\fbackup_saved\x18\x1a \x01(\v2\x1d.fencepost.fsm.v1.BackupSavedH\x00R\vbackupSavedB\x04\n" +
 	"\x02op\"b\n" +
 	"\aRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
@@ -3692,7 +3949,22 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\arequest\x18\t \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequestJ\x04\b\b\x10\t\"D\n" +
 	"\aUnblock\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12#\n" +
-	"\rrestore_floor\x18\x02 \x01(\x04R\frestoreFloor\"\x84\b\n" +
+	"\rrestore_floor\x18\x02 \x01(\x04R\frestoreFloor\"\xba\x01\n" +
+	"\fDeletePrefix\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
+	"\x05after\x18\x02 \x01(\tR\x05after\x12\x13\n" +
+	"\x05as_of\x18\x03 \x01(\x04R\x04asOf\x12\x1c\n" +
+	"\tprincipal\x18\x04 \x01(\tR\tprincipal\x123\n" +
+	"\arequest\x18\x05 \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequest\x12\x14\n" +
+	"\x05limit\x18\x06 \x01(\rR\x05limit\"q\n" +
+	"\bDeletion\x12\x12\n" +
+	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x12\n" +
+	"\x04kept\x18\x03 \x01(\x04R\x04kept\x12\x13\n" +
+	"\x05as_of\x18\x04 \x01(\x04R\x04asOf\x12\x12\n" +
+	"\x04next\x18\x05 \x01(\tR\x04next\"&\n" +
+	"\vBackupSaved\x12\x17\n" +
+	"\aunix_ms\x18\x01 \x01(\x04R\x06unixMs\"\xbc\b\n" +
 	"\aOutcome\x12*\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x16.fencepost.fsm.v1.CodeR\x04code\x120\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x18.fencepost.fsm.v1.ReasonR\x06reason\x12\x14\n" +
@@ -3726,7 +3998,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05ended\x18\x1c \x01(\x0e2\x18.fencepost.fsm.v1.ReasonR\x05ended\x121\n" +
 	"\x06writes\x18\x1d \x03(\v2\x19.fencepost.fsm.v1.OutcomeR\x06writes\x125\n" +
 	"\breleases\x18\x1e \x03(\v2\x19.fencepost.fsm.v1.OutcomeR\breleases\x12\x1c\n" +
-	"\tunblocked\x18\x1f \x03(\tR\tunblocked\"\xa3\x01\n" +
+	"\tunblocked\x18\x1f \x03(\tR\tunblocked\x126\n" +
+	"\bdeletion\x18  \x01(\v2\x1a.fencepost.fsm.v1.DeletionR\bdeletion\"\xa3\x01\n" +
 	"\tOpOutcome\x122\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1e.fencepost.fsm.v1.WriteOp.KindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x18\n" +
@@ -3746,7 +4019,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06staged\x18\n" +
 	" \x01(\v2\x1b.fencepost.fsm.v1.KeyRecordH\x00R\x06staged\x128\n" +
 	"\x06backup\x18\v \x01(\v2\x1e.fencepost.fsm.v1.BackupHeaderH\x00R\x06backupB\b\n" +
-	"\x06record\"\x9e\x02\n" +
+	"\x06record\"\xcf\x02\n" +
 	"\x06Header\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -3758,7 +4031,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\n" +
 	"last_token\x18\a \x01(\x04R\tlastToken\x120\n" +
 	"\x06totals\x18\b \x01(\v2\x18.fencepost.fsm.v1.TotalsR\x06totals\x12#\n" +
-	"\rrestore_floor\x18\t \x01(\x04R\frestoreFloorJ\x04\b\n" +
+	"\rrestore_floor\x18\t \x01(\x04R\frestoreFloor\x12/\n" +
+	"\x14backup_saved_unix_ms\x18\f \x01(\x04R\x11backupSavedUnixMsJ\x04\b\n" +
 	"\x10\vJ\x04\b\v\x10\f\"\xb4\x01\n" +
 	"\fBackupHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
@@ -3887,7 +4161,7 @@ func file_fsm_fsmpb_fsm_proto_rawDescGZIP() []byte {
 }
 
 var file_fsm_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(Guard)(0),            // 0: fencepost.fsm.v1.Guard
 	(Code)(0),             // 1: fencepost.fsm.v1.Code
@@ -3915,19 +4189,22 @@ var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(*RestoreChunk)(nil),  // 23: fencepost.fsm.v1.RestoreChunk
 	(*RestoreCommit)(nil), // 24: fencepost.fsm.v1.RestoreCommit
 	(*Unblock)(nil),       // 25: fencepost.fsm.v1.Unblock
-	(*Outcome)(nil),       // 26: fencepost.fsm.v1.Outcome
-	(*OpOutcome)(nil),     // 27: fencepost.fsm.v1.OpOutcome
-	(*Record)(nil),        // 28: fencepost.fsm.v1.Record
-	(*Header)(nil),        // 29: fencepost.fsm.v1.Header
-	(*BackupHeader)(nil),  // 30: fencepost.fsm.v1.BackupHeader
-	(*StagingRecord)(nil), // 31: fencepost.fsm.v1.StagingRecord
-	(*Totals)(nil),        // 32: fencepost.fsm.v1.Totals
-	(*LeaseRecord)(nil),   // 33: fencepost.fsm.v1.LeaseRecord
-	(*HolderRecord)(nil),  // 34: fencepost.fsm.v1.HolderRecord
-	(*WaiterRecord)(nil),  // 35: fencepost.fsm.v1.WaiterRecord
-	(*KeyRecord)(nil),     // 36: fencepost.fsm.v1.KeyRecord
-	(*RequestRecord)(nil), // 37: fencepost.fsm.v1.RequestRecord
-	(*Trailer)(nil),       // 38: fencepost.fsm.v1.Trailer
+	(*DeletePrefix)(nil),  // 26: fencepost.fsm.v1.DeletePrefix
+	(*Deletion)(nil),      // 27: fencepost.fsm.v1.Deletion
+	(*BackupSaved)(nil),   // 28: fencepost.fsm.v1.BackupSaved
+	(*Outcome)(nil),       // 29: fencepost.fsm.v1.Outcome
+	(*OpOutcome)(nil),     // 30: fencepost.fsm.v1.OpOutcome
+	(*Record)(nil),        // 31: fencepost.fsm.v1.Record
+	(*Header)(nil),        // 32: fencepost.fsm.v1.Header
+	(*BackupHeader)(nil),  // 33: fencepost.fsm.v1.BackupHeader
+	(*StagingRecord)(nil), // 34: fencepost.fsm.v1.StagingRecord
+	(*Totals)(nil),        // 35: fencepost.fsm.v1.Totals
+	(*LeaseRecord)(nil),   // 36: fencepost.fsm.v1.LeaseRecord
+	(*HolderRecord)(nil),  // 37: fencepost.fsm.v1.HolderRecord
+	(*WaiterRecord)(nil),  // 38: fencepost.fsm.v1.WaiterRecord
+	(*KeyRecord)(nil),     // 39: fencepost.fsm.v1.KeyRecord
+	(*RequestRecord)(nil), // 40: fencepost.fsm.v1.RequestRecord
+	(*Trailer)(nil),       // 41: fencepost.fsm.v1.Trailer
 }
 var file_fsm_fsmpb_fsm_proto_depIdxs = []int32{
 	7,  // 0: fencepost.fsm.v1.Command.acquire:type_name -> fencepost.fsm.v1.Acquire
@@ -3945,53 +4222,57 @@ var file_fsm_fsmpb_fsm_proto_depIdxs = []int32{
 	17, // 12: fencepost.fsm.v1.Command.writes:type_name -> fencepost.fsm.v1.Writes
 	11, // 13: fencepost.fsm.v1.Command.releases:type_name -> fencepost.fsm.v1.Releases
 	25, // 14: fencepost.fsm.v1.Command.unblock:type_name -> fencepost.fsm.v1.Unblock
-	6,  // 15: fencepost.fsm.v1.Acquire.metadata:type_name -> fencepost.fsm.v1.Pair
-	5,  // 16: fencepost.fsm.v1.Acquire.request:type_name -> fencepost.fsm.v1.Request
-	8,  // 17: fencepost.fsm.v1.Renew.renewals:type_name -> fencepost.fsm.v1.Renewal
-	5,  // 18: fencepost.fsm.v1.Release.request:type_name -> fencepost.fsm.v1.Request
-	10, // 19: fencepost.fsm.v1.Releases.releases:type_name -> fencepost.fsm.v1.Release
-	5,  // 20: fencepost.fsm.v1.Cancel.request:type_name -> fencepost.fsm.v1.Request
-	3,  // 21: fencepost.fsm.v1.WriteOp.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
-	15, // 22: fencepost.fsm.v1.Write.tokens:type_name -> fencepost.fsm.v1.LeaseToken
-	0,  // 23: fencepost.fsm.v1.Write.guard:type_name -> fencepost.fsm.v1.Guard
-	14, // 24: fencepost.fsm.v1.Write.ops:type_name -> fencepost.fsm.v1.WriteOp
-	5,  // 25: fencepost.fsm.v1.Write.request:type_name -> fencepost.fsm.v1.Request
-	16, // 26: fencepost.fsm.v1.Writes.writes:type_name -> fencepost.fsm.v1.Write
-	18, // 27: fencepost.fsm.v1.SetNode.node:type_name -> fencepost.fsm.v1.Node
-	36, // 28: fencepost.fsm.v1.RestoreChunk.keys:type_name -> fencepost.fsm.v1.KeyRecord
-	5,  // 29: fencepost.fsm.v1.RestoreCommit.request:type_name -> fencepost.fsm.v1.Request
-	1,  // 30: fencepost.fsm.v1.Outcome.code:type_name -> fencepost.fsm.v1.Code
-	2,  // 31: fencepost.fsm.v1.Outcome.reason:type_name -> fencepost.fsm.v1.Reason
-	6,  // 32: fencepost.fsm.v1.Outcome.metadata:type_name -> fencepost.fsm.v1.Pair
-	27, // 33: fencepost.fsm.v1.Outcome.ops:type_name -> fencepost.fsm.v1.OpOutcome
-	26, // 34: fencepost.fsm.v1.Outcome.renewals:type_name -> fencepost.fsm.v1.Outcome
-	2,  // 35: fencepost.fsm.v1.Outcome.ended:type_name -> fencepost.fsm.v1.Reason
-	26, // 36: fencepost.fsm.v1.Outcome.writes:type_name -> fencepost.fsm.v1.Outcome
-	26, // 37: fencepost.fsm.v1.Outcome.releases:type_name -> fencepost.fsm.v1.Outcome
-	3,  // 38: fencepost.fsm.v1.OpOutcome.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
-	29, // 39: fencepost.fsm.v1.Record.header:type_name -> fencepost.fsm.v1.Header
-	33, // 40: fencepost.fsm.v1.Record.lease:type_name -> fencepost.fsm.v1.LeaseRecord
-	36, // 41: fencepost.fsm.v1.Record.key:type_name -> fencepost.fsm.v1.KeyRecord
-	37, // 42: fencepost.fsm.v1.Record.request:type_name -> fencepost.fsm.v1.RequestRecord
-	18, // 43: fencepost.fsm.v1.Record.node:type_name -> fencepost.fsm.v1.Node
-	38, // 44: fencepost.fsm.v1.Record.trailer:type_name -> fencepost.fsm.v1.Trailer
-	35, // 45: fencepost.fsm.v1.Record.waiter:type_name -> fencepost.fsm.v1.WaiterRecord
-	34, // 46: fencepost.fsm.v1.Record.holder:type_name -> fencepost.fsm.v1.HolderRecord
-	31, // 47: fencepost.fsm.v1.Record.staging:type_name -> fencepost.fsm.v1.StagingRecord
-	36, // 48: fencepost.fsm.v1.Record.staged:type_name -> fencepost.fsm.v1.KeyRecord
-	30, // 49: fencepost.fsm.v1.Record.backup:type_name -> fencepost.fsm.v1.BackupHeader
-	32, // 50: fencepost.fsm.v1.Header.totals:type_name -> fencepost.fsm.v1.Totals
-	34, // 51: fencepost.fsm.v1.LeaseRecord.former:type_name -> fencepost.fsm.v1.HolderRecord
-	2,  // 52: fencepost.fsm.v1.LeaseRecord.ended:type_name -> fencepost.fsm.v1.Reason
-	6,  // 53: fencepost.fsm.v1.HolderRecord.metadata:type_name -> fencepost.fsm.v1.Pair
-	7,  // 54: fencepost.fsm.v1.WaiterRecord.acquire:type_name -> fencepost.fsm.v1.Acquire
-	5,  // 55: fencepost.fsm.v1.RequestRecord.request:type_name -> fencepost.fsm.v1.Request
-	26, // 56: fencepost.fsm.v1.RequestRecord.outcome:type_name -> fencepost.fsm.v1.Outcome
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	26, // 15: fencepost.fsm.v1.Command.delete_prefix:type_name -> fencepost.fsm.v1.DeletePrefix
+	28, // 16: fencepost.fsm.v1.Command.backup_saved:type_name -> fencepost.fsm.v1.BackupSaved
+	6,  // 17: fencepost.fsm.v1.Acquire.metadata:type_name -> fencepost.fsm.v1.Pair
+	5,  // 18: fencepost.fsm.v1.Acquire.request:type_name -> fencepost.fsm.v1.Request
+	8,  // 19: fencepost.fsm.v1.Renew.renewals:type_name -> fencepost.fsm.v1.Renewal
+	5,  // 20: fencepost.fsm.v1.Release.request:type_name -> fencepost.fsm.v1.Request
+	10, // 21: fencepost.fsm.v1.Releases.releases:type_name -> fencepost.fsm.v1.Release
+	5,  // 22: fencepost.fsm.v1.Cancel.request:type_name -> fencepost.fsm.v1.Request
+	3,  // 23: fencepost.fsm.v1.WriteOp.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
+	15, // 24: fencepost.fsm.v1.Write.tokens:type_name -> fencepost.fsm.v1.LeaseToken
+	0,  // 25: fencepost.fsm.v1.Write.guard:type_name -> fencepost.fsm.v1.Guard
+	14, // 26: fencepost.fsm.v1.Write.ops:type_name -> fencepost.fsm.v1.WriteOp
+	5,  // 27: fencepost.fsm.v1.Write.request:type_name -> fencepost.fsm.v1.Request
+	16, // 28: fencepost.fsm.v1.Writes.writes:type_name -> fencepost.fsm.v1.Write
+	18, // 29: fencepost.fsm.v1.SetNode.node:type_name -> fencepost.fsm.v1.Node
+	39, // 30: fencepost.fsm.v1.RestoreChunk.keys:type_name -> fencepost.fsm.v1.KeyRecord
+	5,  // 31: fencepost.fsm.v1.RestoreCommit.request:type_name -> fencepost.fsm.v1.Request
+	5,  // 32: fencepost.fsm.v1.DeletePrefix.request:type_name -> fencepost.fsm.v1.Request
+	1,  // 33: fencepost.fsm.v1.Outcome.code:type_name -> fencepost.fsm.v1.Code
+	2,  // 34: fencepost.fsm.v1.Outcome.reason:type_name -> fencepost.fsm.v1.Reason
+	6,  // 35: fencepost.fsm.v1.Outcome.metadata:type_name -> fencepost.fsm.v1.Pair
+	30, // 36: fencepost.fsm.v1.Outcome.ops:type_name -> fencepost.fsm.v1.OpOutcome
+	29, // 37: fencepost.fsm.v1.Outcome.renewals:type_name -> fencepost.fsm.v1.Outcome
+	2,  // 38: fencepost.fsm.v1.Outcome.ended:type_name -> fencepost.fsm.v1.Reason
+	29, // 39: fencepost.fsm.v1.Outcome.writes:type_name -> fencepost.fsm.v1.Outcome
+	29, // 40: fencepost.fsm.v1.Outcome.releases:type_name -> fencepost.fsm.v1.Outcome
+	27, // 41: fencepost.fsm.v1.Outcome.deletion:type_name -> fencepost.fsm.v1.Deletion
+	3,  // 42: fencepost.fsm.v1.OpOutcome.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
+	32, // 43: fencepost.fsm.v1.Record.header:type_name -> fencepost.fsm.v1.Header
+	36, // 44: fencepost.fsm.v1.Record.lease:type_name -> fencepost.fsm.v1.LeaseRecord
+	39, // 45: fencepost.fsm.v1.Record.key:type_name -> fencepost.fsm.v1.KeyRecord
+	40, // 46: fencepost.fsm.v1.Record.request:type_name -> fencepost.fsm.v1.RequestRecord
+	18, // 47: fencepost.fsm.v1.Record.node:type_name -> fencepost.fsm.v1.Node
+	41, // 48: fencepost.fsm.v1.Record.trailer:type_name -> fencepost.fsm.v1.Trailer
+	38, // 49: fencepost.fsm.v1.Record.waiter:type_name -> fencepost.fsm.v1.WaiterRecord
+	37, // 50: fencepost.fsm.v1.Record.holder:type_name -> fencepost.fsm.v1.HolderRecord
+	34, // 51: fencepost.fsm.v1.Record.staging:type_name -> fencepost.fsm.v1.StagingRecord
+	39, // 52: fencepost.fsm.v1.Record.staged:type_name -> fencepost.fsm.v1.KeyRecord
+	33, // 53: fencepost.fsm.v1.Record.backup:type_name -> fencepost.fsm.v1.BackupHeader
+	35, // 54: fencepost.fsm.v1.Header.totals:type_name -> fencepost.fsm.v1.Totals
+	37, // 55: fencepost.fsm.v1.LeaseRecord.former:type_name -> fencepost.fsm.v1.HolderRecord
+	2,  // 56: fencepost.fsm.v1.LeaseRecord.ended:type_name -> fencepost.fsm.v1.Reason
+	6,  // 57: fencepost.fsm.v1.HolderRecord.metadata:type_name -> fencepost.fsm.v1.Pair
+	7,  // 58: fencepost.fsm.v1.WaiterRecord.acquire:type_name -> fencepost.fsm.v1.Acquire
+	5,  // 59: fencepost.fsm.v1.RequestRecord.request:type_name -> fencepost.fsm.v1.Request
+	29, // 60: fencepost.fsm.v1.RequestRecord.outcome:type_name -> fencepost.fsm.v1.Outcome
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_fsm_fsmpb_fsm_proto_init() }
@@ -4015,9 +4296,11 @@ func file_fsm_fsmpb_fsm_proto_init() {
 		(*Command_Writes)(nil),
 		(*Command_Releases)(nil),
 		(*Command_Unblock)(nil),
+		(*Command_DeletePrefix)(nil),
+		(*Command_BackupSaved)(nil),
 	}
 	file_fsm_fsmpb_fsm_proto_msgTypes[10].OneofWrappers = []any{}
-	file_fsm_fsmpb_fsm_proto_msgTypes[24].OneofWrappers = []any{
+	file_fsm_fsmpb_fsm_proto_msgTypes[27].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Lease)(nil),
 		(*Record_Key)(nil),
@@ -4036,7 +4319,7 @@ func file_fsm_fsmpb_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_fsmpb_fsm_proto_rawDesc), len(file_fsm_fsmpb_fsm_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   35,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

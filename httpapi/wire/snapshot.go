@@ -27,3 +27,16 @@ type Restored struct {
 	// 'fencepost snapshot inspect' lists them.
 	RenamedKeys uint64 `json:"renamed_keys,omitzero"`
 }
+
+// BackupSavedRequest is the body of POST /v1/snapshot/saved.
+type BackupSavedRequest struct {
+	// The cluster that the backup is of, as 'fencepost snapshot inspect' shows it.
+	ClusterID string `json:"cluster_id" jsonschema:"minLength=1"`
+	// The index that the backup is at.
+	Index uint64 `json:"index" jsonschema:"minimum=1"`
+}
+
+// BackupSaved is the answer to POST /v1/snapshot/saved.
+type BackupSaved struct {
+	Recorded bool `json:"recorded"`
+}

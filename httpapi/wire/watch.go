@@ -22,7 +22,7 @@ const (
 	EventReleased = "released" // a holder gave its lease back, or its acquisition was cancelled
 	EventExpired  = "expired"  // the time of a lease ran out
 	EventPut      = "put"      // a value was written
-	EventDeleted  = "deleted"  // a value was deleted
+	EventDeleted  = "deleted"  // a value was deleted; without a `token` if an admin did it by prefix
 	EventFenced   = "fenced"   // the watermark of a key was raised, and its value left alone
 	EventMoved    = "moved"    // a key was given to another lease, or opened to all
 	EventRefused  = "refused"  // a guarded write was refused, and changed nothing
@@ -69,7 +69,7 @@ type Event struct {
 	Version uint64 `json:"version,omitzero"`
 	// refused: as in the answer to the write, or its code if it has no reason. dequeued: why.
 	Reason string `json:"reason,omitzero"`
-	// refused: who asked.
+	// refused, and deleted by prefix: who asked.
 	Principal string `json:"principal,omitzero"`
 }
 

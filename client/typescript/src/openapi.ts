@@ -250,6 +250,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/delete-prefix": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Delete keys by prefix, as an admin
+         * @description It needs no token, and deletes keys of any lease. Their watermarks and owners stay. One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. Until next is empty, repeat it with next as after, and with the as_of of the first answer. With as_of, no quota refuses it.
+         */
+        post: operations["deletePrefix"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/kv": {
         parameters: {
             query?: never;
@@ -500,6 +520,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/snapshot/saved": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Record that a backup was stored
+         * @description Sets fencepost_last_backup_timestamp_seconds on all nodes. Send it once the backup is verified and on disk, as `fencepost snapshot save` does. It may be repeated freely.
+         */
+        post: operations["backupSaved"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/stream": {
         parameters: {
             query?: never;
@@ -682,6 +722,20 @@ export interface components {
                 [key: string]: string;
             };
         };
+        /** @description BackupSaved is the answer to POST /v1/snapshot/saved. */
+        BackupSaved: {
+            recorded: boolean;
+        };
+        /** @description BackupSavedRequest is the body of POST /v1/snapshot/saved. */
+        BackupSavedRequest: {
+            /** @description The cluster that the backup is of, as 'fencepost snapshot inspect' shows it. */
+            cluster_id: string;
+            /**
+             * Format: int64
+             * @description The index that the backup is at.
+             */
+            index: number;
+        };
         /** @description BlockedLease is a lease from before a restore or recovery. */
         BlockedLease: {
             name: string;
@@ -799,6 +853,20 @@ export interface components {
              */
             oldest: number;
         };
+        /** @description DeletePrefixRequest is the body of POST /v1/delete-prefix. */
+        DeletePrefixRequest: {
+            /** @description Keys that begin with these bytes are deleted. There are no wildcards. */
+            prefix: string;
+            /** @description Change nothing, and list the keys that would be deleted. */
+            dry_run?: boolean;
+            /** @description The next of the previous answer. */
+            after?: string;
+            /**
+             * Format: int64
+             * @description Keys that were written after this index are kept. Pass the as_of of the first answer, or of a dry run. The default is now.
+             */
+            as_of?: number;
+        };
         /** @description Deleted is the answer to DELETE /v1/kv/{key}. */
         Deleted: {
             key: string;
@@ -810,6 +878,31 @@ export interface components {
              */
             watermark: number;
         };
+        /** @description DeletedPrefix is the answer to POST /v1/delete-prefix: what one step did, or would do. */
+        DeletedPrefix: {
+            /**
+             * Format: int64
+             * @description How many keys were deleted, or would be.
+             */
+            count: number;
+            /**
+             * Format: int64
+             * @description Of their values.
+             */
+            bytes: number;
+            /**
+             * Format: int64
+             * @description How many keys were kept, because they were written after as_of.
+             */
+            kept: number;
+            /** Format: int64 */
+            as_of: number;
+            dry_run: boolean;
+            /** @description The field after of the next request; empty: this was the last step. */
+            next: string;
+            /** @description Only in a dry run. */
+            keys?: components["schemas"]["MatchedKey"][];
+        };
         /** @description Event is one thing that an entry did, or refused to do. Its fields say how things are after the entry, those that begin with previous how they were before. Fields that are zero or empty are left out. */
         Event: {
             /**
@@ -818,7 +911,7 @@ export interface components {
              */
             index: number;
             /**
-             * @description granted: a lease was granted. renewed: a lease was extended; only with `renewals=true`. queued: somebody waits for a lease. dequeued: a waiter left the queue without a grant; `reason` is `timeout`, `cancelled` or `restored`. released: a holder gave its lease back, or its acquisition was cancelled. expired: the time of a lease ran out. put: a value was written. deleted: a value was deleted. fenced: the watermark of a key was raised, and its value left alone. moved: a key was given to another lease, or opened to all. refused: a guarded write was refused, and changed nothing. restored: a backup took the place of all keys, and all leases are over: list again. Every watch gets it.
+             * @description granted: a lease was granted. renewed: a lease was extended; only with `renewals=true`. queued: somebody waits for a lease. dequeued: a waiter left the queue without a grant; `reason` is `timeout`, `cancelled` or `restored`. released: a holder gave its lease back, or its acquisition was cancelled. expired: the time of a lease ran out. put: a value was written. deleted: a value was deleted; without a `token` if an admin did it by prefix. fenced: the watermark of a key was raised, and its value left alone. moved: a key was given to another lease, or opened to all. refused: a guarded write was refused, and changed nothing. restored: a backup took the place of all keys, and all leases are over: list again. Every watch gets it.
              * @enum {string}
              */
             kind: "granted" | "renewed" | "queued" | "dequeued" | "released" | "expired" | "put" | "deleted" | "fenced" | "moved" | "refused" | "restored";
@@ -879,7 +972,7 @@ export interface components {
             version?: number;
             /** @description refused: as in the answer to the write, or its code if it has no reason. dequeued: why. */
             reason?: string;
-            /** @description refused: who asked. */
+            /** @description refused, and deleted by prefix: who asked. */
             principal?: string;
         };
         /** @description Fenced is the answer to POST /v1/kv/{key}/fence. */
@@ -1157,6 +1250,19 @@ export interface components {
             by?: string;
             /** @description What to do, for people. Present if the limit is full, or 80% of it is used. */
             remedy?: string;
+        };
+        /** @description MatchedKey is a key that a deletion by prefix would delete. */
+        MatchedKey: {
+            key: string;
+            /** Format: int64 */
+            version: number;
+            /**
+             * Format: int64
+             * @description Of the value.
+             */
+            bytes: number;
+            /** @description The lease that the key belongs to. Empty: it is open. */
+            lease: string;
         };
         /** @description MemberRemoved is the answer to DELETE /v1/cluster/members/{name}. */
         MemberRemoved: {
@@ -3008,6 +3114,88 @@ export interface operations {
             504: components["responses"]["OutcomeUnknown"];
         };
     };
+    deletePrefix: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
+                /** @description local: a follower redirects to the leader instead of forwarding. */
+                "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "prefix": "reports/",
+                 *       "dry_run": true
+                 *     }
+                 */
+                "application/json": components["schemas"]["DeletePrefixRequest"];
+            };
+        };
+        responses: {
+            /** @description Done. */
+            200: {
+                headers: {
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    /**
+                     * @example {
+                     *       "count": 1,
+                     *       "bytes": 5,
+                     *       "kept": 0,
+                     *       "as_of": 58,
+                     *       "dry_run": true,
+                     *       "next": "",
+                     *       "keys": [
+                     *         {
+                     *           "key": "reports/today",
+                     *           "version": 57,
+                     *           "bytes": 5,
+                     *           "lease": "jobs/nightly"
+                     *         }
+                     *       ]
+                     *     }
+                     */
+                    "application/json": components["schemas"]["DeletedPrefix"];
+                };
+            };
+            /** @description With Fencepost-Route: local, at a follower: the leader has the answer. */
+            307: {
+                headers: {
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    Location: components["headers"]["Location"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthenticated"];
+            403: components["responses"]["Forbidden"];
+            410: components["responses"]["KeyExpired"];
+            413: components["responses"]["TooLarge"];
+            422: components["responses"]["KeyReused"];
+            429: components["responses"]["TooManyRequestsOrQuotaReached"];
+            500: components["responses"]["Internal"];
+            503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
+            504: components["responses"]["OutcomeUnknown"];
+        };
+    };
     listKeys: {
         parameters: {
             query?: {
@@ -4110,6 +4298,73 @@ export interface operations {
             413: components["responses"]["TooLarge"];
             422: components["responses"]["KeyReused"];
             429: components["responses"]["TooManyRequestsOrQuotaReached"];
+            500: components["responses"]["Internal"];
+            503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
+            504: components["responses"]["OutcomeUnknown"];
+        };
+    };
+    backupSaved: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
+                /** @description local: a follower redirects to the leader instead of forwarding. */
+                "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "cluster_id": "c1",
+                 *       "index": 41
+                 *     }
+                 */
+                "application/json": components["schemas"]["BackupSavedRequest"];
+            };
+        };
+        responses: {
+            /** @description Done. */
+            200: {
+                headers: {
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    /**
+                     * @example {
+                     *       "recorded": true
+                     *     }
+                     */
+                    "application/json": components["schemas"]["BackupSaved"];
+                };
+            };
+            /** @description With Fencepost-Route: local, at a follower: the leader has the answer. */
+            307: {
+                headers: {
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    Location: components["headers"]["Location"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthenticated"];
+            403: components["responses"]["Forbidden"];
+            413: components["responses"]["TooLarge"];
+            429: components["responses"]["TooManyRequests"];
             500: components["responses"]["Internal"];
             503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
             504: components["responses"]["OutcomeUnknown"];

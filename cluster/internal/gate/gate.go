@@ -51,7 +51,7 @@ func ClassOf(c *fsmpb.Command) Class {
 		return Ending
 	case *fsmpb.Command_Advance:
 		return Advance
-	case *fsmpb.Command_Write, *fsmpb.Command_Writes, *fsmpb.Command_RestoreBegin, *fsmpb.Command_RestoreChunk, *fsmpb.Command_RestoreCommit:
+	case *fsmpb.Command_Write, *fsmpb.Command_Writes, *fsmpb.Command_DeletePrefix, *fsmpb.Command_RestoreBegin, *fsmpb.Command_RestoreChunk, *fsmpb.Command_RestoreCommit:
 		return Write
 	}
 	return Acquire

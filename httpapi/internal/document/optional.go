@@ -26,6 +26,11 @@ type Cancel struct {
 	Attempt *uint64 `json:"attempt"`
 }
 
+type DeletePrefix struct {
+	wire.DeletePrefixRequest
+	AsOf *uint64 `json:"as_of"`
+}
+
 type Transfer struct {
 	wire.TransferRequest
 	To *string `json:"to"`

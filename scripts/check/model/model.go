@@ -44,6 +44,7 @@ type Machine struct {
 	Totals       Totals
 	Staging      *Staging // nil: no backup is being restored
 	Base         uint64   // by how much jumps have moved the index
+	BackupSaved  uint64   // when, in Unix milliseconds
 
 	nameOf    map[uint64]string // of every token that was ever granted
 	events    []Event
@@ -176,6 +177,10 @@ func (m *Machine) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, [
 		o = m.restoreCommit(c.GetRestoreCommit())
 	case c.GetUnblock() != nil:
 		o = m.unblock(c.GetUnblock())
+	case c.GetDeletePrefix() != nil:
+		o = m.deletePrefix(c.GetDeletePrefix())
+	case c.GetBackupSaved() != nil:
+		m.BackupSaved = c.GetBackupSaved().UnixMs
 	}
 	if o.Index == 0 {
 		o.Index = m.Index

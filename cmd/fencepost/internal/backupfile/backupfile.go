@@ -48,6 +48,16 @@ func (e Files) Save(ctx context.Context, c *client.Client, path string) (*fsm.Ba
 	return b, errors.Join(err, f.Close())
 }
 
+// Report tells the cluster that the backup is stored. The backup is good even if that fails, so it only warns.
+func (e Files) Report(ctx context.Context, c *client.Client, b *fsm.Backup) {
+	ctx, cancel := context.WithTimeout(ctx, e.Timeout)
+	defer cancel()
+	err := c.BackupSaved(ctx, b.Header.ClusterId, b.Header.Index)
+	if err != nil && !errors.Is(err, client.ErrNotFound) { // an older version has neither the call nor the metric
+		e.Warn("the backup is saved, but the metric of the last backup may not show it: %v", err)
+	}
+}
+
 func (e Files) streamBackup(ctx context.Context, c *client.Client, to io.Writer) (*fsm.Backup, error) {
 	if stream.IsTerminal(to) {
 		return nil, exit.UsageError(errors.New("a backup is binary, and the output is a terminal: redirect it, or name a file"))

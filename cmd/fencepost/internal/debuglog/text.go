@@ -146,6 +146,12 @@ func summary(c *fsmpb.Command) (kind, what string) {
 	case *fsmpb.Command_Unblock:
 		several(&f, op.Unblock.Names, func(name string) { f.add(true, "%s", name) })
 		f.add(true, "restore_floor=%d", op.Unblock.RestoreFloor)
+	case *fsmpb.Command_DeletePrefix:
+		d := op.DeletePrefix
+		f.add(true, "%q after=%q as_of=%d", d.Prefix, d.After, d.AsOf)
+		f.add(d.Principal != "", "principal=%s", d.Principal)
+	case *fsmpb.Command_BackupSaved:
+		f.add(true, "unix_ms=%d", op.BackupSaved.UnixMs)
 	case *fsmpb.Command_Tick:
 		f.add(op.Tick.DigestIndex > 0, "digest=%016x at=%d", op.Tick.Digest, op.Tick.DigestIndex)
 	}

@@ -1,0 +1,62 @@
+package fsm
+
+import (
+	"cmp"
+	"strings"
+
+	"fencepost/fsm/fsmpb"
+)
+
+// These bound the work of one DeletePrefix, so that it holds up no renewal. They are part of the log's format.
+const (
+	MaxDeletionLimit = 1000    // records, those of deleted keys too
+	deletionBytes    = 8 << 20 // of values, after which it stops
+)
+
+// PlanDeletion returns the keys that the command would delete now, and its outcome. It changes
+// nothing. The caller must not change the keys.
+func (s *State) PlanDeletion(c *fsmpb.DeletePrefix) (keys []*Key, o *fsmpb.Outcome) {
+	switch {
+	case c.Prefix == "":
+		return nil, invalid("prefix")
+	case c.Limit == 0 || c.Limit > MaxDeletionLimit:
+		return nil, invalid("limit")
+	case c.AsOf > s.index, c.AsOf != 0 && c.AsOf < s.restored: // a restore brings back keys with old versions
+		return nil, invalid("as_of")
+	}
+	d := &fsmpb.Deletion{AsOf: cmp.Or(c.AsOf, s.index)}
+	seen, last := uint32(0), ""
+	s.keys.Ascend(max(c.Prefix, c.After+"\x00"), func(name string, k *Key) bool {
+		switch {
+		case !strings.HasPrefix(name, c.Prefix):
+			return false
+		case seen == c.Limit || d.Bytes >= deletionBytes:
+			d.Next = strings.Clone(last)
+			return false
+		case k.Version > d.AsOf:
+			d.Kept++
+		case k.Present:
+			keys = append(keys, k)
+			d.Keys++
+			d.Bytes += uint64(len(k.Value))
+		}
+		seen, last = seen+1, name
+		return true
+	})
+	return keys, &fsmpb.Outcome{Deletion: d}
+}
+
+// deletePrefix deletes values without a token. Each key keeps its watermark (P5) and its owner
+// (P16), so the same tokens can write it as before.
+func (s *State) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
+	if o, _ := s.repeated(c.Principal, c.Request); o != nil {
+		return o
+	}
+	keys, o := s.PlanDeletion(c)
+	for _, k := range keys {
+		s.replaceKey(k.Key, k, &Key{Key: k.Key, Lease: k.Lease, Watermark: k.Watermark})
+		s.event(Event{Kind: EventDeleted, Name: k.Key, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: k.Lease})
+	}
+	s.remember(c.Principal, c.Request, o, false)
+	return o
+}

@@ -1,0 +1,55 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"fencepost/fsm/fsmpb"
+	"fencepost/scripts/check/model"
+)
+
+// An entry's work is bounded in records and in bytes, and the entries together miss no key.
+func TestP15_DeletingByPrefixTakesBoundedSteps(t *testing.T) {
+	s, m, index := New(), model.New(), uint64(0)
+	apply := func(c *fsmpb.Command) *fsmpb.Outcome {
+		t.Helper()
+		index++
+		want, _ := m.Apply(index, 1, proto.CloneOf(c))
+		got, _, err := s.Apply(index, 1, c)
+		if err != nil || got.Code != fsmpb.Code_CODE_OK || !proto.Equal(got, want) {
+			t.Fatalf("entry %d: got %v, %v, want %v", index, got, err, want)
+		}
+		return got
+	}
+	token := apply(&fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: &fsmpb.Acquire{Name: "a", Holder: "h", TtlMs: 1000}}}).Token
+	fill := func(prefix string, count, bytes int) {
+		w := &fsmpb.Write{Tokens: []*fsmpb.LeaseToken{{Token: token}}}
+		for i := range count {
+			w.Ops = append(w.Ops, &fsmpb.WriteOp{Kind: fsmpb.WriteOp_KIND_PUT, Key: fmt.Sprint(prefix, i), Value: make([]byte, bytes)})
+		}
+		apply(&fsmpb.Command{Op: &fsmpb.Command_Write{Write: w}})
+	}
+	fill("large/", 20, 512<<10)
+	fill("small/", 2500, 1)
+	for _, step := range []struct {
+		prefix string
+		want   []uint64
+	}{
+		{"large/", []uint64{16, 4}},
+		{"small/", []uint64{1000, 1000, 500}},
+		{"small/", []uint64{0, 0, 0}}, // the records of deleted keys count, too
+	} {
+		var got []uint64
+		for after := ""; len(got) == 0 || after != "" && len(got) < 10; {
+			d := apply(&fsmpb.Command{Op: &fsmpb.Command_DeletePrefix{DeletePrefix: &fsmpb.DeletePrefix{Prefix: step.prefix, After: after, Limit: MaxDeletionLimit}}}).Deletion
+			got, after = append(got, d.Keys), d.Next
+		}
+		if !slices.Equal(got, step.want) {
+			t.Errorf("%s: the entries deleted %v keys, want %v", step.prefix, got, step.want)
+		}
+	}
+	compareWithModel(t, s, m)
+}

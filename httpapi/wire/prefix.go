@@ -1,0 +1,39 @@
+package wire
+
+// DeletePrefixRequest is the body of POST /v1/delete-prefix.
+type DeletePrefixRequest struct {
+	// Keys that begin with these bytes are deleted. There are no wildcards.
+	Prefix string `json:"prefix" jsonschema:"minLength=1,maxLength=512"`
+	// Change nothing, and list the keys that would be deleted.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The next of the previous answer.
+	After string `json:"after,omitzero" jsonschema:"maxLength=512"`
+	// Keys that were written after this index are kept. Pass the as_of of the first answer, or of a dry run. The default is now.
+	AsOf uint64 `json:"as_of,omitzero" jsonschema:"minimum=1"`
+}
+
+// DeletedPrefix is the answer to POST /v1/delete-prefix: what one step did, or would do.
+type DeletedPrefix struct {
+	// How many keys were deleted, or would be.
+	Count uint64 `json:"count"`
+	// Of their values.
+	Bytes uint64 `json:"bytes"`
+	// How many keys were kept, because they were written after as_of.
+	Kept   uint64 `json:"kept"`
+	AsOf   uint64 `json:"as_of"`
+	DryRun bool   `json:"dry_run"`
+	// The field after of the next request; empty: this was the last step.
+	Next string `json:"next"`
+	// Only in a dry run.
+	Keys []MatchedKey `json:"keys,omitempty"`
+}
+
+// MatchedKey is a key that a deletion by prefix would delete.
+type MatchedKey struct {
+	Key     string `json:"key"`
+	Version uint64 `json:"version" jsonschema:"minimum=1"`
+	// Of the value.
+	Bytes uint64 `json:"bytes"`
+	// The lease that the key belongs to. Empty: it is open.
+	Lease string `json:"lease"`
+}
