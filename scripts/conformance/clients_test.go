@@ -124,6 +124,7 @@ func cases() []testCase {
 		{"C14 a run that cannot be recorded", onceThatCannotBeRecorded},
 		{"C15 TLS and bearer tokens", bearerTokens},
 		{"C15 client certificates", clientCertificates},
+		{"C15 a revoked waiter", revokedWaiter},
 		{"C15 the name is verified", nameIsVerified},
 		{"C15 secrets stay secret", secretsStaySecret},
 	}

@@ -1,0 +1,42 @@
+//go:build conformance && linux
+
+package conformance
+
+import (
+	"os/exec"
+	"strings"
+	"time"
+
+	"fencepost/client"
+	"fencepost/httpapi/wire"
+	"fencepost/scripts/testtools"
+)
+
+func revokedWaiter(s *scene) {
+	c := s.secured()
+	edits := map[string]string{"revoke": "--acquire=" + s.prefix, "rotate": "--keep-old=0s"}
+	tokens := map[string]string{}
+	for name := range edits {
+		token, err := c.AddPrincipal(name, s.permissions()...)
+		s.must(err)
+		tokens[name] = token
+	}
+	c.StartAll()
+	admin, err := client.New(c.URLs(), client.WithTLS(c.TLS), client.WithBearerToken(c.Token), client.WithConnectTimeout(patience))
+	s.must(err)
+	s.Cleanup(func() { admin.Close() })
+	s.observer = admin
+	s.take(s.name("job"))
+	waits := map[string]*call{}
+	for name, token := range tokens {
+		a := s.connect(fields{"endpoints": strings.Join(c.URLs(), ","), "tls_ca": c.CAFile, "auth_token": token})
+		waits[name] = a.ask(s.name("job"), time.Hour, time.Hour)
+	}
+	s.queue(s.name("job"), len(waits))
+	for name, flag := range edits {
+		s.must(exec.Command(testtools.Program(s), "auth", name, name, flag, "--auth-file", c.AuthFile).Run())
+	}
+	waits["revoke"].want("refused " + string(wire.CodeForbidden))
+	waits["rotate"].want("refused " + string(wire.CodeUnauthenticated))
+	s.queue(s.name("job"), 0)
+}
