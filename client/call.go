@@ -45,6 +45,8 @@ type call struct {
 	poll    bool // the wait goes on after this attempt
 	queued  bool // an earlier attempt has waited for long
 
+	forbidden time.Time // when an attempt of the wait last got a 403
+
 	lane wire.Lane // of its key, unless that is the caller's
 
 	// Of a short call:
@@ -127,7 +129,7 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 		case refused:
 			return nil, fmt.Errorf("%s: %w", q.what, err)
 		case hopeless:
-			if q.turnedAway(err) {
+			if q.turnedAway(err) || c.evicted(q, err) || c.awaitsToken(err) && !q.overdue(ctx, began, c.patient) {
 				break
 			}
 			if c.needsNewKey(q, o, err) {
@@ -247,9 +249,7 @@ func (c *Client) try(ctx context.Context, limit time.Duration, n *endpoint, q *c
 	if key != "" {
 		req.Header.Set(wire.HeaderIdempotencyKey, key)
 	}
-	if c.bearer != "" {
-		req.Header.Set("Authorization", "Bearer "+c.bearer)
-	}
+	c.authorize(req)
 	if q.waiting != nil {
 		defer c.probe(bounded, cancel, n)()
 	}

@@ -32,6 +32,7 @@ type Client struct {
 	own     *http.Transport
 	foreign bool // the caller's transport is used in place of own
 	bearer  string
+	files   credentialFiles
 	attempt time.Duration
 	margin  time.Duration // 0: by the TTL
 	connect time.Duration // 0: the default
@@ -101,18 +102,11 @@ func WithoutRetry() Option {
 // the token, such as a file's last newline, is dropped.
 func WithBearerToken(token string) Option {
 	return func(c *Client) error {
-		given := token != ""
-		token := strings.TrimSpace(strings.TrimPrefix(token, "\ufeff"))
-		if given && token == "" {
+		var err error
+		if c.bearer, err = cleanToken(token); err == nil && token != "" && c.bearer == "" {
 			return errors.New("bearer token has only white space")
 		}
-		for _, r := range token {
-			if r <= ' ' || r >= 0x7f {
-				return errors.New("bearer token must be visible ASCII, without a space or line break inside")
-			}
-		}
-		c.bearer = token
-		return nil
+		return err
 	}
 }
 
@@ -124,7 +118,7 @@ func WithTransport(rt http.RoundTripper) Option {
 }
 
 // WithTLS sets what https endpoints are verified with, and the certificate that is shown
-// to those that ask for one (GetClientCertificate can renew it).
+// to those that ask for one. For files that change, use [WithTLSFiles].
 func WithTLS(conf *tls.Config) Option {
 	return func(c *Client) error { c.own.TLSClientConfig = conf; return nil }
 }
@@ -187,6 +181,9 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 		if err := o(c); err != nil {
 			return nil, err
 		}
+	}
+	if err := c.openFiles(); err != nil {
+		return nil, err
 	}
 	c.names = resolver{keep: &c.keep, found: c.nodes.resolved, records: make(map[string]*record)}
 	c.nodes.pin = c.pin

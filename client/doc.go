@@ -75,6 +75,17 @@
 // to the members that the cluster has named, since requests carry the bearer token.
 // It looks names up in the background and keeps the last good addresses, so no renewal waits for DNS.
 //
+// # Credentials
+//
+// The files of [WithBearerTokenFile] and [WithTLSFiles] can be replaced while the client runs. A client
+// in use reads them once a second, and after a 401 or a failed connection. If one is missing, empty or cut
+// off, or a certificate doesn't match its key, the last good content stays in use, and [WithLogger] warns.
+// After the TLS files have changed, all requests and watches use new connections.
+//
+// While the nodes refuse the file's token, the client also tries the last one that they accepted. If
+// they refuse both, renewals go on until the lease ends. Other calls, waits and watches are retried
+// for 30 seconds from the first 401 ([WithPatience]). A token that was wrong from the start fails at once.
+//
 // # Streams
 //
 // A busy client sends its short calls to the leader on one connection, a stream. Renewals, waits,
@@ -124,6 +135,7 @@
 //	endpoints.go       which node is asked; discover.go, probe.go finding others
 //	addresses.go       an endpoint for each address; resolver.go DNS
 //	transport.go       connections and proxies; baseurl.go endpoints as typed
+//	credentials.go     files that are reread: tokenfile.go, tlsfiles.go
 //	queue.go           long waits, in overlapping attempts
 //	leasewrites.go     writes that end with their lease
 //	snapshot.go        backups

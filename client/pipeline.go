@@ -35,6 +35,7 @@ type pipeline struct {
 	patient time.Duration // for each answer
 	node    string        // as the node has said in its headers
 	leader  string
+	shown   credentials   // when it was opened
 	wake    chan struct{} // buffer of one: there is something to write; closed at the end
 
 	mu      sync.Mutex // guards what follows; never held over I/O

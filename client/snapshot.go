@@ -70,7 +70,7 @@ func (c *Client) backupFrom(ctx context.Context, n *endpoint) (*Backup, verdict,
 	if resp.StatusCode != http.StatusOK {
 		defer cancel()
 		e := c.refusal(n, resp)
-		if e.Status == http.StatusTooManyRequests {
+		if e.Status == http.StatusTooManyRequests || c.awaitsToken(e) {
 			return nil, notNow, e
 		}
 		return nil, judge(e), e
@@ -125,6 +125,9 @@ func (c *Client) Restore(ctx context.Context, size int64, open func() (io.ReadCl
 		case refused:
 			return nil, fmt.Errorf("%s: %w", out.Call, err)
 		case hopeless:
+			if c.awaitsToken(err) {
+				break
+			}
 			if !out.Unknown || out.earlier {
 				return nil, fmt.Errorf("%s: %w", out.Call, err)
 			}
@@ -191,8 +194,8 @@ func (c *countedReader) Read(p []byte) (int, error) {
 
 func (c *Client) request(ctx context.Context, method, url string, body io.Reader) (*http.Request, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, body)
-	if err == nil && c.bearer != "" {
-		req.Header.Set("Authorization", "Bearer "+c.bearer)
+	if err == nil {
+		c.authorize(req)
 	}
 	return req, err
 }

@@ -70,9 +70,12 @@ func (u *upgrade) retire() {
 }
 
 // pipelineTo is the stream to a node; nil: there is none yet. It is opened in the background.
-func (c *Client) pipelineTo(n *endpoint, now time.Time) *pipeline {
+func (c *Client) pipelineTo(ctx context.Context, n *endpoint, now time.Time) *pipeline {
 	if p := n.upgrade.open.Load(); p != nil && p.usable() {
-		return p
+		if p.shown == c.credentials(ctx) {
+			return p
+		}
+		p.retire()
 	}
 	if n.upgrade.due(now) {
 		c.keep.start(func() {
@@ -90,6 +93,7 @@ func (c *Client) pipelineTo(n *endpoint, now time.Time) *pipeline {
 func (c *Client) openPipeline(n *endpoint) *pipeline {
 	ctx, cancel := context.WithTimeout(c.keep.life, c.attempt)
 	defer cancel()
+	shown := c.credentials(ctx)
 	req, err := c.request(ctx, http.MethodGet, n.base+wire.StreamPath, nil)
 	if err != nil {
 		return nil
@@ -111,7 +115,9 @@ func (c *Client) openPipeline(n *endpoint) *pipeline {
 	if ms, _ := strconv.ParseUint(resp.Header.Get(wire.HeaderClock), 10, 64); ms > 0 {
 		c.clock.Store(&clusterClock{ms, asked})
 	}
-	return newPipeline(conn, c.attempt, resp.Header)
+	p := newPipeline(conn, c.attempt, resp.Header)
+	p.shown = shown
+	return p
 }
 
 // tryStream is Client.try on the stream to a node. taken is false if nothing has happened, and the
@@ -121,7 +127,7 @@ func (c *Client) tryStream(ctx context.Context, n *endpoint, q *call, key string
 		return t, false // what becomes of it is left to the caller, so it can't be abandoned
 	}
 	start, now := c.clocks(), time.Now()
-	p := c.pipelineTo(n, now)
+	p := c.pipelineTo(ctx, n, now)
 	if p == nil || q.read && n.upgrade.skipReads.Load() > 0 && n.upgrade.skipReads.Add(-1) >= 0 {
 		return t, false
 	}

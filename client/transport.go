@@ -86,7 +86,7 @@ func (c *Client) pin(n *endpoint) {
 		}
 		return dialIP(ctx, network, ip, port)
 	}
-	n.name, n.http = name, &http.Client{Transport: t, CheckRedirect: c.http.CheckRedirect}
+	n.name, n.http = name, &http.Client{Transport: c.withTLSFiles(t), CheckRedirect: c.http.CheckRedirect}
 }
 
 func (c *Client) closeIdleConnections() {
@@ -117,6 +117,7 @@ func (c *Client) proxy(req *http.Request) string {
 // send is Do, with errors that name the proxy, and have no room for a whole URL of a megabyte.
 func (c *Client) send(n *endpoint, req *http.Request) (*http.Response, error) {
 	resp, err := cmp.Or(n.http, c.http).Do(req)
+	c.learnFrom(req, resp)
 	var u *url.Error
 	if errors.As(err, &u) {
 		u.URL = brief(u.URL)

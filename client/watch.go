@@ -116,6 +116,9 @@ func (f *follower) run(ctx context.Context) error {
 		if f.alive.Sub(began) > maxBackOff { // it worked for a while
 			pause = backOff{next: firstBackOff, free: f.c.nodes.spare()}
 		}
+		if f.alive.After(began) && time.Since(f.alive) < streamSilence { // a quiet stream has not used up the patience
+			f.alive = time.Now()
+		}
 		if errors.Is(err, ErrCompacted) {
 			gone++
 		}
@@ -146,7 +149,7 @@ func (f *follower) ends(err error, gone int) bool {
 		return true
 	case errors.Is(err, ErrCompacted):
 		return gone > f.c.nodes.spare() || f.c.once
-	case !errors.As(err, &e), e.Status == http.StatusTooManyRequests:
+	case !errors.As(err, &e), e.Status == http.StatusTooManyRequests, f.c.awaitsToken(err):
 		return false
 	}
 	return judge(e) == hopeless || judge(e) == refused
@@ -167,9 +170,8 @@ func (f *follower) follow(ctx context.Context, n *endpoint) (sent bool, err erro
 	if f.resumed {
 		req.Header.Set(wire.HeaderLastEventID, strconv.FormatUint(f.done, 10))
 	}
-	if f.c.bearer != "" {
-		req.Header.Set("Authorization", "Bearer "+f.c.bearer)
-	}
+	verified := f.c.credentials(ctx).tls
+	f.c.authorize(req)
 	resp, err := f.c.send(n, req)
 	if err != nil {
 		if proxy := f.c.proxy(req); proxy != "" && ctx.Err() != nil {
@@ -194,7 +196,13 @@ func (f *follower) follow(ctx context.Context, n *endpoint) (sent bool, err erro
 		f.again = f.had
 	}
 	silent.Reset(streamSilence)
-	err = readStream(resp.Body, func() { silent.Reset(streamSilence); f.c.follow() }, f.take)
+	err = readStream(resp.Body, func() {
+		silent.Reset(streamSilence)
+		f.c.follow()
+		if f.c.credentials(ctx).tls != verified && f.resumed && !f.c.once {
+			cancel(errors.New("the TLS files have changed"))
+		}
+	}, f.take)
 	return true, because(ctx, fmt.Errorf("the stream of %s ended: %w", n.base, err))
 }
 

@@ -62,10 +62,10 @@ and are removed at the end.
 				return err
 			}
 			fmt.Fprintf(env.stderr, "Load goes to the leader, %s.\n", cfg.Leader)
-			if cfg.TLS, err = env.clientTLS(); err != nil {
+			if cfg.Options, err = env.clientOptions(); err != nil {
 				return err
 			}
-			cfg.AuthToken = env.authToken
+			cfg.AuthToken, cfg.TLS = env.bearerToken, env.clientTLS
 			return bench.Run(cmd.Context(), cfg, env.stderr, func(cells []bench.Cell) error { return printCells(env, cells) })
 		},
 	}

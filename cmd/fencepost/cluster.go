@@ -180,8 +180,12 @@ func introduce(ctx context.Context, env *environment, url string) (*wire.JoinReq
 	if err != nil {
 		return nil, exit.UsageError(fmt.Errorf("%q is not a URL like http://host:port: %w", url, err))
 	}
-	if env.authToken != "" {
-		req.Header.Set("Authorization", "Bearer "+env.authToken)
+	token, err := env.bearerToken()
+	if err != nil {
+		return nil, err
+	}
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	conf, err := env.clientTLS()
 	if err != nil {

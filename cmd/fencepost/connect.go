@@ -1,12 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,8 +15,10 @@ import (
 
 	"fencepost/client"
 	"fencepost/cluster/certs"
+	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/lock"
+	"fencepost/cmd/fencepost/internal/options"
 )
 
 // defaultTimeout is the default of --timeout.
@@ -56,24 +59,22 @@ func (e *environment) client(more ...client.Option) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := client.New(e.endpoints, append(opts, more...)...)
+	plain, err := client.New(e.endpoints) // to tell bad endpoints from bad files
 	if err != nil {
 		return nil, exit.UsageError(fmt.Errorf("%s: %w", e.sources.Of("endpoints"), err))
 	}
-	return c, nil
+	plain.Close()
+	c, err := client.New(e.endpoints, slices.Concat(opts, []client.Option{client.WithLogger(display.FileWarnings(e.stderr))}, more)...)
+	return c, exit.UsageError(err)
 }
 
-// clientTLS is what https endpoints are spoken to with; nil: the system's authorities,
-// and no certificate.
+// clientTLS is for requests that bypass the client, with what the files have now; nil: the system's
+// authorities, and no certificate.
 func (e *environment) clientTLS() (*tls.Config, error) {
-	f := e.tls
-	switch {
-	case f == certs.Files{}:
+	if e.tls == (certs.Files{}) {
 		return nil, nil
-	case (f.Cert == "") != (f.Key == ""):
-		return nil, exit.UsageError(errors.New("--tls-cert and --tls-key go together: one of them is missing"))
 	}
-	s, err := certs.Open(f, certs.Options{Use: "client"})
+	s, err := certs.Open(e.tls, certs.Options{Use: "client"})
 	if err != nil {
 		return nil, exit.UsageError(err)
 	}
@@ -82,48 +83,58 @@ func (e *environment) clientTLS() (*tls.Config, error) {
 
 // clientOptions are those of every client of this run.
 func (e *environment) clientOptions() ([]client.Option, error) {
-	conf, err := e.clientTLS()
-	if err = cmp.Or(err, e.checkAuthToken()); err != nil {
+	if (e.tls.Cert == "") != (e.tls.Key == "") {
+		return nil, exit.UsageError(errors.New("--tls-cert and --tls-key go together: one of them is missing"))
+	}
+	token, err := e.bearerToken()
+	if err != nil {
 		return nil, err
 	}
-	var opts []client.Option
-	if conf != nil {
-		opts = append(opts, client.WithTLS(conf))
+	auth := client.WithBearerToken(token)
+	if e.tokenFile != "" {
+		auth = client.WithBearerTokenFile(e.tokenFile)
 	}
-	if e.authToken != "" {
-		opts = append(opts, client.WithBearerToken(e.authToken))
-	}
-	return opts, nil
+	return []client.Option{auth, client.WithTLSFiles(e.tls.CA, e.tls.Cert, e.tls.Key)}, nil
 }
 
-// checkAuthToken refuses a token that can't be sent, and says why without printing it.
-func (e *environment) checkAuthToken() error {
-	var why string
-	switch token := e.authToken; {
-	case !strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return nil
-	case strings.TrimSpace(token) == "":
-		why = "has only white space"
-	case strings.HasPrefix(strings.ToLower(token), "bearer "):
-		why = `begins with "Bearer": give the token alone`
-	case strings.ContainsAny(token, "\r\n"):
-		why = "has several lines: give the token alone"
-	default:
-		why = "has a space, or a character that is not visible ASCII: copy the token again"
+// bearerToken is --auth-token, or what --auth-token-file has now. A file that can be read only once
+// counts as --auth-token from then on.
+func (e *environment) bearerToken() (string, error) {
+	switch {
+	case e.tokenFile == "":
+		return e.authToken, exit.UsageError(options.CheckToken(e.authToken, e.sources.Of("auth-token")))
+	case e.authToken != "":
+		return "", exit.UsageError(fmt.Errorf("%s and %s are both set: give one of them", e.sources.Of("auth-token"), e.sources.Of("auth-token-file")))
 	}
-	return exit.UsageError(fmt.Errorf("%s %s", e.sources.Of("auth-token"), why))
+	token, once, err := options.ReadToken(e.tokenFile)
+	if err != nil {
+		return "", exit.UsageError(fmt.Errorf("%s: %w", e.sources.Of("auth-token-file"), err))
+	}
+	if once {
+		e.authToken, e.tokenFile = token, ""
+	}
+	return token, nil
 }
 
-// connectionVariables hand the flags on to a command that is run, wherever it goes to.
+// connectionVariables hand the flags on to a command that is run, wherever it goes to. It gets
+// the path of a token file and not the token, which would go out of date.
 func (e *environment) connectionVariables() (list []string) {
 	if e.authToken != "" {
 		list = append(list, "FENCEPOST_AUTH_TOKEN="+e.authToken)
 	}
-	for _, v := range [][2]string{{"CA", e.tls.CA}, {"CERT", e.tls.Cert}, {"KEY", e.tls.Key}} {
+	for _, v := range [][2]string{{"AUTH_TOKEN_FILE", e.tokenFile}, {"TLS_CA", e.tls.CA}, {"TLS_CERT", e.tls.Cert}, {"TLS_KEY", e.tls.Key}} {
 		if v[1] != "" {
-			path, _ := filepath.Abs(v[1]) // "" if nobody knows where this is
-			list = append(list, "FENCEPOST_TLS_"+v[0]+"="+cmp.Or(path, v[1]))
+			list = append(list, "FENCEPOST_"+v[0]+"="+absolute(v[1]))
 		}
 	}
 	return append(list, "FENCEPOST_ENDPOINTS="+strings.Join(e.endpoints, ","))
+}
+
+// absolute differs from filepath.Abs in leaving ".." to the kernel, which knows the symbolic links before it.
+func absolute(path string) string {
+	dir, err := os.Getwd()
+	if err != nil || filepath.IsAbs(path) {
+		return path
+	}
+	return strings.TrimSuffix(dir, "/") + "/" + strings.TrimPrefix(path, "./")
 }

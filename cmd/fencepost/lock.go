@@ -42,6 +42,9 @@ func newLockCommand(env *environment) *cobra.Command {
 			k.Name, k.Argv, k.Timeout, k.WaitGiven = args[0], args[1:], env.timeout, cmd.Flags().Changed("wait")
 			k.Holder = cmp.Or(k.Holder, fmt.Sprintf("%s/%d", defaultHolder(), os.Getpid()))
 			k.Once.Now, _ = cmd.Context().Value(onceClock{}).(func() time.Time)
+			if _, err := env.bearerToken(); err != nil { // a token from a pipe is passed on as a token
+				return err
+			}
 			k.Set = env.connectionVariables()
 			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { k.Unset = append(k.Unset, options.Variable(f.Name)) })
 			return lock.Run(cmd.Context(), k)
@@ -64,9 +67,9 @@ const lockHelp = `Run a command while holding a lease.
   fencepost lock nightly --wait 0s -- ./backup.sh --full "My Documents"
 
 The arguments reach the command as they are, without a shell in between. Its environment
-has FENCEPOST_LEASE, FENCEPOST_TOKEN and FENCEPOST_ENDPOINTS, and FENCEPOST_AUTH_TOKEN and
-FENCEPOST_TLS_CA, _CERT and _KEY if you gave these to lock. Fencepost commands inside it
-use them, so
+has FENCEPOST_LEASE, FENCEPOST_TOKEN and FENCEPOST_ENDPOINTS, and FENCEPOST_AUTH_TOKEN or
+FENCEPOST_AUTH_TOKEN_FILE, and FENCEPOST_TLS_CA, _CERT and _KEY, if you gave these to lock.
+Fencepost commands inside it use them, so
 
   fencepost kv put backup/last "$(date)"
 

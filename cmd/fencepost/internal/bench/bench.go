@@ -20,9 +20,12 @@ import (
 
 // Config says what to measure, and where.
 type Config struct {
-	Leader         string // its URL
-	AuthToken      string
-	TLS            *tls.Config   // nil: the default
+	Leader  string          // its URL
+	Options []client.Option // the credentials
+	// AuthToken and TLS return them as they are now, for requests that bypass the Go client.
+	AuthToken func() (string, error)
+	TLS       func() (*tls.Config, error)
+
 	Works          []string      // of those that Works returns
 	Clients        []int         // each work is measured with each of these numbers of clients
 	SharedClients  int           // Go clients that those share; 0: each has its own
@@ -52,7 +55,7 @@ type Cell struct {
 func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) error) error {
 	run := "bench/" + rand.Text()[:8]
 	setup := benchSetup{
-		base: cfg.Leader, tls: cfg.TLS, bearer: cfg.AuthToken, shared: cfg.SharedClients, rate: cfg.Rate, duration: cfg.Duration, names: run + "/held",
+		base: cfg.Leader, options: cfg.Options, tls: cfg.TLS, bearer: cfg.AuthToken, shared: cfg.SharedClients, rate: cfg.Rate, duration: cfg.Duration, names: run + "/held",
 	}
 	if cfg.Held > 0 {
 		end, err := holdBeside(ctx, log, setup, cfg.Held)
@@ -101,8 +104,9 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 
 type benchSetup struct {
 	base     string
-	bearer   string
-	tls      *tls.Config // nil: the default
+	options  []client.Option
+	bearer   func() (string, error)
+	tls      func() (*tls.Config, error)
 	work     string
 	clients  int
 	shared   int
@@ -113,7 +117,7 @@ type benchSetup struct {
 
 // connect makes a Go client. It does not retry, so that what fails is an error of the result.
 func (s benchSetup) connect() (*client.Client, error) {
-	return client.New([]string{s.base}, client.WithTLS(s.tls), client.WithBearerToken(s.bearer), client.WithoutRetry(), client.WithAttemptTimeout(benchCallBound))
+	return client.New([]string{s.base}, append(slices.Clone(s.options), client.WithoutRetry(), client.WithAttemptTimeout(benchCallBound))...)
 }
 
 // get is for what the Go client does not do.
@@ -122,8 +126,12 @@ func (s benchSetup) get(ctx context.Context, t http.RoundTripper, path string) (
 	if err != nil {
 		return nil, err
 	}
-	if s.bearer != "" {
-		q.Header.Set("Authorization", "Bearer "+s.bearer)
+	token, err := s.bearer()
+	if err != nil {
+		return nil, err
+	}
+	if token != "" {
+		q.Header.Set("Authorization", "Bearer "+token)
 	}
 	resp, err := t.RoundTrip(q)
 	if err != nil {

@@ -46,7 +46,11 @@ func eachHeld(ctx context.Context, s benchSetup, tokens []uint64, do func(*worke
 func leaderMemory(ctx context.Context, s benchSetup) (bytesUsed float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, benchCallBound)
 	defer cancel()
-	body, err := s.get(ctx, &http.Transport{TLSClientConfig: s.tls, DisableKeepAlives: true}, "/metrics")
+	conf, err := s.tls()
+	if err != nil {
+		return 0, err
+	}
+	body, err := s.get(ctx, &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true}, "/metrics")
 	if err != nil {
 		return 0, err
 	}

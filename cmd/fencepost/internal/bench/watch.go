@@ -77,9 +77,13 @@ const stoppedReadBytes = 4 << 10
 
 // stopReaders opens streams of everything, of which nobody reads more than the head.
 func stopReaders(ctx context.Context, s benchSetup, n int) (end func(), err error) {
+	conf, err := s.tls()
+	if err != nil && n > 0 {
+		return nil, err
+	}
 	ctx, end = context.WithCancel(ctx)
 	t := &http.Transport{
-		TLSClientConfig: s.tls, ReadBufferSize: stoppedReadBytes,
+		TLSClientConfig: conf, ReadBufferSize: stoppedReadBytes,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 			if tcp, ok := conn.(*net.TCPConn); ok {

@@ -116,7 +116,7 @@ func adviceOn(cmd *cobra.Command, e *client.Error) string {
 		{e.Code == wire.CodeTokenRequired, "Every write needs --token with the number that 'fencepost acquire NAME -o token' prints."},
 		{e.Code == wire.CodeQuotaReached, "This request changed nothing. Make room or raise the limit, and try again; 'fencepost cluster status' shows what is full."},
 		{e.Status == 429, "This request changed nothing. Wait a little and try again; 'fencepost cluster status' and the metrics show what is full."},
-		{e.Status == 401, "Set FENCEPOST_AUTH_TOKEN to your token, or --tls-cert to your client certificate."},
+		{e.Status == 401, "Set FENCEPOST_AUTH_TOKEN to your token, --auth-token-file to a file with it, or --tls-cert to your client certificate."},
 		{e.Status == 403, "An operator can allow it: 'fencepost auth --help'."},
 		{e.Code == wire.CodeInvalidRequest && e.Field == wire.FieldConfirmJump, "If that is right, add --confirm-jump to go on: those tokens are gone for good."},
 		{e.Code == wire.CodeInvalidRequest && e.Field == wire.HeaderFencingGuard, "This lease is shared: add --guard held to the command."},

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/logwriter"
 )
@@ -44,7 +45,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return cannotRun(err) // before a lease is taken for nothing
 	}
 	// A standby may start before its cluster does.
-	c, err := k.Connect(client.WithConnectTimeout(client.Forever))
+	c, err := k.Connect(client.WithConnectTimeout(client.Forever), client.WithLogger(display.FileWarnings(backgroundWriter{k.Stderr})))
 	if err != nil {
 		return err
 	}
@@ -167,7 +168,7 @@ func (k *lock) release(l *client.Lease, bound time.Duration) {
 // environ is what the command finds in its environment. The flags of this lock are
 // not meant for a fencepost that the command runs.
 func (k *lock) environ(l *client.Lease) []string {
-	drop := append([]string{"FENCEPOST_LEASE", "FENCEPOST_TOKEN", "FENCEPOST_PERIOD", "FENCEPOST_ENDPOINTS", "FENCEPOST_AUTH_TOKEN", "FENCEPOST_TLS_CA", "FENCEPOST_TLS_CERT", "FENCEPOST_TLS_KEY"}, k.Unset...)
+	drop := append([]string{"FENCEPOST_LEASE", "FENCEPOST_TOKEN", "FENCEPOST_PERIOD", "FENCEPOST_ENDPOINTS", "FENCEPOST_AUTH_TOKEN", "FENCEPOST_AUTH_TOKEN_FILE", "FENCEPOST_TLS_CA", "FENCEPOST_TLS_CERT", "FENCEPOST_TLS_KEY"}, k.Unset...)
 	out := slices.DeleteFunc(os.Environ(), func(pair string) bool {
 		name, _, _ := strings.Cut(pair, "=")
 		return slices.Contains(drop, name)

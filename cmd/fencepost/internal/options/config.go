@@ -88,7 +88,8 @@ func Variable(flag string) string {
 // on the command line, and --force takes no token.
 func (s Sources) fromEnvironment(flags *pflag.FlagSet) error {
 	var errs []error
-	ignored := map[string]bool{"lease": flags.Changed("token"), "token": flags.Changed("force")}
+	ignored := overridden(flags)
+	ignored["lease"], ignored["token"] = flags.Changed("token"), flags.Changed("force")
 	flags.VisitAll(func(f *pflag.Flag) {
 		value := os.Getenv(Variable(f.Name))
 		if f.Changed || value == "" || !settable(f) || ignored[f.Name] {
@@ -119,9 +120,10 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 	if err := section(doc.Content[0], cmd.Root(), cmd, values); err != nil {
 		return err
 	}
+	ignored := overridden(cmd.Flags())
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		f, n := cmd.Flags().Lookup(name), values[name]
-		if f == nil || f.Changed {
+		if f == nil || f.Changed || ignored[name] {
 			continue
 		}
 		source := fmt.Sprintf("%s: line %d: %s", stream.InputName(review.text("config")), n.Line, name)

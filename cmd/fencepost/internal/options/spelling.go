@@ -26,7 +26,7 @@ func AcceptSpellings(cmd *cobra.Command) {
 			return
 		}
 		if f.Name == "auth-token" {
-			clean = func(s string) string { return strings.TrimSpace(strings.TrimPrefix(s, "\ufeff")) }
+			clean = trimToken
 		}
 		if f.Value = (cleaned{f.Value, clean}); f.DefValue == "[]" {
 			f.DefValue = "" // the help does not show it then

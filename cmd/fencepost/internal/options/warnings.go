@@ -69,7 +69,7 @@ func (r *flagReview) globalFlags() {
 	const unused = "is ignored: '%s' does not use it"
 	// Aliases pass the connection flags to every command. These can't be misunderstood.
 	misleading := !r.isClient() && !r.isOneOf("version", "guard", "snapshot")
-	for _, flag := range []string{"endpoints", "auth-token", "timeout"} {
+	for _, flag := range []string{"endpoints", "auth-token", "auth-token-file", "timeout"} {
 		r.note(flag, misleading, unused, r.command)
 	}
 	for _, flag := range []string{"tls-ca", "tls-cert", "tls-key"} {

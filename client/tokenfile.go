@@ -1,0 +1,143 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+)
+
+// maxTokenBytes bounds the token in a file.
+const maxTokenBytes = 16 << 10
+
+// WithBearerTokenFile is [WithBearerToken] with the token in a file, which can be replaced while
+// the client runs (see Credentials in the package's documentation). [New] fails if the file
+// has no token, or if a token is given as well. An empty path means no file.
+func WithBearerTokenFile(path string) Option {
+	return func(c *Client) error {
+		f, err := newFile(path)
+		if err != nil {
+			return fmt.Errorf("token file: %w", err)
+		}
+		if c.files.token = nil; path != "" {
+			c.files.token = &tokenFile{file: f}
+		}
+		return nil
+	}
+}
+
+// cleanToken drops what editors and shells put around a token. Its errors don't repeat the token.
+func cleanToken(token string) (string, error) {
+	token = strings.TrimSpace(strings.TrimPrefix(token, "\ufeff"))
+	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r >= 0x7f }) {
+		return "", errors.New("bearer token must be visible ASCII, without a space or line break inside")
+	}
+	return token, nil
+}
+
+// tokenFile chooses the token to send. Only a node can tell that the file's token is half written,
+// or newer than the node's permissions. So the last accepted token stands in while it is refused.
+type tokenFile struct {
+	file file
+
+	mu           sync.Mutex // guards what follows
+	latest       string     // in the file
+	accepted     string     // by a node, most recently; "": none yet
+	replaced     bool       // the file has had more than one token
+	warned       bool       // about latest
+	fallBackEnd  time.Time  // until then, accepted is sent
+	refusedSince time.Time  // the first 401 since a token was accepted, or the file changed
+}
+
+func (t *tokenFile) reload() error {
+	token, err := t.read()
+	if t.file.note(err) != nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if token != t.latest {
+		t.replaced, t.latest, t.warned = t.latest != "", token, false
+		t.fallBackEnd, t.refusedSince = time.Time{}, time.Time{}
+	}
+	return nil
+}
+
+func (t *tokenFile) read() (string, error) {
+	content, err := t.file.read()
+	if err != nil {
+		return "", fmt.Errorf("token file: %w", err)
+	}
+	token, err := cleanToken(string(content))
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("token file %s: %w", t.file.path, err)
+	case token == "":
+		return "", fmt.Errorf("token file %s is empty", t.file.path)
+	case len(token) > maxTokenBytes:
+		return "", fmt.Errorf("token file %s has more than %d KiB", t.file.path, maxTokenBytes>>10)
+	}
+	return token, nil
+}
+
+func (t *tokenFile) current() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Until(t.fallBackEnd) > 0 {
+		return t.accepted
+	}
+	return t.latest
+}
+
+// accept notes that a node knows the token.
+func (t *tokenFile) accept(token string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if token == t.latest || t.accepted != t.latest { // else it is the late answer to an older token
+		t.accepted, t.refusedSince = token, time.Time{}
+	}
+}
+
+// refuse notes a 401, and says whether it is the first that makes the client fall back.
+func (t *tokenFile) refuse(token string) (first bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.refusedSince.IsZero() {
+		t.refusedSince = time.Now()
+	}
+	switch {
+	case token == t.accepted:
+		t.fallBackEnd = time.Time{}
+	case token == t.latest && t.accepted != "":
+		t.fallBackEnd = time.Now().Add(rereadEvery)
+		first, t.warned = !t.warned, true
+	}
+	return first
+}
+
+// rotating says whether a 401 may be part of a rotation. A token that was wrong from the start is not.
+func (t *tokenFile) rotating(patience time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return (t.accepted != "" || t.replaced) && (t.refusedSince.IsZero() || time.Since(t.refusedSince) < patience)
+}
+
+// awaitsToken says that an attempt got a 401 which a new token may yet cure.
+func (c *Client) awaitsToken(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Status == http.StatusUnauthorized && c.files.token != nil && !c.once && c.files.token.rotating(c.patient)
+}
+
+// evicted says that a wait got a 403, which is also how a node ends a wait whose token was withdrawn.
+// Only another attempt tells that from a missing permission, which is refused again at once.
+func (c *Client) evicted(q *call, err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	if !ok || e.Status != http.StatusForbidden || q.waiting == nil || c.files.token == nil || c.once {
+		return false
+	}
+	again := time.Since(q.forbidden) < maxBackOff+c.attempt
+	q.forbidden = time.Now()
+	return !again
+}

@@ -1,0 +1,58 @@
+package options
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"fencepost/cmd/fencepost/internal/stream"
+)
+
+// overridden lists --auth-token if --auth-token-file has a value, and the reverse. They are one
+// setting, so a source that has either hides both in the sources after it.
+func overridden(flags *pflag.FlagSet) map[string]bool {
+	has := func(name string) bool { f := flags.Lookup(name); return f != nil && f.Value.String() != "" }
+	return map[string]bool{"auth-token": has("auth-token-file"), "auth-token-file": has("auth-token")}
+}
+
+func trimToken(s string) string { return strings.TrimSpace(strings.TrimPrefix(s, "\ufeff")) }
+
+// CheckToken refuses a token that can't be sent, and says why without printing it.
+func CheckToken(token, source string) error {
+	var why string
+	switch {
+	case !strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return nil
+	case strings.TrimSpace(token) == "":
+		why = "has only white space"
+	case strings.HasPrefix(strings.ToLower(token), "bearer "):
+		why = `begins with "Bearer": give the token alone`
+	case strings.ContainsAny(token, "\r\n"):
+		why = "has several lines: give the token alone"
+	default:
+		why = "has a space, or a character that is not visible ASCII: copy the token again"
+	}
+	return fmt.Errorf("%s %s", source, why)
+}
+
+// ReadToken reads a token file. once says that neither this process nor a child can count on
+// reading it again: it is a pipe, or the name of an open descriptor.
+func ReadToken(path string) (token string, once bool, err error) {
+	if path == stream.Stdio {
+		return "", false, errors.New("give the path of a file, not -")
+	}
+	content, err := stream.Input{}.Read(context.Background(), path)
+	if err != nil {
+		return "", false, err
+	}
+	if token = trimToken(string(content)); token == "" {
+		return "", false, fmt.Errorf("%s is empty", path)
+	}
+	info, err := os.Stat(path)
+	once = err == nil && !info.Mode().IsRegular() || path == "/dev/stdin" || strings.HasPrefix(path, "/dev/fd/") || strings.HasPrefix(path, "/proc/self/fd/")
+	return token, once, CheckToken(token, path)
+}
