@@ -25,6 +25,8 @@ type Usage struct {
 	Max   uint64 `json:"max"`
 	Full  bool   `json:"full,omitempty"` // requests are refused
 	By    string `json:"by,omitempty"`   // the lease, principal or client that uses this much, if each has the limit
+	// WarnFrom is the use from which the status warns; 0: 80% of Max.
+	WarnFrom uint64 `json:"warn_from,omitempty"`
 }
 
 // Usage describes the use of a limit. A maximum of 0 turns a feature off, so it never counts as full.

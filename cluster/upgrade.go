@@ -46,6 +46,9 @@ func (q *proposer) understoodByAll(mb *member, c *fsmpb.Command) error {
 	return nil
 }
 
+// AllUnderstand says whether every member has announced at least this version of the log format.
+func (n *Node) AllUnderstand(version uint32) bool { return n.proposer.allUnderstand(version) }
+
 // allUnderstand says whether every member has announced at least this version.
 func (q *proposer) allUnderstand(version uint32) bool {
 	mb := q.life.member.Load()

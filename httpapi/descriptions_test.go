@@ -186,20 +186,27 @@ func descriptions() []described {
 		},
 		{
 			operation: route(http.MethodGet, terraformPath+"{name}"),
-			id:        "getState", tag: "Terraform", summary: "Read a state", description: "For the backend http of Terraform and OpenTofu.",
+			id:        "getState", tag: "Terraform", summary: "Read a state", description: "For the backend http of Terraform and OpenTofu. With Accept-Encoding: gzip, it may come compressed.",
 			answer: contentTypeJSON, problems: []wire.Code{wire.CodeNotFound},
 		},
 		{
 			operation: route(http.MethodPost, terraformPath+"{name}"),
 			id:        "putState", tag: "Terraform", summary: "Save a state under its lock",
-			description: "Up to 4 MiB. 409 lease_lost: somebody else has locked the state since.",
+			description: "Up to 43 MiB, which fits an encrypted state of 32 MiB. A repetition succeeds without effect. 409 lease_lost: the lock has ended, and the state was not saved.",
 			request:     contentTypeJSON, answer: wire.Put{Key: "tf/network/0", Version: 57, Watermark: 41},
 			problems: append([]wire.Code{wire.CodeLeaseLost}, fenced...),
 		},
 		{
+			operation: route(http.MethodDelete, terraformPath+"{name}"),
+			id:        "deleteState", tag: "Terraform", summary: "Delete a state and its earlier ones",
+			description: "Without ID, it takes the lock for a moment, and needs permission to acquire. 409 lease_held: somebody has the lock.",
+			answer:      wire.Deleted{Key: "tf/network", Deleted: true, Watermark: 41},
+			problems:    append([]wire.Code{wire.CodeLeaseHeld, wire.CodeLeaseLost, wire.CodeSlotsDiffer}, fenced...),
+		},
+		{
 			operation: route(methodLock, terraformPath+"{name}"),
 			id:        "lockState", tag: "Terraform", summary: "Lock a state",
-			description: "The lock is the lease tf/{name}. 423, with the lock of whoever has it: somebody else has. Repeated with the same ID it succeeds.",
+			description: "The lock is the lease tf/{name}. 423, with the lock of whoever has it: somebody else has. Repeated with the same ID it succeeds while the lock lasts, and gets 423 for ten minutes after its end.",
 			request:     lock, answer: lock, problems: []wire.Code{wire.CodeSlotsDiffer, wire.CodeQuotaReached},
 		},
 		{

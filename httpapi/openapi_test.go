@@ -74,6 +74,7 @@ var parameters = []struct{ name, in, users, schema, description string }{
 	{"ttl", "query", "", `{"type":"string","default":"1h"}`, "Of a lock, such as 90m or 1d. Each upload of the state starts it anew."},
 	{"ID", "query", "", anyText, "Of the lock. Terraform adds it by itself."},
 	{"back", "query", "", `{"type":"integer","minimum":0,"maximum":9,"default":0}`, "1: the state that the newest one has replaced, and so on."},
+	{"earlier", "query", "", aFlag, "Only the earlier states: the newest stays."},
 	{"kind", "query", "", `{"type":"array","items":{"type":"string","enum":["lease","kv","refused","refusal"]}}`, "Only these events; repeated or separated by commas. refusal is a deprecated alias of refused."},
 	{"from", "query", "", anyNumber, "First index wanted; one that has not been reached is waited for. Without it and without Last-Event-ID: from now on."},
 	{"renewals", "query", "", aFlag, "With renewals, which are many."},

@@ -22,6 +22,7 @@ type operation struct {
 
 	moves  bool // it changes the leader itself
 	upload bool // its body is not read first, but passed on as it comes
+	state  bool // its body is a Terraform state
 }
 
 // Parameters of more than one call.
@@ -64,7 +65,8 @@ func operations(h handlers) []operation {
 		{method: http.MethodPost, path: "/v1/txn", need: each, class: admission.Keys, body: batchBody, run: h.keys.txn, stream: wire.StreamOpTxn},
 		{method: http.MethodPost, path: "/v1/delete-prefix", need: admin, class: admission.Heavy, body: jsonBody, run: h.keys.deletePrefix},
 		{method: http.MethodGet, path: terraformPath + "{name}", query: terraformQuery + "back ", need: may(access.Read), class: admission.Common, run: h.states.get},
-		{method: http.MethodPost, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Write), class: admission.Common, body: stateBody, run: h.states.put},
+		{method: http.MethodPost, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Write), class: admission.Unqueued, body: stateBody, state: true, run: h.states.put},
+		{method: http.MethodDelete, path: terraformPath + "{name}", query: terraformQuery + "earlier ", need: may(access.Write), class: admission.Common, body: noBody, run: h.states.remove},
 		{method: methodLock, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Acquire), class: admission.Common, body: lockBody, run: h.states.lock},
 		{method: methodUnlock, path: terraformPath + "{name}", query: terraformQuery, need: releasing, class: admission.Common, body: lockBody, run: h.states.unlock},
 		{method: http.MethodGet, path: "/v1/watch", query: " prefix kind from renewals follow ", need: may(access.Watch), class: admission.Common, run: h.watches.watch},

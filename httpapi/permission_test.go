@@ -119,6 +119,7 @@ func TestEveryRouteHasItsPermission(t *testing.T) {
 		{"POST /v1/txn", `{"tokens":{"jobs/a":1},"ops":[{"op":"move","key":"jobs/k","to":"jobs/a","force":true}]}`, " all a node "},
 		{"GET /tf/a", "", " all a node "},
 		{"POST /tf/a?ID=x", "{}", " all a node "},
+		{"DELETE /tf/a", "", " all a node "},
 		{"LOCK /tf/a", `{"ID":"x","Who":"x"}`, " all a node "},
 		{"UNLOCK /tf/a", "", " ops all a node "},
 		{"HEAD /v1/watch?prefix=jobs/", "", " watcher all a node "},

@@ -27,9 +27,10 @@ type query struct {
 	confirmJump bool
 
 	// of Terraform
-	ttlMS uint64
-	lock  string
-	back  int
+	ttlMS   uint64
+	lock    string
+	back    int
+	earlier bool
 }
 
 // parse takes the parameters that a route knows, each at most once.
@@ -113,7 +114,7 @@ func (q *query) set(name, value string, l *service.Limits) error {
 		q.back = int(n)
 		return must(isNumber && n < terraform.StateRuns, "must be a whole number from 0 to "+strconv.Itoa(terraform.StateRuns-1))
 	}
-	flags := map[string]*bool{"force": &q.force, "values": &q.values, wire.FieldConfirmJump: &q.confirmJump, "renewals": &q.watch.renewals, "follow": &q.watch.follow}
+	flags := map[string]*bool{"earlier": &q.earlier, "force": &q.force, "values": &q.values, wire.FieldConfirmJump: &q.confirmJump, "renewals": &q.watch.renewals, "follow": &q.watch.follow}
 	if flag := flags[name]; flag != nil {
 		*flag = value == "true"
 		return must(*flag || value == "false", `must be "true" or "false"`)

@@ -44,6 +44,8 @@ func exampleOf(o described) callExample {
 	case "putState":
 		e.target += "?ID=" + operationByID("lockState").request.(wire.TerraformLock).ID
 		e.body = exampleState
+	case "deleteState":
+		e.target += "?ID=" + operationByID("lockState").request.(wire.TerraformLock).ID
 	case "watch":
 		e.target += "?prefix=jobs/&from=41&follow=false"
 		e.curlFlags = " -N"

@@ -56,7 +56,8 @@ func listRequestLimits(p *testdocs.Page, l Limits) {
 	p.Row("operations in a transaction", showCount(l.TxnOps), "")
 	p.Row("renewals in a batch", showCount(l.BatchRenewals), "")
 	p.Row("items in a page", showCount(l.PageItems), "the default is "+showCount(l.DefaultItems)+"; a page ends early at "+showBytes(l.PageBytes)+" of values")
-	p.Row("Terraform state", showBytes(terraform.StateBytes), "the last "+showCount(terraform.StateRuns)+" can be read")
+	p.Row("Terraform state", showBytes(terraform.StateBytes), "as uploaded, which fits an encrypted state of 32 MiB; "+showBytes(terraform.PlainStateBytes)+" until all members are upgraded")
+	p.Row("earlier Terraform states of a name", showCount(terraform.StateRuns-1), "and "+showBytes(terraform.EarlierBytes)+" together, compressed; the oldest are dropped")
 	p.Row("token, version or index", showCount(uint64(wire.MaxNumber)), "exact in every JSON parser")
 }
 
@@ -101,6 +102,8 @@ func listNodeLimits(p *testdocs.Page, c cluster.Config) {
 	p.Row("idle connection", showTime(idleBound))
 	p.Row("a watcher that reads nothing", showTime(watchWriteBound))
 	p.Row("in-flight bytes of large requests, and of large responses", showBytes(admission.TransferBytes)+" each")
+	p.Row("in-flight bytes of Terraform states", showBytes(admission.StateBytes)+"; more uploads wait for up to "+showTime(admission.StateWait))
+	p.Row("slowest upload of a state, while others wait", showBytes(admission.StateProgress)+" in "+showTime(admission.StateStall))
 	p.Row("a [stream](stream.md)'s request line, and result of a read", showBytes(wire.MaxStreamLine)+", "+showBytes(wire.MaxStreamRead))
 	p.Row("operations in flight on a stream, and on all beyond an even share", showCount(multiplex.ConnUnits)+", "+showCount(multiplex.NodeUnits)+"; each "+showBytes(multiplex.UnitBytes)+" of a line counts as one more")
 	p.Row("one client's streams at a node", "`--max-client-open`, beside its watches and waits")

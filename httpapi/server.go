@@ -68,6 +68,7 @@ type pacedBody struct {
 	io.ReadCloser
 	control *http.ResponseController
 	began   time.Time
+	asked   bool // Read has been called
 	read    int64
 	until   time.Time // the deadline that is set
 }
@@ -81,6 +82,9 @@ func (b *pacedBody) setDeadline() {
 }
 
 func (b *pacedBody) Read(p []byte) (int, error) {
+	if !b.asked { // the request may have waited for room
+		b.asked, b.began = true, time.Now()
+	}
 	b.setDeadline()
 	n, err := b.ReadCloser.Read(p)
 	b.read += int64(n)

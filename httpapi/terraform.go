@@ -2,7 +2,12 @@ package httpapi
 
 import (
 	"errors"
+	"io"
 	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/go-json-experiment/json"
 
@@ -18,7 +23,10 @@ const (
 )
 
 // states has the handlers of /tf.
-type states struct{ backend *terraform.Backend }
+type states struct {
+	node    Node
+	backend *terraform.Backend
+}
 
 func stateOf(x *exchange) terraform.Request {
 	return terraform.Request{Attempt: x.attempt(), Name: x.name}
@@ -29,20 +37,65 @@ func (s states) get(x *exchange) error {
 	if x.note(r.Meta); err != nil {
 		return err
 	}
-	size := len(r.Value) * terraform.PartBytes
-	if err := x.ticket.Reserve(x.r.Context(), size); err != nil {
+	state, size, header := r.Value, r.Value.Size, x.w.Header()
+	reserve := func(bytes int) error { return x.ticket.Reserve(x.r.Context(), bytes) }
+	if err := reserve(min(size, terraform.SendBytes)); err != nil {
 		return err
 	}
-	state := make([]byte, 0, size)
-	for _, part := range r.Value {
-		state = append(state, part.Value...)
+	asStored := state.Compressed && acceptsGzip(x.r.Header)
+	if asStored {
+		size, header["Content-Encoding"] = state.StoredBytes, []string{"gzip"}
 	}
-	x.w.Header()["Etag"] = []string{entityTag(r.Value[0].Version)}
-	return x.send(http.StatusOK, contentTypeJSON, state)
+	header["Etag"], header["Content-Type"], header["Content-Length"] = []string{entityTag(state.Version())}, []string{contentTypeJSON}, []string{strconv.Itoa(size)}
+	x.w.WriteHeader(http.StatusOK)
+	x.ticket.Leave() // a reader that is slow takes no place
+	if x.r.Method != http.MethodHead && s.backend.Send(x.r.Context(), &x.w, state, asStored, reserve) != nil {
+		panic(http.ErrAbortHandler) // half a state must not look whole
+	}
+	return nil
+}
+
+// acceptsGzip ignores weights: a client that gives gzip one gets the state as it was uploaded.
+func acceptsGzip(h http.Header) bool {
+	return slices.Contains(strings.Split(strings.ReplaceAll(h.Get("Accept-Encoding"), " ", ""), ","), "gzip")
 }
 
 func (s states) put(x *exchange) error {
+	x.status = s.node.Status() // the upload may have outlasted a leader
 	r, err := s.backend.Put(x.r.Context(), &x.caller, stateOf(x), x.query.lock, x.body)
+	return respond(x, r, err)
+}
+
+// The rest of a refused state is read and thrown away within these bounds, drainStep bytes at a time.
+const (
+	drainBound = 30 * time.Second
+	drainBytes = 256 << 20
+	drainStep  = 16 << 10
+)
+
+// refuseUnreadState answers at once, and then lets the client finish sending. If the connection broke
+// first, Terraform would retry, and report that in place of the status.
+func (h *Handler) refuseUnreadState(x *exchange, err error) {
+	if p, ok := errors.AsType[*problem.Error](err); ok && p.Code == wire.CodeTooLarge { // Terraform shows only the status
+		h.log.Warn("a Terraform state is too large", "name", x.name, "content_length", x.r.ContentLength, "limit", p.LimitBytes)
+	}
+	x.ticket.DropState()
+	control := http.NewResponseController(&x.w)
+	duplex := control.EnableFullDuplex()
+	h.refuse(x, closing(x, err))
+	if duplex == nil && control.Flush() == nil {
+		x.w.began = time.Now()
+		for read := 0; read < drainBytes && time.Since(x.w.began) < drainBound; read += drainStep {
+			if _, err := io.CopyN(io.Discard, x.r.Body, drainStep); err != nil {
+				return
+			}
+			x.w.low.Step()
+		}
+	}
+}
+
+func (s states) remove(x *exchange) error {
+	r, err := s.backend.Delete(x.r.Context(), &x.caller, stateOf(x), x.query.lock, x.query.earlier)
 	return respond(x, r, err)
 }
 

@@ -3,11 +3,13 @@ package httpapi
 import (
 	"encoding/base64"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"fencepost/cluster"
+	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/internal/terraform"
 )
@@ -106,57 +108,6 @@ func TestEarlierStates(t *testing.T) {
 	}
 }
 
-// However far an upload gets, there is the state from before or the new one.
-func TestAStateIsStoredWholeOrNotAtAll(t *testing.T) {
-	a := newAPI(t)
-	save := func(text string) *answer {
-		a.do("LOCK", "/tf/net", lock(text[:9], "alice@a")).is(200, "")
-		defer a.do("UNLOCK", "/tf/net", "")
-		return a.do("POST", "/tf/net?ID="+text[:9], from(text))
-	}
-	state := func(run int) string {
-		return fmt.Sprintf("run%06d", run) + strings.Repeat("x", terraform.StateBytes-len(from("run000000")))
-	}
-	for run := range terraform.StateRuns + 1 {
-		save(state(run)).is(200, "")
-	}
-	before, writes := terraform.StateRuns, 0
-	for ; ; writes++ {
-		left := writes
-		a.node.onWrite = func(c *fsmpb.Write) (cluster.Reply[*fsmpb.Outcome], error) {
-			if left--; left < 0 {
-				return cluster.Reply[*fsmpb.Outcome]{}, cluster.ErrOutcomeUnknown
-			}
-			return a.node.Node.Write(t.Context(), time.Now(), c)
-		}
-		next := state(terraform.StateRuns + 1 + writes)
-		if save(next).status == 200 {
-			before = terraform.StateRuns + 1 + writes
-			break
-		}
-		for _, back := range []int{0, terraform.StateRuns - 1} { // older ones have made room
-			if got := a.state(fmt.Sprint("net?back=", back)); got != state(before-back) {
-				t.Fatalf("after %d writes, back=%d is %.9s", writes, back, got)
-			}
-		}
-	}
-	if got := a.state("net"); got != state(before) || writes != 9 {
-		t.Errorf("after %d writes: %.9s", writes, got)
-	}
-	a.node.onWrite = nil
-	// Without one of its parts, a state is damaged, and not missing.
-	first := save(state(98)).is(200, "").body["key"]
-	token := a.do("POST", "/v1/leases/tf/net/acquire", `{"holder":"x"}`).is(200, "").number("token")
-	a.do("DELETE", fmt.Sprintf("/v1/kv/%v.3", first), "", "Fencing-Token", fmt.Sprint(token)).is(200, "").has("deleted", true)
-	a.do("GET", "/tf/net", "").is(500, "internal")
-	a.do("UNLOCK", "/tf/net", "").is(200, "")
-	save(state(99)+"x").is(413, "too_large")
-	save("run000100").is(200, "")
-	if got := a.state("net"); got != "run000100" {
-		t.Errorf("got %.9s", got)
-	}
-}
-
 // Keys with names like those of a state's parts are none if they belong to another lease. They
 // neither count as a state nor keep one from being saved.
 func TestP16_KeysOfOthersAreNoState(t *testing.T) {
@@ -177,20 +128,133 @@ func TestP16_KeysOfOthersAreNoState(t *testing.T) {
 	}
 }
 
-// If there is no room for a state, what was written of it makes room again.
-func TestAStateWithoutRoomLeavesNothing(t *testing.T) {
+func TestDeletingAState(t *testing.T) {
+	a := newAPI(t)
+	for _, id := range []string{"A", "B", "C"} {
+		for _, name := range []string{"/tf/net", "/tf/net/0", "/tf/network"} {
+			a.do("UNLOCK", name, "").is(200, "")
+			a.do("LOCK", name+"?ttl=1m", lock(id, "alice@a")).is(200, "")
+			a.do("POST", name+"?ID="+id, from(id)).is(200, "")
+		}
+	}
+	a.do("DELETE", "/tf/net", "").is(409, "lease_held")
+	a.do("DELETE", "/tf/net?ID=B", "").is(409, "lease_lost")
+	a.invalid("back", "DELETE", "/tf/net?back=1", "")
+	if got := a.state("net?back=2"); got != "A" {
+		t.Errorf("after refused deletions: got %s", got)
+	}
+	a.do("DELETE", "/tf/net?ID=C&earlier=true", "").is(200, "").has("deleted", true)
+	a.do("GET", "/tf/net?back=1", "").is(404, "not_found")
+	if got := a.state("net"); got != "C" {
+		t.Errorf("without the earlier states: got %s", got)
+	}
+	a.node.pass(60_000) // C could still save
+	a.do("DELETE", "/tf/net", "").is(200, "").has("deleted", true)
+	a.do("POST", "/tf/net?ID=C", from("C, too late")).is(409, "lease_lost")
+	a.do("POST", "/tf/net?ID=C", from("C")).is(409, "lease_lost")
+	a.do("GET", "/tf/net", "").is(404, "not_found")
+	a.do("DELETE", "/tf/net", "").is(200, "").has("deleted", false)
+	keys, _ := a.node.state.Keys("tf/", "", 100)
+	if i := slices.IndexFunc(keys, func(k *fsm.Key) bool { return k.Lease == "tf/net" }); i >= 0 {
+		t.Errorf("%s is left", keys[i].Key)
+	}
+	if nested, longer := a.state("net/0?back=2"), a.state("network"); nested != "A" || longer != "C" {
+		t.Errorf("other states are now %s and %s", nested, longer)
+	}
+	// Under one lock, a state can be deleted and saved again.
+	a.do("LOCK", "/tf/net", lock("D", "alice@a")).is(200, "")
+	a.do("POST", "/tf/net?ID=D", from("D")).is(200, "")
+	a.do("DELETE", "/tf/net?ID=D", "").is(200, "").has("deleted", true)
+	a.do("POST", "/tf/net?ID=D", from("D")).is(200, "")
+	if got := a.state("net"); got != "D" {
+		t.Errorf("got %s", got)
+	}
+}
+
+// Each answer may be lost, and the repetition may arrive after the next run has begun.
+func TestP11_RepeatedRequestsOfTerraform(t *testing.T) {
 	a := newAPI(t)
 	a.do("LOCK", "/tf/net", lock("A", "alice@a")).is(200, "")
-	writes := 0
-	a.node.onWrite = func(c *fsmpb.Write) (cluster.Reply[*fsmpb.Outcome], error) {
-		if writes++; writes == 3 {
-			return cluster.Reply[*fsmpb.Outcome]{}, &cluster.QuotaError{What: "keys", Limit: 1}
+	for range 20 { // -lock-timeout
+		if got := a.do("LOCK", "/tf/net", lock("B", "bob@b")); got.status != 423 {
+			t.Fatalf("got %d %s", got.status, got.raw)
 		}
-		return a.node.Node.Write(t.Context(), time.Now(), c)
 	}
-	a.do("POST", "/tf/net?ID=A", from(strings.Repeat("x", 4*terraform.PartBytes))).is(429, "quota_reached")
-	if left, _ := a.do("GET", "/v1/kv?prefix=tf/", "").is(200, "").body["keys"].([]any); len(left) != 0 || writes != 4 {
-		t.Errorf("%d keys are left after %d writes", len(left), writes)
+	a.do("POST", "/tf/net?ID=A", from("A at work")).is(200, "")
+	version := a.do("POST", "/tf/net?ID=A", from("A")).is(200, "").number("version")
+	a.do("UNLOCK", "/tf/net", lock("A", "alice@a")).is(200, "")
+	lateLock := func(id, who string) {
+		t.Helper()
+		if got := a.do("LOCK", "/tf/net", lock(id, who)); got.status != 423 || !strings.Contains(string(got.raw), "has ended") {
+			t.Errorf("late LOCK %s: got %d %s", id, got.status, got.raw)
+		}
+		a.do("GET", "/v1/leases/tf/net", "").has("held", false)
+	}
+	lateLock("A", "alice@a")
+	a.do("LOCK", "/tf/net", lock("B", "bob@b")).is(200, "")
+	a.do("POST", "/tf/net?ID=B", from("B")).is(200, "")
+	a.do("POST", "/tf/net?ID=A", from("A at work")).is(200, "")
+	a.do("POST", "/tf/net?ID=A", from("A")).is(200, "").has("version", version)
+	a.do("UNLOCK", "/tf/net", lock("A", "alice@a")).is(200, "").has("released", false)
+	a.do("GET", "/v1/leases/tf/net", "").has("holder", "bob@b")
+	a.node.pass(30 * 60_000) // a lock is remembered for as long as it lasts
+	a.do("POST", "/tf/net?ID=A", from("A")).is(200, "").has("version", version)
+	a.do("UNLOCK", "/tf/net", "").is(200, "")
+	lateLock("B", "bob@b")
+	if now, before := a.state("net"), a.state("net?back=1"); now != "B" || before != "A" {
+		t.Errorf("got %s, and before it %s", now, before)
+	}
+	if got := a.node.state.Totals(); got.NewerIssued+got.NotOnRecord != 0 {
+		t.Errorf("repetitions count as refused: %+v", got)
+	}
+	// A lock that has expired before its first answer arrived is granted again.
+	a.do("LOCK", "/tf/net?ttl=1s", lock("C", "carol@c")).is(200, "")
+	a.node.pass(1000)
+	a.do("LOCK", "/tf/net?ttl=1s", lock("C", "carol@c")).is(200, "")
+	a.do("GET", "/v1/leases/tf/net", "").has("holder", "carol@c")
+}
+
+// The duplicate has found the lease free, and reaches the log after the whole run.
+func TestP11_ADuplicateLockThatIsOvertaken(t *testing.T) {
+	a := newAPI(t)
+	a.node.onAcquire = func(c *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
+		a.node.onAcquire = nil
+		a.do("LOCK", "/tf/net", lock("A", "alice@a")).is(200, "")
+		a.do("UNLOCK", "/tf/net", lock("A", "alice@a")).is(200, "").has("released", true)
+		return a.node.Node.Acquire(t.Context(), time.Now(), c)
+	}
+	if got := a.do("LOCK", "/tf/net", lock("A", "alice@a")); got.status != 423 {
+		t.Errorf("got %d %s", got.status, got.raw)
+	}
+	// A lock that loses a race gets its turn later.
+	a.node.onAcquire = func(c *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
+		a.node.onAcquire = nil
+		a.do("LOCK", "/tf/net", lock("C", "carol@c")).is(200, "")
+		return a.node.Node.Acquire(t.Context(), time.Now(), c)
+	}
+	if got := a.do("LOCK", "/tf/net", lock("B", "bob@b")); got.status != 423 || got.body["Who"] != "carol@c" {
+		t.Errorf("got %d %s", got.status, got.raw)
+	}
+	a.do("UNLOCK", "/tf/net", lock("C", "carol@c")).is(200, "")
+	a.do("LOCK", "/tf/net", lock("B", "bob@b")).is(200, "")
+}
+
+func TestALateStateIsARefusedWrite(t *testing.T) {
+	a := newAPI(t)
+	a.do("LOCK", "/tf/net", lock("A", "alice@a")).is(200, "")
+	token := a.do("GET", "/v1/leases/tf/net", "").number("token")
+	a.do("UNLOCK", "/tf/net", "").is(200, "")
+	a.do("LOCK", "/tf/net", lock("B", "bob@b")).is(200, "")
+	a.do("POST", "/tf/net?ID=B", from("B")).is(200, "")
+	a.do("POST", "/tf/net?ID=A", from("A")).is(409, "lease_lost")
+	a.node.pass(11 * 60_000) // its token is forgotten
+	a.do("POST", "/tf/net?ID=A", from("A")).is(409, "lease_lost")
+	if want := `fencepost_stale_writes_refused_total{reason="newer_issued"} 2`; !strings.Contains(string(a.do("GET", "/metrics", "").raw), want) {
+		t.Errorf("the metrics lack %s: %+v", want, a.node.state.Totals())
+	}
+	events := string(a.do("GET", "/v1/watch?from=1&kind=refused&follow=false", "").raw)
+	if strings.Count(events, `"lease":"tf/net"`) != 2 || !strings.Contains(events, fmt.Sprintf(`"token":%d,`, token)) {
+		t.Errorf("want two refusals, one of token %d: %s", token, events)
 	}
 }
 

@@ -28,6 +28,7 @@ type Cluster struct {
 type Limit struct {
 	Node string `json:"node"`
 	// The server flag that sets it, such as max-leases. For one principal's share, " per principal" follows.
+	// terraform-state is no flag, but the size of the largest state.
 	Name string `json:"name"`
 	// What is counted, such as bytes or leases.
 	Unit string `json:"unit"`
@@ -38,7 +39,7 @@ type Limit struct {
 	Full bool `json:"full"`
 	// The lease, principal or client that uses this much, if each has the limit. Only for admins.
 	By string `json:"by,omitzero"`
-	// What to do, for people. Present if the limit is full, or 80% of it is used.
+	// What to do, for people. Present if the limit is full, or 80% of it is used; with large Terraform states, earlier.
 	Remedy string `json:"remedy,omitzero"`
 }
 

@@ -8,3 +8,6 @@ type TerraformLock struct {
 	// User and host.
 	Who string `json:"Who"`
 }
+
+// LimitTerraformState is the name of the Limit on the size of a state. No flag sets it.
+const LimitTerraformState = "terraform-state"

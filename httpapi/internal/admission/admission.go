@@ -66,6 +66,7 @@ type Control struct {
 	places          map[Class]*places
 	clients         clients
 	bodies, answers *transfers
+	states          *transfers
 	uploads         chan struct{} // holds one for each backup that is being uploaded
 }
 
@@ -82,7 +83,7 @@ func New() *Control {
 			Renewal: newPlaces(RenewPlaces / part), Batch: newPlaces(BatchPlaces), Ending: newPlaces(EndPlaces / part),
 		},
 		clients: clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}},
-		bodies:  newTransfers(TransferBytes), answers: newTransfers(TransferBytes), uploads: make(chan struct{}, Uploads),
+		bodies:  newTransfers(TransferBytes), answers: newTransfers(TransferBytes), states: newStateTransfers(), uploads: make(chan struct{}, Uploads),
 	}
 }
 

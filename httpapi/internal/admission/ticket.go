@@ -18,6 +18,7 @@ type Ticket struct {
 	places  *places     // where it was admitted,
 	place   *time.Timer // and what ends that; nil: it has no place
 	large   *transfer   // of its body or answer; nil: none that is large
+	state   *transfer   // of a Terraform state; nil: none
 	stays   bool
 	uploads bool
 }
@@ -86,6 +87,7 @@ func (t *Ticket) Upload() error {
 // End gives everything back.
 func (t *Ticket) End() {
 	t.Transferred()
+	t.DropState()
 	t.Leave()
 	if t.stays {
 		t.Control.clients.remove(t.Client)

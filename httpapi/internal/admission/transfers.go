@@ -28,6 +28,8 @@ const (
 // When there is no room for another one, the oldest is cut off of the client that takes most: so
 // clients that stop in the middle keep out nobody, and slow ones that are honest are served.
 type transfers struct {
+	head, patience time.Duration // see transferHead and transferWait
+
 	mu    sync.Mutex // guards all, and every transfer
 	room  int
 	taken map[string]int // by each client
@@ -43,9 +45,12 @@ type transfer struct {
 	bytes  int
 	place  *list.Element // nil: it has no room yet
 	isCut  bool
+	whole  bool // it has arrived, and keeps its room
 }
 
-func newTransfers(room int) *transfers { return &transfers{room: room, taken: map[string]int{}} }
+func newTransfers(room int) *transfers {
+	return &transfers{head: transferHead, patience: transferWait, room: room, taken: map[string]int{}}
+}
 
 // take makes room for a transfer that now takes so many bytes. If there is none, the channel
 // is closed when that may have changed.
@@ -68,10 +73,10 @@ func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}
 	missing := bytes - f.bytes - t.room
 	for e := t.under.Front(); e != nil && missing > 0; e = e.Next() {
 		oldest := e.Value.(*transfer)
-		if time.Since(oldest.began) < transferHead {
+		if time.Since(oldest.began) < t.head {
 			break
 		}
-		if oldest == f || t.taken[oldest.client] < most {
+		if oldest == f || oldest.whole || t.taken[oldest.client] < most {
 			continue
 		}
 		if missing -= oldest.bytes; !oldest.isCut {
@@ -120,7 +125,7 @@ func (t *transfers) wait(ctx context.Context, f *transfer, bytes int) bool {
 		return true
 	}
 	look := time.Tick(transferHead / 4) // others grow old
-	for bound := time.Now().Add(transferWait); !ok && time.Now().Before(bound); ok, freed = t.take(f, bytes) {
+	for bound := time.Now().Add(t.patience); !ok && time.Now().Before(bound); ok, freed = t.take(f, bytes) {
 		select {
 		case <-freed:
 		case <-look:

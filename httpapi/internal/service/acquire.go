@@ -173,3 +173,16 @@ func (s *Service) Claim(ctx context.Context, c *Caller, q Acquire, attempt uint6
 	}
 	return err
 }
+
+// AcquiredUnder is the remembered outcome of the caller's acquire under a key; nil: there is none.
+func AcquiredUnder(s *fsm.State, c *Caller, name string, key Key) *fsmpb.Outcome {
+	return s.Remembered(c.Principal, acquireDigest(name).Request(key))
+}
+
+// Held is the refusal that an acquire of an exclusive lease would get now; nil: only an acquire can tell.
+func Held(s *fsm.State, c *Caller, name string) *problem.Error {
+	if o := s.Taken(name); o != nil {
+		return asked{caller: c, name: name}.refusal(o, 0)
+	}
+	return nil
+}

@@ -49,6 +49,8 @@ type Members struct {
 	Node   MemberNode
 	Limits *Limits
 	Usages func() []cluster.Usage // of the API's limits for each client
+	// WithStates adds what Terraform's states use to a node's limits.
+	WithStates func([]cluster.Usage) []cluster.Usage
 }
 
 // Join makes a node a member, or corrects its record.
@@ -179,7 +181,7 @@ func (m *Members) withUsages(c *cluster.Condition) *cluster.Condition {
 	if c != nil {
 		all = *c
 	}
-	all.Limits = slices.Concat(all.Limits, m.Usages())
+	all.Limits = m.WithStates(slices.Concat(all.Limits, m.Usages()))
 	return &all
 }
 
@@ -194,7 +196,7 @@ func addCondition(to *wire.Cluster, m cluster.Member, admin bool) {
 	}
 	for _, u := range m.Condition.Limits {
 		l := wire.Limit{Node: m.Name, Name: u.Name, Unit: u.Unit, Used: min(u.Used, wire.MaxNumber), Max: min(u.Max, wire.MaxNumber), Full: u.Full, By: private(u.By)}
-		if u.Full || u.Max > 0 && float64(u.Used) >= 0.8*float64(u.Max) {
+		if u.Full || u.Max > 0 && float64(u.Used) >= 0.8*float64(u.Max) || u.WarnFrom > 0 && u.Used >= u.WarnFrom {
 			l.Remedy = u.Remedy
 		}
 		to.Limits = append(to.Limits, l)

@@ -31,7 +31,7 @@ func (s *Service) Release(ctx context.Context, c *Caller, q Release) (r Result[*
 	if err != nil {
 		return r, err
 	}
-	command := &fsmpb.Release{Name: q.Name, Principal: c.Principal, Token: q.Token, Request: NewDigest("POST /v1/leases/" + q.Name + "/release").Body(q.Body).Request(key)}
+	command := &fsmpb.Release{Name: q.Name, Principal: c.Principal, Token: q.Token, Request: releaseDigest(q.Name).Body(q.Body).Request(key)}
 	if c.isAdmin() {
 		s.takeOwner(ctx, command)
 	}
@@ -43,6 +43,13 @@ func (s *Service) Release(ctx context.Context, c *Caller, q Release) (r Result[*
 		}
 	}
 	return r, asked{c, q.Name, key}.verdict(reply, err)
+}
+
+func releaseDigest(name string) Digest { return NewDigest("POST /v1/leases/" + name + "/release") }
+
+// ReleasedUnder says whether a release by the caller is remembered under a key.
+func ReleasedUnder(s *fsm.State, c *Caller, name string, key Key) bool {
+	return s.Remembers(c.Principal, releaseDigest(name).Request(key))
 }
 
 // takeOwner makes a release that of the token's principal.

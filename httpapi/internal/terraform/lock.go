@@ -3,9 +3,9 @@ package terraform
 import (
 	"cmp"
 	"context"
-	"errors"
 
 	"fencepost/fsm"
+	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
@@ -16,39 +16,68 @@ type LockedError struct{ Lock wire.TerraformLock }
 
 func (e *LockedError) Error() string { return "locked by " + e.Lock.Who }
 
-// Lock locks a state. Terraform repeats a LOCK that was refused, and that is a new try.
-func (b *Backend) Lock(ctx context.Context, c *service.Caller, q Request, lock *wire.TerraformLock, ttlMS uint64) (service.Result[*wire.TerraformLock], error) {
-	r := service.Result[*wire.TerraformLock]{Value: lock}
+// Lock locks a state. Terraform repeats a LOCK that was refused, and that is a new try. A duplicate
+// that arrives after the lock's end is refused: nobody would unlock it.
+func (b *Backend) Lock(ctx context.Context, c *service.Caller, q Request, lock *wire.TerraformLock, ttlMS uint64) (r service.Result[*wire.TerraformLock], err error) {
+	r.Value = lock
 	if lock.ID == "" {
 		return r, problem.Invalid("ID", "is required")
 	}
-	if err := b.limits.CheckHolder("Who", lock.Who); err != nil {
+	ask := wire.AcquireRequest{Holder: lock.Who, TTLMS: ttlMS, Slots: 1, Take: 1, Metadata: map[string]string{lockID: lock.ID, lockOperation: lock.Operation}}
+	if err := cmp.Or(c.May(access.Acquire, q.Name), b.limits.CheckHolder("Who", lock.Who)); err != nil {
 		return r, err
 	}
-	got, err := b.service.Acquire(ctx, c, service.Acquire{Attempt: q.unremembered(), Name: q.Name, AcquireRequest: wire.AcquireRequest{
-		Holder: lock.Who, TTLMS: ttlMS, Slots: 1, Take: 1, Metadata: map[string]string{lockID: lock.ID, lockOperation: lock.Operation},
-	}})
-	r.Meta = got.Meta
-	held, ok := errors.AsType[*problem.Error](err)
-	if !ok || held.Code != wire.CodeLeaseHeld {
-		return r, err
+	for range tries {
+		r.Meta, err = b.tryLock(ctx, c, q, lock, ask)
+		if code := codeOf(err); code != wire.CodeLeaseHeld && code != wire.CodeLeaseLost && code != wire.CodeCancelled {
+			return r, err
+		}
 	}
-	h, err := b.lastHolder(ctx, q)
-	if err != nil {
-		return r, err
+	return r, problem.New(wire.CodeOverloaded, "the lock keeps changing hands: try again")
+}
+
+// tryLock returns the refusal of an acquire if the lease has changed since it looked.
+func (b *Backend) tryLock(ctx context.Context, c *service.Caller, q Request, lock *wire.TerraformLock, ask wire.AcquireRequest) (service.Meta, error) {
+	var (
+		record lockRecord
+		last   *fsm.Holder
+		held   *problem.Error
+		live   bool
+	)
+	meta, err := b.service.Read(ctx, q.Attempt, false, func(s *fsm.State) {
+		record, last, held = findLock(s, c, q.Name, lock.ID), s.LastHolder(q.Name), service.Held(s, c, q.Name)
+		live = s.TimeLeftMS(q.Name, record.token) > 0
+	})
+	own := last != nil && metadataOf(last, lockID) == lock.ID && last.Principal == c.Principal
+	switch q.Key = record.unused; {
+	case err != nil:
+		return meta, err
+	case live: // the first answer was lost. Without the repetition, the leader would cancel the grant
+		q.Key = record.granted
+	case own && held != nil && last.Token != record.token && last.Token == held.Token: // an older leader has granted it
+		return meta, nil
+	case !own && record.token != 0:
+		return meta, &LockedError{wire.TerraformLock{ID: lock.ID + " (this lock has ended, and its ID cannot lock again: run the command again)", Who: lock.Who}}
+	case held != nil:
+		return meta, lockedBy(last, held)
 	}
+	got, err := b.service.Acquire(ctx, c, service.Acquire{Attempt: q.Attempt, Name: q.Name, AcquireRequest: ask})
+	if live && codeOf(err) == wire.CodeKeyReused { // the same lock, with another TTL or label
+		err = nil
+	}
+	return service.Meta{Index: got.Index}, err
+}
+
+func lockedBy(last *fsm.Holder, held *problem.Error) error {
 	var other wire.TerraformLock
 	if held.Holder != nil {
 		other.Who = *held.Holder
 	}
-	if h != nil && h.Token == held.Token {
-		other.ID, other.Operation = metadataOf(h, lockID), metadataOf(h, lockOperation)
-	}
-	if other.ID == lock.ID && h.Principal == c.Principal {
-		return r, nil // a repetition, since the first answer was lost
+	if last != nil && last.Token == held.Token {
+		other.ID, other.Operation = metadataOf(last, lockID), metadataOf(last, lockOperation)
 	}
 	other.ID = cmp.Or(other.ID, "none") + " (" + held.Detail + ")" // Terraform shows nothing else; people copy the ID
-	return r, &LockedError{other}
+	return &LockedError{other}
 }
 
 // Unlock ends the lock with this ID. 'terraform force-unlock' sends none (OpenTofu's does), and then
@@ -60,7 +89,9 @@ func (b *Backend) Unlock(ctx context.Context, c *service.Caller, q Request, id s
 	}
 	h, err := b.lastHolder(ctx, q)
 	if err == nil && h != nil && id != "" {
-		err = checkLock(h, id)
+		if err = checkLock(h, id); err != nil && b.wasUnlocked(ctx, c, q.Name, id) {
+			return none, nil // a repetition, and somebody else has locked since
+		}
 	}
 	if err != nil {
 		return none, err
@@ -68,7 +99,8 @@ func (b *Backend) Unlock(ctx context.Context, c *service.Caller, q Request, id s
 	if h == nil {
 		return none, b.service.CheckNotBlocked(ctx, q.Name)
 	}
-	return b.service.Release(ctx, c, service.Release{Attempt: q.unremembered(), Name: q.Name, ReleaseRequest: wire.ReleaseRequest{Token: h.Token}})
+	q.Key = unlockKey(h.Token)
+	return b.service.Release(ctx, c, service.Release{Attempt: q.Attempt, Name: q.Name, ReleaseRequest: wire.ReleaseRequest{Token: h.Token}})
 }
 
 // lastHolder is whoever had the lock last, if that one can still save a state; nil: nobody.

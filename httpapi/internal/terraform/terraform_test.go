@@ -1,50 +1,314 @@
 package terraform
 
 import (
-	"context"
+	"bytes"
+	"compress/gzip"
 	"errors"
+	"fmt"
+	"io"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
+	"google.golang.org/protobuf/proto"
 
 	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
-	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/memcluster"
 )
 
-// fullNode has no room for the first part of a state, or doesn't say whether it has written it.
-type fullNode struct {
-	*memcluster.Node
-	err error
-}
+// writesOfThreeParts: one to begin, two parts, and the head.
+const writesOfThreeParts = 4
 
-func (n fullNode) Write(ctx context.Context, received time.Time, w *fsmpb.Write) (cluster.Reply[*fsmpb.Outcome], error) {
-	if w.Ops[0].Kind == fsmpb.WriteOp_KIND_PUT {
-		return cluster.Reply[*fsmpb.Outcome]{}, n.err
-	}
-	return n.Node.Write(ctx, received, w)
-}
-
-func TestPartsAreOnlyDroppedIfTheStateIsSurelyNotSaved(t *testing.T) {
-	for err, wantParts := range map[error]int{&cluster.QuotaError{}: 0, cluster.ErrOutcomeUnknown: 2} {
-		c, limits, log := memcluster.New(), service.DefaultLimits(), hclog.NewNullLogger()
-		defer c.Close()
-		b := New(service.New(fullNode{c.Node("n1"), err}, &limits, log), &limits, log)
-		caller, q := &service.Caller{Guard: service.NewGuard(nil, log)}, Request{service.Attempt{AtLeader: true}, "tf/a"}
-		if _, err := b.Lock(t.Context(), caller, q, &wire.TerraformLock{ID: "id", Who: "w"}, 3_600_000); err != nil {
-			t.Fatal(err)
-		}
-		if _, got := b.Put(t.Context(), caller, q, "id", make([]byte, 2*PartBytes+1)); !errors.Is(got, err) {
-			t.Errorf("got %v, want %v", got, err)
-		}
-		c.See(func(s *fsm.State) {
-			if parts, _ := s.Keys("tf/a/", "", 100); len(parts) != wantParts {
-				t.Errorf("%T: %d parts are left, want %d", err, len(parts), wantParts)
+// The leader dies at each write of an upload, which is committed or not. Terraform retries at the next.
+func TestAStateIsStoredWholeOrNotAtAll(t *testing.T) {
+	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
+		old, next := random(1, size), random(2, size)
+		for writes := range writesOfThreeParts {
+			for _, applied := range []bool{false, true} {
+				dying := start(nil)
+				dying.run("A", old)
+				dying.lock("B")
+				dying.failFrom(writes, applied)
+				if err := dying.put("B", next); !errors.Is(err, cluster.ErrOutcomeUnknown) {
+					t.Fatalf("write %d: got %v", writes, err)
+				}
+				successor := start(dying.Cluster)
+				if saved := applied && writes == writesOfThreeParts-1; saved {
+					successor.want(next, old)
+					successor.lock("C") // the repetition succeeds even so
+				} else {
+					successor.want(old)
+				}
+				successor.must(successor.put("B", next))
+				successor.want(next, old)
+				if n := successor.leftovers(); n != 0 {
+					t.Errorf("write %d, applied %v: %d keys are left over", writes, applied, n)
+				}
 			}
-		})
+		}
+	})
+}
+
+// A leader pauses before each of its writes, and meanwhile another one saves under the same lock.
+func TestUploadsAtTwoLeadersNeverMix(t *testing.T) {
+	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
+		slow := random(1, size)
+		for what, fast := range map[string][]byte{"the same": slow, "another": random(2, size), "a small one": []byte("{}")} {
+			for pause := range writesOfThreeParts {
+				paused, writes := start(nil), 0
+				other := start(paused.Cluster)
+				paused.lock("A")
+				paused.onWrite = func(_ *fsmpb.Write, apply func()) error {
+					if writes++; writes == pause+1 {
+						other.must(other.put("A", fast))
+					}
+					apply()
+					if writes == pause+1 {
+						other.want(fast)
+					}
+					return nil
+				}
+				if err := paused.put("A", slow); err != nil || writes <= pause {
+					t.Fatalf("%s before write %d: got %v after %d writes", what, pause, err, writes)
+				}
+				if other.want(slow); other.leftovers() != 0 {
+					t.Errorf("%s before write %d: %d keys are left over", what, pause, other.leftovers())
+				}
+			}
+		}
+	})
+}
+
+func TestP4_ALockThatEndsDuringAnUpload(t *testing.T) {
+	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
+		for pause := range writesOfThreeParts {
+			l, writes := start(nil), 0
+			other := start(l.Cluster)
+			l.lock("A")
+			l.onWrite = func(_ *fsmpb.Write, apply func()) error {
+				if writes++; writes == pause+1 {
+					other.run("B", []byte("{}"))
+				}
+				apply()
+				return nil
+			}
+			if err := l.put("A", random(1, size)); codeOf(err) != wire.CodeLeaseLost {
+				t.Errorf("write %d: got %v", pause, err)
+			}
+			var totals fsm.Totals
+			l.See(func(s *fsm.State) { totals = s.Totals() })
+			if l.want([]byte("{}")); l.leftovers() != 0 || totals.NewerIssued != 1 {
+				t.Errorf("write %d: %d keys are left over, and the refusal counts %d times", pause, l.leftovers(), totals.NewerIssued)
+			}
+		}
+	})
+}
+
+func TestAStateWithoutRoomLeavesNothing(t *testing.T) {
+	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
+		for full := range writesOfThreeParts {
+			l, writes := start(nil), 0
+			l.run("A", []byte("{}"))
+			l.onWrite = func(w *fsmpb.Write, apply func()) error {
+				if writes++; writes > full && w.Ops[0].Kind == fsmpb.WriteOp_KIND_PUT {
+					return &cluster.QuotaError{}
+				}
+				apply()
+				return nil
+			}
+			if _, ok := errors.AsType[*cluster.QuotaError](l.put("A", random(1, size))); !ok {
+				t.Fatalf("write %d was not refused", full)
+			}
+			if l.want([]byte("{}")); l.leftovers() != 0 {
+				t.Errorf("write %d: %d keys are left over", full, l.leftovers())
+			}
+		}
+	})
+}
+
+func TestAbandonedPartsAreSwept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLeader(t, nil)
+		l.run("A", []byte("{}"))
+		l.failFrom(3, false)
+		if l.put("A", random(1, 3*partBytes)) == nil {
+			t.Fatal("the upload has not failed")
+		}
+		l.Cluster.See(func(*fsm.State) { l.onWrite = nil })
+		pass := func(d time.Duration) {
+			time.Sleep(d)
+			l.Apply(&fsmpb.Command{Op: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{}}}) // which moves the cluster clock
+		}
+		pass(LockTTL + fsm.KeepEndedMS*time.Millisecond - time.Second)
+		if h, _ := l.backend.lastHolder(t.Context(), l.q); h == nil || metadataOf(h, lockID) != "A" || l.leftovers() != 3 {
+			t.Fatalf("while its holder could still save: the lock is %v, and %d keys are left over", h, l.leftovers())
+		}
+		pass(2 * time.Second)
+		pass(sweepEvery)
+		if held, _ := l.Held(); l.leftovers() != 0 || held != 0 {
+			t.Errorf("%d keys are left over, and %d leases held", l.leftovers(), held)
+		}
+		l.want([]byte("{}"))
+	})
+}
+
+func TestDamageIsAnError(t *testing.T) {
+	inBothForms(t, func(t *testing.T, start func(*memcluster.Cluster) *leader, size int) {
+		state := random(1, size)
+		for _, earlier := range []bool{false, true} {
+			for part := range 3 {
+				for _, value := range [][]byte{nil, []byte("x")} {
+					l := start(nil)
+					if earlier {
+						l.run("A", []byte("{}"))
+					}
+					l.run("B", state)
+					head := headKey(name, map[bool]int{true: 1}[earlier])
+					if key := partKey(head, part); value == nil {
+						l.byHand(remove(key, nil))
+					} else {
+						l.byHand(put(key, value, nil))
+					}
+					if got, err := l.get(0); codeOf(err) != wire.CodeInternal {
+						t.Errorf("part %d as %q: got %.12q, %v", part, value, got, err)
+					}
+					if got, err := l.get(1); earlier && string(got) != "{}" {
+						t.Errorf("part %d as %q: the earlier state is %.12q, %v", part, value, got, err)
+					}
+					_, err := l.backend.Delete(t.Context(), l.caller, l.q, "B", false)
+					l.must(err)
+					if l.want(); len(l.keys()) != 0 {
+						t.Errorf("part %d as %q: %d keys are left after DELETE", part, value, len(l.keys()))
+					}
+				}
+			}
+		}
+	})
+}
+
+func TestAHeaderBoundsDecompression(t *testing.T) {
+	var packed bytes.Buffer
+	z := gzip.NewWriter(&packed)
+	_, _ = z.Write(make([]byte, 1<<20))
+	_ = z.Close()
+	l := newLeader(t, nil)
+	l.run("A", []byte("{}"))
+	for _, size := range []int{0, 100, 2 << 20, StateBytes + 1, -1} {
+		op := put(headKey(name, 0), packed.Bytes(), nil)
+		op.ContentType = header{size: size, parts: 1, sum: addToSum(0, op.Value), upload: "x"}.String()
+		l.byHand(op)
+		if got, err := l.get(0); err == nil || len(got) >= max(size, 1) {
+			t.Errorf("size %d: got %d bytes, %v", size, len(got), err)
+		}
+	}
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
+
+// A slow reader gets the state that it began with, even if its slot is used again.
+func TestADownloadOutlivesItsState(t *testing.T) {
+	l, state := newLeader(t, nil), random(1, 2*partBytes)
+	l.run("A", state)
+	r, err := l.backend.Get(t.Context(), l.caller, l.q, 0)
+	l.must(err)
+	var got []byte
+	reserved := 0
+	l.must(l.backend.Send(t.Context(), writerFunc(func(b []byte) (int, error) {
+		if got = append(got, b...); len(got) == 2*stepBytes {
+			if reserved != 0 {
+				t.Error("memory was reserved for a state that is still stored")
+			}
+			l.must(l.put("A", random(2, len(state))))
+			l.must(l.put("A", random(3, len(state))))
+		}
+		return len(b), nil
+	}), r.Value, false, func(bytes int) error { reserved = bytes; return nil }))
+	if !bytes.Equal(got, state) || reserved < len(state) {
+		t.Errorf("the state is the same: %v; %d bytes were reserved", bytes.Equal(got, state), reserved)
+	}
+}
+
+// Sizes around the ends of parts, in both forms under one name, as during an upgrade.
+func TestPlainAndCompressedStatesMix(t *testing.T) {
+	t.Parallel()
+	l := newLeader(t, nil)
+	var states [][]byte
+	for i, size := range []int{0, 1, plainPartBytes - 1, plainPartBytes, plainPartBytes + 1, partBytes - 43, partBytes - 44, 2} {
+		for _, l.older = range []bool{true, false} {
+			state := random(byte(len(states)), size)
+			l.run(fmt.Sprint(i, l.older), state)
+			states = slices.Insert(states, 0, state)
+		}
+		l.want(states[:min(len(states), StateRuns)]...)
+	}
+	if n := l.leftovers(); n != 0 {
+		t.Errorf("%d keys are left over", n)
+	}
+}
+
+func TestOlderMembersGetPlainStates(t *testing.T) {
+	l := newLeader(t, nil)
+	l.older = true
+	l.run("A", []byte("{}"))
+	if k := l.keys()[1]; k.Key != "tf/a/0" || string(k.Value) != "{}" || k.ContentType != "application/json" {
+		t.Errorf("got %+v", k)
+	}
+	if err := l.put("A", make([]byte, PlainStateBytes+1)); codeOf(err) != wire.CodeTooLarge {
+		t.Errorf("got %v", err)
+	}
+	if u := l.backend.WithUsage(nil); len(u) != 1 || u[0].Max != PlainStateBytes || u[0].Used != 2 || u[0].By != name {
+		t.Errorf("got %+v", u)
+	}
+}
+
+func TestTheLargestStates(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compresses 150 MiB")
+	}
+	t.Parallel()
+	l, largest := newLeader(t, nil), 0
+	l.onWrite = func(w *fsmpb.Write, apply func()) error {
+		largest = max(largest, proto.Size(w))
+		apply()
+		return nil
+	}
+	stored := func() (n int) {
+		for _, k := range l.keys() {
+			n += len(k.Value)
+		}
+		return n
+	}
+	first, second, third := encrypted(1, 32<<20), random(2, StateBytes), encrypted(3, 32<<20)
+	l.run("small", []byte("{}"))
+	if l.run("first", first); len(first) > StateBytes || stored() > len(first)*77/100 {
+		t.Errorf("%d encrypted bytes are stored in %d", len(first), stored())
+	}
+	l.run("second", second)
+	l.want(second, first, []byte("{}"))
+	l.run("third", third)
+	l.want(third, second) // with the first, the earlier ones would take too much
+	if stored() > len(third)+EarlierBytes || l.leftovers() != 0 || largest > partBytes+16<<10 {
+		t.Errorf("%d bytes are stored, %d keys are left over, and the largest write has %d bytes", stored(), l.leftovers(), largest)
+	}
+}
+
+func TestStatesAreCompressedAndWarnEarly(t *testing.T) {
+	l, state := newLeader(t, nil), bytes.Repeat([]byte(`{"type": "terraform_data"}`), 20_000)
+	l.run("A", state)
+	head := l.keys()[1]
+	z, err := gzip.NewReader(bytes.NewReader(head.Value))
+	l.must(err)
+	if got, _ := io.ReadAll(z); !bytes.Equal(got, state) || len(head.Value) > len(state)/10 {
+		t.Errorf("%d bytes are stored in %d, and unpack to %d", len(state), len(head.Value), len(got))
+	}
+	got := l.backend.WithUsage([]cluster.Usage{{Limit: cluster.Limit{Unit: "bytes"}, Max: 100_000}, {Limit: cluster.Limit{Unit: "leases"}, Max: 10}})
+	if len(got) != 3 || got[0].WarnFrom != uint64(80_000-2*len(head.Value)) || got[1].WarnFrom != 0 || got[2].Used != uint64(len(state)) || got[2].WarnFrom != StateBytes/2 {
+		t.Errorf("got %+v", got)
 	}
 }

@@ -148,16 +148,19 @@ func statusWarnings(s *wire.Cluster) (lines []string) {
 		lines = append(lines, fmt.Sprintf("REJECTED FILE: %s cannot reload its %s: %s", f.Node, cmp.Or(files[f.Use], f.Use), cmp.Or(f.Reason, "its log says why")))
 	}
 	for _, l := range fullestLimits(s) {
-		state := "FULL"
-		if !l.Full {
-			state = "NEARLY FULL"
+		state := "NEARLY FULL"
+		switch {
+		case l.Full:
+			state = "FULL"
+		case usedPercent(l) < 80:
+			state = "FILLING UP"
 		}
 		by := ""
 		if l.By != "" {
 			by = fmt.Sprintf(" by %q", l.By)
 		}
 		if l.Remedy != "" {
-			lines = append(lines, fmt.Sprintf("%s: --%s on %s: %s of %s used%s. %s.", state, l.Name, l.Node, amount(l.Used, l.Unit), amount(l.Max, l.Unit), by, l.Remedy))
+			lines = append(lines, fmt.Sprintf("%s: %s on %s: %s of %s used%s. %s.", state, limitLabel(l), l.Node, amount(l.Used, l.Unit), amount(l.Max, l.Unit), by, l.Remedy))
 		}
 	}
 	return lines
@@ -174,6 +177,14 @@ func fullestLimits(s *wire.Cluster) (list []wire.Limit) {
 		}
 	}
 	return list
+}
+
+// limitLabel is the flag that sets a limit, if one does.
+func limitLabel(l wire.Limit) string {
+	if l.Name == wire.LimitTerraformState {
+		return l.Name
+	}
+	return "--" + l.Name
 }
 
 func usedPercent(l wire.Limit) float64 { return 100 * float64(l.Used) / float64(max(l.Max, 1)) }
@@ -194,7 +205,7 @@ func printLimits(w io.Writer, s *wire.Cluster) error {
 	}
 	rows := [][]string{{"LIMIT", "USED", "REFUSES AT", "USE%"}}
 	for _, l := range fullestLimits(s) {
-		rows = append(rows, []string{"--" + l.Name, amount(l.Used, l.Unit), amount(l.Max, l.Unit), fmt.Sprintf("%d%%", int(usedPercent(l)))})
+		rows = append(rows, []string{limitLabel(l), amount(l.Used, l.Unit), amount(l.Max, l.Unit), fmt.Sprintf("%d%%", int(usedPercent(l)))})
 	}
 	fmt.Fprintln(w)
 	return display.Table(w, rows...)

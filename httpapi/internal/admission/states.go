@@ -1,0 +1,62 @@
+package admission
+
+import (
+	"context"
+	"time"
+
+	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/wire"
+)
+
+// Terraform's states have a budget of their own. One would take most of that for other bodies, and
+// Terraform retries only twice, so it is better served by waiting.
+const (
+	// StateBytes is how much memory the states may take that a node receives, forwards or saves.
+	StateBytes = 128 << 20
+	// StateWait is how long an upload waits for room. Proxies commonly give up after a minute.
+	StateWait = 50 * time.Second
+	// While others wait, an upload is cut off if it takes StateStall for StateProgress bytes.
+	StateStall    = 10 * time.Second
+	StateProgress = 1 << 20
+)
+
+func newStateTransfers() *transfers {
+	t := newTransfers(StateBytes)
+	t.head, t.patience = StateStall, StateWait
+	return t
+}
+
+// ReceiveState makes room for all of a state before it is read, and keeps it until End.
+func (t *Ticket) ReceiveState(ctx context.Context, bytes int) error {
+	t.state = &transfer{all: t.Control.states, client: t.Client, conn: t.Conn}
+	if t.Control.states.wait(ctx, t.state, bytes) {
+		return nil
+	}
+	return problem.New(wire.CodeOverloaded, "too many large states are on their way")
+}
+
+// StateProgressed says that StateProgress more bytes of the state have arrived.
+func (t *Ticket) StateProgressed() {
+	all := t.Control.states
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	t.state.began = time.Now()
+	all.under.MoveToBack(t.state.place)
+}
+
+// StateReceived says that the state is here, and takes so many bytes. It is no longer cut off.
+func (t *Ticket) StateReceived(bytes int) {
+	all := t.Control.states
+	all.take(t.state, min(bytes, t.state.bytes))
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	t.state.whole = true
+}
+
+// DropState gives the room back before End.
+func (t *Ticket) DropState() {
+	if t.state != nil {
+		t.Control.states.end(t.state)
+		t.state = nil
+	}
+}

@@ -1,0 +1,176 @@
+package terraform
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"fencepost/cluster"
+	"fencepost/fsm"
+	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/internal/service"
+	"fencepost/httpapi/wire"
+	"fencepost/scripts/memcluster"
+)
+
+const name = "tf/a"
+
+// A leader is a Backend on a node whose writes a test can interrupt. Several can share a cluster.
+type leader struct {
+	*memcluster.Node
+	t       *testing.T
+	backend *Backend
+	caller  *service.Caller
+	q       Request
+
+	older   bool                                           // a member can't read compressed states
+	onWrite func(w *fsmpb.Write, apply func()) (err error) // nil: every write is applied
+}
+
+func newLeader(t *testing.T, c *memcluster.Cluster) *leader {
+	if c == nil {
+		c = memcluster.New()
+		t.Cleanup(c.Close)
+	}
+	limits, log := service.DefaultLimits(), hclog.NewNullLogger()
+	l := &leader{Node: c.Node("n1"), t: t, caller: &service.Caller{Guard: service.NewGuard(nil, log)}, q: Request{service.Attempt{AtLeader: true}, name}}
+	l.backend = New(l, service.New(l, &limits, log), l.caller.Guard, &limits, log, func() {})
+	t.Cleanup(l.backend.Close)
+	return l
+}
+
+func (l *leader) AllUnderstand(uint32) bool { return !l.older }
+
+func (l *leader) Write(ctx context.Context, received time.Time, w *fsmpb.Write) (r cluster.Reply[*fsmpb.Outcome], err error) {
+	apply := func() { r, _ = l.Node.Write(ctx, received, w) }
+	if l.onWrite == nil {
+		apply()
+	} else {
+		err = l.onWrite(w, apply)
+	}
+	return r, err
+}
+
+// failFrom lets so many writes through, and then fails all. The first that fails may still be applied.
+func (l *leader) failFrom(writes int, applied bool) {
+	l.onWrite = func(_ *fsmpb.Write, apply func()) error {
+		if writes--; writes >= 0 || writes == -1 && applied {
+			apply()
+		}
+		if writes < 0 {
+			return cluster.ErrOutcomeUnknown
+		}
+		return nil
+	}
+}
+
+func (l *leader) must(err error) {
+	l.t.Helper()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// lock ends the last lock, and takes one.
+func (l *leader) lock(id string) {
+	l.t.Helper()
+	_, err := l.backend.Unlock(l.t.Context(), l.caller, l.q, "")
+	l.must(err)
+	_, err = l.backend.Lock(l.t.Context(), l.caller, l.q, &wire.TerraformLock{ID: id, Who: "w"}, 3_600_000)
+	l.must(err)
+}
+
+func (l *leader) put(id string, state []byte) error {
+	_, err := l.backend.Put(l.t.Context(), l.caller, l.q, id, state)
+	return err
+}
+
+func (l *leader) run(id string, state []byte) {
+	l.t.Helper()
+	l.lock(id)
+	l.must(l.put(id, state))
+}
+
+func (l *leader) get(back int) ([]byte, error) {
+	r, err := l.backend.Get(l.t.Context(), l.caller, l.q, back)
+	if err != nil {
+		return nil, err
+	}
+	var b bytes.Buffer
+	err = l.backend.Send(l.t.Context(), &b, r.Value, false, nil)
+	return b.Bytes(), err
+}
+
+// want checks all states, the newest first.
+func (l *leader) want(states ...[]byte) {
+	l.t.Helper()
+	for back, want := range states {
+		if got, err := l.get(back); err != nil || !bytes.Equal(got, want) {
+			l.t.Fatalf("back=%d: got %d bytes (%.12q), %v; want %d bytes (%.12q)", back, len(got), got, err, len(want), want)
+		}
+	}
+	if _, err := l.get(len(states)); codeOf(err) != wire.CodeNotFound {
+		l.t.Fatalf("back=%d: got %v, want no state", len(states), err)
+	}
+}
+
+func (l *leader) keys() (keys []*fsm.Key) {
+	l.See(func(s *fsm.State) { keys, _ = s.Keys(prefix, "", 10_000) })
+	return keys
+}
+
+// leftovers counts the keys that are no part of a state that can be read.
+func (l *leader) leftovers() int {
+	n := len(l.keys())
+	l.See(func(s *fsm.State) {
+		for _, head := range runsOf(s, name) {
+			state, err := gather(s, head)
+			l.must(err)
+			n -= len(state.parts)
+		}
+		if stored(s, name, name+lastKey) != nil {
+			n--
+		}
+	})
+	return n
+}
+
+// byHand writes as the holder of the lock could with the API for keys.
+func (l *leader) byHand(ops ...*fsmpb.WriteOp) {
+	l.t.Helper()
+	h, err := l.backend.lastHolder(l.t.Context(), l.q)
+	l.must(err)
+	_, err = writer{l.q, l.backend, l.caller, h.Token}.write(l.t.Context(), ops...)
+	l.must(err)
+}
+
+// random is a state that does not compress.
+func random(seed byte, size int) []byte {
+	b := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{seed}).Read(b)
+	return b
+}
+
+// encrypted is a state like OpenTofu's, of a plain one with this size.
+func encrypted(seed byte, size int) []byte {
+	return append(base64.StdEncoding.AppendEncode([]byte(`{"encrypted_data":"`), random(seed, size)), `"}`...)
+}
+
+// inBothForms runs a test with compressed and with plain states. size is enough for three parts.
+func inBothForms(t *testing.T, test func(t *testing.T, start func(*memcluster.Cluster) *leader, size int)) {
+	t.Parallel()
+	for form, part := range map[string]int{"compressed": partBytes, "plain": plainPartBytes} {
+		t.Run(form, func(t *testing.T) {
+			test(t, func(c *memcluster.Cluster) *leader {
+				l := newLeader(t, c)
+				l.older = form == "plain"
+				return l
+			}, 2*part+100)
+		})
+	}
+}
