@@ -57,7 +57,7 @@ func (s states) get(x *exchange) error {
 
 // acceptsGzip ignores weights: a client that gives gzip one gets the state as it was uploaded.
 func acceptsGzip(h http.Header) bool {
-	return slices.Contains(strings.Split(strings.ReplaceAll(h.Get("Accept-Encoding"), " ", ""), ","), "gzip")
+	return slices.Contains(strings.Split(strings.ReplaceAll(strings.Join(h["Accept-Encoding"], ","), " ", ""), ","), "gzip")
 }
 
 func (s states) put(x *exchange) error {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -72,12 +73,12 @@ func (c *processes) mustSendLarge(n *process, method, path, body string) (answer
 }
 
 // unfinishedUpload is the version of the key that exists while a state has parts but no head; 0: there is none.
-func (c *processes) unfinishedUpload(n *process) uint64 {
-	return c.do(n, "GET", "/v1/kv/tf/net/.next?consistency=stale", "", "Accept", "application/json").number("version")
+func (c *processes) unfinishedUpload(n *process, name string) uint64 {
+	return c.do(n, "GET", "/v1/kv/"+name+"/.next?consistency=stale", "", "Accept", "application/json").number("version")
 }
 
-// killDuringUpload kills the leader when it has written some parts of a state. It returns true if the
-// survivors have those parts without a head, so that the kill has surely cut off the upload.
+// killDuringUpload kills the leader when it has begun to write the parts of a state, and starts it again.
+// It returns when the apply is done, and says whether that upload was cut off.
 func (c *processes) killDuringUpload(done <-chan struct{}) (landed bool) {
 	l := c.leader()
 	var upload uint64
@@ -86,15 +87,18 @@ func (c *processes) killDuringUpload(done <-chan struct{}) (landed bool) {
 		case <-done:
 			return false
 		case <-time.After(5 * time.Millisecond):
-			upload = c.unfinishedUpload(l)
+			upload = c.unfinishedUpload(l, "tf/net")
 		}
 	}
 	c.kill(l)
-	next := c.leader(l)
-	landed = c.unfinishedUpload(next) == upload // a retry would have taken the key over
+	survivor := c.leader(l)
 	c.start(l)
 	c.awaitReady(l)
-	return landed
+	<-done
+	// The next put is that of a retry which begins anew, or else that of the upload's own end.
+	events := c.mustSendLarge(survivor, "GET", fmt.Sprint("/v1/watch?follow=false&prefix=tf/net/.&from=", upload+1), "")
+	next := regexp.MustCompile(`event: put\n(?:id: .*\n)?data: .*"tf/net/(\.\w+)"`).FindStringSubmatch(events)
+	return next != nil && next[1] == ".next"
 }
 
 func TestTerraformSavesALargeStateWhileLeadersAreKilled(t *testing.T) {
@@ -129,7 +133,7 @@ func TestTerraformSavesALargeStateWhileLeadersAreKilled(t *testing.T) {
 		if id == nil || !strings.Contains(state, id[1]) || !strings.Contains(state, text) {
 			t.Fatalf("after apply %d, the state has %d bytes, and lacks its resource or its output: %s", round, len(state), out)
 		}
-		if l := c.leader(); c.unfinishedUpload(l) != 0 || c.mustDo("GET", "/v1/leases/tf/net", "").body["held"] != false {
+		if l := c.leader(); c.unfinishedUpload(l, "tf/net") != 0 || c.mustDo("GET", "/v1/leases/tf/net", "").body["held"] != false {
 			t.Fatalf("apply %d has left parts or its lock", round)
 		}
 	}
@@ -224,9 +228,7 @@ func TestP7_LargeStatesLetRenewalsThrough(t *testing.T) {
 		close(done)
 	}()
 	// A renewal passes between the parts of an upload if the same one is unfinished before and after it.
-	unfinished := func() uint64 {
-		return c.do(l, "GET", "/v1/kv/tf/state0/.next?consistency=stale", "", "Accept", "application/json").number("version")
-	}
+	unfinished := func() uint64 { return c.unfinishedUpload(l, "tf/state0") }
 	between, slowest := 0, time.Duration(0)
 	for running := true; running; {
 		before, began := unfinished(), time.Now()

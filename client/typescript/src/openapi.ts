@@ -81,16 +81,20 @@ export interface paths {
         };
         /**
          * Read a state
-         * @description For the backend http of Terraform and OpenTofu.
+         * @description For the backend http of Terraform and OpenTofu. With Accept-Encoding: gzip, it may come compressed.
          */
         get: operations["getState"];
         put?: never;
         /**
          * Save a state under its lock
-         * @description Up to 4 MiB. 409 lease_lost: somebody else has locked the state since.
+         * @description Up to 43 MiB, which fits an encrypted state of 32 MiB. A repetition succeeds without effect. 409 lease_lost: the lock has ended, and the state was not saved.
          */
         post: operations["putState"];
-        delete?: never;
+        /**
+         * Delete a state and its earlier ones
+         * @description Without ID, it takes the lock for a moment, and needs permission to acquire. 409 lease_held: somebody has the lock.
+         */
+        delete: operations["deleteState"];
         options?: never;
         head?: never;
         patch?: never;
@@ -1233,7 +1237,7 @@ export interface components {
         /** @description Limit is how much of one limit a node uses. */
         Limit: {
             node: string;
-            /** @description The server flag that sets it, such as max-leases. For one principal's share, " per principal" follows. */
+            /** @description The server flag that sets it, such as max-leases. For one principal's share, " per principal" follows. terraform-state is no flag, but the size of the largest state. */
             name: string;
             /** @description What is counted, such as bytes or leases. */
             unit: string;
@@ -1248,7 +1252,7 @@ export interface components {
             full: boolean;
             /** @description The lease, principal or client that uses this much, if each has the limit. Only for admins. */
             by?: string;
-            /** @description What to do, for people. Present if the limit is full, or 80% of it is used. */
+            /** @description What to do, for people. Present if the limit is full, or 80% of it is used; with large Terraform states, earlier. */
             remedy?: string;
         };
         /** @description MatchedKey is a key that a deletion by prefix would delete. */
@@ -2092,6 +2096,20 @@ export interface components {
                 "application/problem+json": components["schemas"]["KeyReusedProblem"];
             };
         };
+        /** @description Somebody holds the lease. The token does not hold the lease. The lease has a different number of slots. */
+        LeaseHeldOrLeaseLostOrSlotsDiffer: {
+            headers: {
+                "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                "X-Request-Id": components["headers"]["X-Request-Id"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["LeaseHeldProblem"] | components["schemas"]["LeaseLostProblem"] | components["schemas"]["SlotsDifferProblem"];
+            };
+        };
         /** @description Somebody holds the lease. The lease has a different number of slots. The acquire was cancelled. The token does not hold the lease. */
         LeaseHeldOrSlotsDifferOrCancelledOrLeaseLost: {
             headers: {
@@ -2424,6 +2442,8 @@ export interface components {
         confirm_jump: boolean;
         /** @description stale: answered by the node asked. Fencepost-Lag-Ms then says how old it may be. */
         consistency: "linearizable" | "stale";
+        /** @description Only the earlier states: the newest stays. */
+        earlier: boolean;
         file: string;
         /** @description false: the stream ends once you have had everything that was acknowledged before the request. A node that cannot catch up with the leader in 3 s answers 503. */
         follow: boolean;
@@ -2697,6 +2717,75 @@ export interface operations {
             401: components["responses"]["Unauthenticated"];
             403: components["responses"]["Forbidden"];
             409: components["responses"]["LeaseLost"];
+            410: components["responses"]["KeyExpired"];
+            412: components["responses"]["StaleTokenOrWrongLeaseOrVersionMismatch"];
+            413: components["responses"]["TooLarge"];
+            422: components["responses"]["TokenNotIssuedOrKeyReused"];
+            428: components["responses"]["TokenRequired"];
+            429: components["responses"]["TooManyRequestsOrQuotaReached"];
+            500: components["responses"]["Internal"];
+            503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
+            504: components["responses"]["OutcomeUnknown"];
+        };
+    };
+    deleteState: {
+        parameters: {
+            query?: {
+                /** @description Of a lock, such as 90m or 1d. Each upload of the state starts it anew. */
+                ttl?: components["parameters"]["ttl"];
+                /** @description Of the lock. Terraform adds it by itself. */
+                ID?: components["parameters"]["ID"];
+                /** @description Only the earlier states: the newest stays. */
+                earlier?: components["parameters"]["earlier"];
+            };
+            header?: never;
+            path: {
+                /** @description Of the lease, the node or the state. */
+                name: components["parameters"]["name"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Done. */
+            200: {
+                headers: {
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    /**
+                     * @example {
+                     *       "key": "tf/network",
+                     *       "deleted": true,
+                     *       "watermark": 41
+                     *     }
+                     */
+                    "application/json": components["schemas"]["Deleted"];
+                };
+            };
+            /** @description With Fencepost-Route: local, at a follower: the leader has the answer. */
+            307: {
+                headers: {
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    Location: components["headers"]["Location"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthenticated"];
+            403: components["responses"]["Forbidden"];
+            409: components["responses"]["LeaseHeldOrLeaseLostOrSlotsDiffer"];
             410: components["responses"]["KeyExpired"];
             412: components["responses"]["StaleTokenOrWrongLeaseOrVersionMismatch"];
             413: components["responses"]["TooLarge"];
