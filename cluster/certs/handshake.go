@@ -3,8 +3,10 @@ package certs
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 )
 
@@ -100,13 +102,22 @@ func (s *Source) ClientConfig() *tls.Config {
 }
 
 // Idle is for the ConnState of an http.Server: a connection whose client's certificate
-// has run out ends once nothing is asked on it.
+// has run out, or whose CA was dropped, ends once nothing is asked on it.
 func (s *Source) Idle(c net.Conn, state http.ConnState) {
 	secured, ok := c.(*tls.Conn)
 	if !ok || state != http.StateIdle {
 		return
 	}
-	if end := endOf(secured.ConnectionState().VerifiedChains); !end.IsZero() && s.Now().After(end) {
+	chains := secured.ConnectionState().VerifiedChains
+	if end := endOf(chains); !end.IsZero() && (s.Now().After(end) || s.Dropped(chains)) {
 		c.Close()
 	}
+}
+
+// Dropped says that the files no longer have any CA by which a peer was verified. It is
+// for peers that were verified by a file, not by the system's CAs.
+func (s *Source) Dropped(chains [][]*x509.Certificate) bool {
+	keys := s.current.Load().keys
+	trusted := func(chain []*x509.Certificate) bool { return keys[string(chain[len(chain)-1].RawSubjectPublicKeyInfo)] }
+	return len(keys) > 0 && len(chains) > 0 && !slices.ContainsFunc(chains, trusted)
 }

@@ -72,9 +72,10 @@ type set struct {
 	raw     [4][]byte
 	pair    *tls.Certificate // nil: none
 	begins  time.Time
-	ends    time.Time      // of what is shown, and of what vouches for it
-	roots   *x509.CertPool // nil: the system's
-	clients *x509.CertPool // nil: nobody has to show anything
+	ends    time.Time       // of what is shown, and of what vouches for it
+	roots   *x509.CertPool  // nil: the system's
+	clients *x509.CertPool  // nil: nobody has to show anything
+	keys    map[string]bool // the public keys of the CAs in both pools
 }
 
 // Open reads the files. The error names the one that is wrong. A certificate that is
@@ -210,15 +211,15 @@ func (f *Files) read() (raw [4][]byte, err error) {
 }
 
 func (s *Source) parse(raw [4][]byte) (*set, error) {
-	p := &set{raw: raw}
+	p := &set{raw: raw, keys: map[string]bool{}}
 	var err error
 	if s.files.CA != "" {
-		if p.roots, err = authorities(s.files.CA, raw[2]); err != nil {
+		if p.roots, err = authorities(s.files.CA, raw[2], p.keys); err != nil {
 			return nil, err
 		}
 	}
 	if s.files.ClientCA != "" {
-		if p.clients, err = authorities(s.files.ClientCA, raw[3]); err != nil {
+		if p.clients, err = authorities(s.files.ClientCA, raw[3], p.keys); err != nil {
 			return nil, err
 		}
 	}
@@ -296,7 +297,8 @@ func endOf(chains [][]*x509.Certificate) (end time.Time) {
 	return end
 }
 
-func authorities(file string, text []byte) (*x509.CertPool, error) {
+// authorities reads a file of CAs, and adds their public keys to keys.
+func authorities(file string, text []byte, keys map[string]bool) (*x509.CertPool, error) {
 	pool, found := x509.NewCertPool(), false
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
@@ -307,7 +309,7 @@ func authorities(file string, text []byte) (*x509.CertPool, error) {
 			return nil, fmt.Errorf("authority %s: %w", file, err)
 		}
 		pool.AddCert(c)
-		found = true
+		keys[string(c.RawSubjectPublicKeyInfo)], found = true, true
 	}
 	if !found {
 		return nil, fmt.Errorf("authority %s: there is no PEM certificate in it", file)

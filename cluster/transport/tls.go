@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"net"
 	"sync"
 	"time"
@@ -22,13 +23,15 @@ type tlsLayer struct {
 	open map[*expiringConn]struct{}
 }
 
-// expiringConn is a connection that is closed when a certificate expires that it was made with.
-// Raft keeps its connections for ever, and nobody would check them again.
+// expiringConn is a connection that is closed when a certificate expires that it was made with,
+// or the peer's CA is dropped. Raft keeps its connections for ever, and nobody would check them again.
 type expiringConn struct {
 	net.Conn
 	raw net.Conn // below TLS
 	end time.Time
 	of  *tlsLayer
+
+	chains [][]*x509.Certificate // of the peer
 }
 
 func newTLSLayer(c *certs.Source) *tlsLayer {
@@ -56,7 +59,7 @@ func (s *tlsLayer) keep(c *tls.Conn, end time.Time, err error) (net.Conn, error)
 	if err != nil {
 		return nil, err
 	}
-	t := &expiringConn{Conn: c, raw: c.NetConn(), end: end, of: s}
+	t := &expiringConn{Conn: c, raw: c.NetConn(), end: end, of: s, chains: c.ConnectionState().VerifiedChains}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open[t] = struct{}{}
@@ -70,8 +73,8 @@ func (t *expiringConn) Close() error {
 	return t.Conn.Close()
 }
 
-// sweep closes connections whose certificates have expired, until done is closed. Raft then opens
-// others, with new certificates.
+// sweep closes connections whose certificates are no longer valid, until done is closed. Raft then
+// opens others, with new certificates.
 func (s *tlsLayer) sweep(done <-chan struct{}) {
 	for ticks := time.Tick(expiredLook); ; {
 		select {
@@ -83,7 +86,7 @@ func (s *tlsLayer) sweep(done <-chan struct{}) {
 		var expired []*expiringConn
 		s.mu.Lock()
 		for c := range s.open {
-			if now.After(c.end) {
+			if now.After(c.end) || s.certs.Dropped(c.chains) {
 				expired = append(expired, c)
 			}
 		}
