@@ -116,6 +116,11 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 	if len(doc.Content) == 0 {
 		return nil // empty
 	}
+	config := review.text("config")
+	pathsFromConfig, err := takePathsKey(doc.Content[0], config)
+	if err != nil {
+		return err
+	}
 	values := make(map[string]*yaml.Node)
 	if err := section(doc.Content[0], cmd.Root(), cmd, values); err != nil {
 		return err
@@ -126,13 +131,19 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 		if f == nil || f.Changed || ignored[name] {
 			continue
 		}
-		source := fmt.Sprintf("%s: line %d: %s", stream.InputName(review.text("config")), n.Line, name)
+		source := fmt.Sprintf("%s: line %d: %s", stream.InputName(config), n.Line, name)
 		if n.Kind == yaml.AliasNode {
 			n = n.Alias
 		}
 		if n.Tag == "!!null" && !isCheck(name) {
 			review.warnings = append(review.warnings, source+" is empty, and counts as left out")
 			continue
+		}
+		if pathsFromConfig && isPath(name) && n.Kind == yaml.ScalarNode {
+			n = new(*n) // an alias may share it
+			if n.Value, err = fromConfig(config, n.Value); err != nil {
+				return err
+			}
 		}
 		s[name] = source
 		if err := setFromFile(cmd.Flags(), f, n); err != nil {
