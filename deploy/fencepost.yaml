@@ -1,4 +1,5 @@
 # Flags of `fencepost server` on host n1. The command line and FENCEPOST_… variables override them.
+# 'fencepost init' writes a file to replace this one, with TLS and permissions: docs/operations/install.md
 server:
   name: n1
   http-addr: 10.0.0.1:7001
@@ -7,7 +8,7 @@ server:
   expect: 3
   log-json: true
   auth-file: /etc/fencepost/auth.yaml # who may use the cluster: docs/operations/security.md
-# TLS (docs/operations/tls.md); --peers are https then:
+# TLS with your own CA (docs/operations/tls.md); --peers are https then:
 #  tls-client-ca: /etc/fencepost/api-ca.crt
 #  raft-tls-cert: /etc/fencepost/raft-n1.crt
 #  raft-tls-key: /etc/fencepost/raft-n1.key

@@ -21,7 +21,7 @@ func (e *environment) checkPlatform(cmd *cobra.Command, args []string) error {
 	needs := map[string]string{
 		"server": "lock and sync a data directory", "dev": "lock and sync a data directory", "demo": "run and pause servers",
 		"recover": "lock and sync a data directory", "debug": "lock a data directory",
-		"auth": "lock the file and keep it private", "lock": "stop the command when the lease is lost",
+		"auth": "lock the file and keep it private", "init": "keep keys private", "lock": "stop the command when the lease is lost",
 	}[path[0]]
 	switch {
 	case system == "windows" && needs != "":

@@ -23,7 +23,7 @@ func TestWindowsRefusesWhatItCannotMakeSafe(t *testing.T) {
 	for _, args := range [][]string{
 		{"server", "--data-dir", made}, {"dev", "--data-dir", made}, {"demo"}, {"demo", "worker", "A"},
 		{"recover", "--data-dir", made}, {"debug", "log", "--data-dir", made},
-		{"auth", "add", "a", "--auth-file", made}, {"auth", "list", "--auth-file", made},
+		{"init", "n1=10.0.0.1", "--dir", made}, {"auth", "add", "a", "--auth-file", made}, {"auth", "list", "--auth-file", made},
 		{"lock", "jobs/a", "--endpoints", n.URL, "--", "touch", made},
 	} {
 		if code, stderr := commandOn(t, "windows", args...); code != exitUsage || !strings.Contains(stderr, "not supported on Windows") {

@@ -60,7 +60,7 @@ func (r *flagReview) isOneOf(groups ...string) bool {
 }
 
 func (r *flagReview) isClient() bool {
-	local := r.isOneOf("server", "dev", "demo", "recover", "auth", "debug", "guard", "version") && r.command != "auth wait" || r.command == "snapshot inspect"
+	local := r.isOneOf("init", "server", "dev", "demo", "recover", "auth", "debug", "guard", "version") && r.command != "auth wait" || r.command == "snapshot inspect"
 	return !local || r.command == "demo worker"
 }
 

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/options"
+	"fencepost/cmd/fencepost/internal/setup"
+)
+
+func newInitCommand(env *environment) *cobra.Command {
+	d := &setup.Directory{ValidFor: 365 * 24 * time.Hour}
+	withNodes := func(do func(setup.Directory, []string) (*setup.Report, error)) func(*cobra.Command, []string) error {
+		return func(_ *cobra.Command, args []string) error { return env.printSetup(do(*d, args)) }
+	}
+	plain := func(use, short string, do func(setup.Directory) (*setup.Report, error)) *cobra.Command {
+		return &cobra.Command{Use: use, Short: short, Args: arguments(0), RunE: func(*cobra.Command, []string) error { return env.printSetup(do(*d)) }}
+	}
+	c := &cobra.Command{
+		Use: "init [NAME=ADDRESS...]", Short: "Write configuration, certificates and permissions for a secure cluster",
+		Args: cobra.ArbitraryArgs, RunE: withNodes(setup.Directory.Create),
+		Long: `Write configuration, certificates and permissions for a secure cluster.
+
+  fencepost init n1=10.0.0.1 n2=db2.example.com:8001 'n3=[fd00::3]:8001:8002'
+
+An address is HOST, HOST:PORT or HOST:PORT:RAFT-PORT. The default port is 7001, and Raft's
+is 100 higher. Without NAME=, a node is named after its host, or n1, n2 and so on.
+
+  nodes/NAME/  copy it to that machine, and run: fencepost server --config FOLDER/fencepost.yaml
+  admin/       for the other commands: export FENCEPOST_CONFIG=FOLDER/fencepost.yaml
+  auth.yaml    the permissions; 'fencepost auth' changes them, and the copies in nodes/
+  ca/          the keys of the CAs, which no node needs
+  retired/     keys and folders that are no longer in use; you may delete them
+
+These commands change only files, and never overwrite a key. Each can be repeated, also after
+an interruption. Without arguments, init updates the folders, such as after you edit auth.yaml.`,
+	}
+	ca := newGroupCommand("ca", "Replace the CAs while the cluster runs",
+		plain("new", "Step 1: make new CAs, and trust them beside the old ones", setup.Directory.NewCA),
+		plain("use", "Step 2: give all nodes new keys, and certificates from the new CAs", setup.Directory.UseCA),
+		plain("drop", "Step 3: stop trusting the old CAs", setup.Directory.DropCA))
+	ca.Long = `Replace the CAs while the cluster runs: new, use, drop.
+
+After each step, copy the folders to all nodes, and admin/api-ca.crt to all clients.
+A node or client that misses one step can't connect after the next.`
+	c.AddCommand(ca,
+		&cobra.Command{Use: "add NAME=ADDRESS...", Short: "Write the folder of another node", RunE: withNodes(setup.Directory.Add)},
+		&cobra.Command{Use: "move NAME=ADDRESS...", Short: "Give nodes new addresses, and certificates for them", RunE: withNodes(setup.Directory.Move)},
+		&cobra.Command{Use: "remove NAME...", Short: "Retire the folder of a node that has left the cluster", RunE: withNodes(setup.Directory.Remove)},
+		plain("renew", "Issue new certificates for the nodes' keys", setup.Directory.Renew))
+	f := c.PersistentFlags()
+	f.StringVar(&d.Path, "dir", "", "the cluster's directory (default: the working directory if it is one, or else "+setup.DefaultPath+")")
+	options.Duration(f, &d.ValidFor, "valid-for", time.Hour, setup.CAValidFor, "how long the certificates that this command issues are valid")
+	return c
+}
+
+func (e *environment) printSetup(r *setup.Report, err error) error {
+	if err != nil {
+		return err
+	}
+	for _, w := range r.Warnings {
+		e.warn("%s", w)
+	}
+	if e.output == outputJSON {
+		return e.printJSON(r)
+	}
+	return r.Print(e.stdout)
+}
+
+// updatingFolders makes the commands under auth pass their changes on to the folders of init.
+func updatingFolders(env *environment, auth *cobra.Command) *cobra.Command {
+	auth.PersistentPostRun = func(cmd *cobra.Command, _ []string) {
+		file := cmd.Flags().Lookup("auth-file")
+		if file == nil || cmd.Name() == "list" || cmd.Name() == "can" || cmd.Name() == "wait" {
+			return
+		}
+		if folder, err := setup.PermissionsChanged(file.Value.String()); err != nil {
+			env.warn("%v", err)
+		} else if folder != "" {
+			fmt.Fprintf(env.stderr, "Updated the folders in %s: copy them to their machines.\n", display.Quoted(folder))
+		}
+	}
+	return auth
+}

@@ -1,0 +1,217 @@
+package setup
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"path"
+	"slices"
+	"time"
+)
+
+const (
+	caFolder = "ca"
+	// CAValidFor is how long a CA lasts. No certificate lasts longer than its CA.
+	CAValidFor = 3650 * 24 * time.Hour
+	// backdate makes a certificate valid on machines whose clocks are behind.
+	backdate = 24 * time.Hour
+)
+
+// trust is the CAs of one port. The ports have separate ones, so that no certificate for the API
+// ever opens Raft.
+type trust struct {
+	use    string // api or raft
+	bundle []byte // the certificates of all trusted CAs
+	issuer *x509.Certificate
+	key    crypto.Signer // of the issuer; nil: not read yet. Most commands do without it.
+}
+
+func (t *trust) bundleFile() string { return t.use + "-ca.crt" }
+
+// caFile is the name of a CA's files, without .key or .crt.
+func caFile(use string, number int) string { return fmt.Sprintf("%s/%s-%d", caFolder, use, number) }
+
+func (p *plan) loadTrust(use string) (*trust, error) {
+	t := &trust{use: use}
+	for _, number := range p.Trusted {
+		file := caFile(use, number)
+		cert, err := p.readCertificate(file + ".crt")
+		var key crypto.Signer
+		switch {
+		case err != nil:
+			return nil, err
+		case cert == nil && number != p.addedCA:
+			return nil, fmt.Errorf("%s.crt is missing: put it back; each node's %s has a copy", p.path(file), t.bundleFile())
+		case cert == nil:
+			if key, err = p.keyOrNew(file + ".key"); err != nil {
+				return nil, err
+			}
+			template := p.template(fmt.Sprintf("fencepost %s CA %d %s", use, number, rand.Text()[:8]), CAValidFor)
+			template.IsCA, template.MaxPathLenZero, template.KeyUsage = true, true, x509.KeyUsageCertSign
+			if cert, err = p.sign(file+".crt", template, key, template, key); err != nil {
+				return nil, err
+			}
+		}
+		if t.bundle = append(t.bundle, certificatePEM(cert.Raw)...); number == p.Issuer {
+			t.issuer, t.key = cert, key
+		}
+	}
+	return t, nil
+}
+
+func (p *plan) retireDroppedCAs() {
+	for _, use := range []string{"api", "raft"} {
+		if dropped := slices.Min(p.Trusted) - 1; dropped > 0 {
+			p.retire(caFile(use, dropped) + ".key")
+			p.retire(caFile(use, dropped) + ".crt")
+		}
+	}
+}
+
+// certify gives a node the trusted CAs, a key and a certificate, and says when that expires.
+func (p *plan) certify(n Node, t *trust) (time.Time, error) {
+	file := path.Join(n.folder(), t.use)
+	cert, err := p.readCertificate(file + ".crt")
+	if err == nil {
+		err = p.write(path.Join(n.folder(), t.bundleFile()), t.bundle, publicFile)
+	}
+	if err != nil {
+		return time.Time{}, err
+	}
+	var key crypto.Signer
+	if cert != nil && cert.CheckSignatureFrom(t.issuer) != nil {
+		if !p.issuedByUs(cert, t.use) {
+			return time.Time{}, fmt.Errorf("%s.crt is not from a trusted CA in %s: repeat 'fencepost init ca use' if that was interrupted, or else move the file and its key away", p.path(file), p.path(caFolder))
+		}
+		// Certificates are public, so a new CA would not shut out whoever has an old key.
+		p.retire(file + ".key")
+		p.retire(file + ".crt")
+		key, err = p.newKey(file + ".key")
+	} else {
+		key, err = p.keyOrNew(file + ".key")
+	}
+	if err == nil && (p.renew || cert == nil || !belongTogether(cert, key) || cert.VerifyHostname(n.Host) != nil) {
+		cert, err = p.issue(file+".crt", n, key, t)
+	}
+	if err != nil {
+		return time.Time{}, err
+	}
+	return cert.NotAfter, nil
+}
+
+// issuedByUs says whether a certificate is from a trusted CA.
+func (p *plan) issuedByUs(cert *x509.Certificate, use string) bool {
+	return slices.ContainsFunc(p.Trusted, func(number int) bool {
+		ca, _ := p.readCertificate(caFile(use, number) + ".crt") // loadTrust has reported errors
+		return ca != nil && cert.CheckSignatureFrom(ca) == nil
+	})
+}
+
+func (p *plan) issue(file string, n Node, key crypto.Signer, t *trust) (_ *x509.Certificate, err error) {
+	ca := caFile(t.use, p.Issuer)
+	if t.key == nil {
+		if t.key, err = p.readKey(ca + ".key"); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case t.key == nil:
+		return nil, fmt.Errorf("%s.key is missing: put it back. If it is lost, replace the CA: see 'fencepost init ca --help'", p.path(ca))
+	case !belongTogether(t.issuer, t.key):
+		return nil, fmt.Errorf("%s.key is not the key of %[1]s.crt: put the right one back", p.path(ca))
+	case p.now.After(t.issuer.NotAfter):
+		return nil, fmt.Errorf("%s.crt has expired: replace the CA, see 'fencepost init ca --help'", p.path(ca))
+	}
+	template := p.template(n.Name, p.validFor)
+	template.KeyUsage, template.ExtKeyUsage = x509.KeyUsageDigitalSignature, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+	if ip := n.ip(); ip.IsValid() {
+		template.IPAddresses = []net.IP{ip.AsSlice()}
+	} else {
+		template.DNSNames = []string{n.Host}
+	}
+	if template.NotAfter.After(t.issuer.NotAfter) {
+		template.NotAfter = t.issuer.NotAfter
+		p.warn("the certificates expire with their CA, on %s: replace it before, see 'fencepost init ca --help'", day(t.issuer.NotAfter))
+	}
+	return p.sign(file, template, key, t.issuer, t.key)
+}
+
+func (p *plan) template(name string, validFor time.Duration) *x509.Certificate {
+	return &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: p.now.Add(-backdate), NotAfter: p.now.Add(validFor), BasicConstraintsValid: true}
+}
+
+func (p *plan) sign(file string, template *x509.Certificate, key crypto.Signer, ca *x509.Certificate, caKey crypto.Signer) (*x509.Certificate, error) {
+	der, err := x509.CreateCertificate(rand.Reader, template, ca, key.Public(), caKey)
+	if err != nil {
+		return nil, fmt.Errorf("issuing %s: %w", p.path(file), err)
+	}
+	if err := p.write(file, certificatePEM(der), publicFile); err != nil {
+		return nil, err
+	}
+	return x509.ParseCertificate(der)
+}
+
+func certificatePEM(der []byte) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+}
+
+func belongTogether(cert *x509.Certificate, key crypto.Signer) bool {
+	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
+	return ok && public.Equal(cert.PublicKey)
+}
+
+func (p *plan) keyOrNew(file string) (crypto.Signer, error) {
+	if key, err := p.readKey(file); key != nil || err != nil {
+		return key, err
+	}
+	return p.newKey(file)
+}
+
+func (p *plan) newKey(file string) (crypto.Signer, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, err
+	}
+	p.writeSecret(file, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+	return key, nil
+}
+
+// readKey and readCertificate return nil, and no error, if the file does not exist.
+func (p *plan) readKey(file string) (crypto.Signer, error) {
+	return readPEM(p, file, func(der []byte) (crypto.Signer, error) {
+		key, err := x509.ParsePKCS8PrivateKey(der)
+		if signer, ok := key.(crypto.Signer); ok || err != nil {
+			return signer, err
+		}
+		return nil, fmt.Errorf("a %T can't sign", key)
+	})
+}
+
+func (p *plan) readCertificate(file string) (*x509.Certificate, error) {
+	return readPEM(p, file, x509.ParseCertificate)
+}
+
+func readPEM[T any](p *plan, file string, parse func([]byte) (T, error)) (v T, err error) {
+	text, err := p.read(file)
+	if text == nil {
+		return v, err
+	}
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return v, fmt.Errorf("%s is damaged, it has no PEM block: restore it, or move it away", p.path(file))
+	}
+	if v, err = parse(block.Bytes); err != nil {
+		return v, fmt.Errorf("%s is damaged: restore it, or move it away: %w", p.path(file), err)
+	}
+	return v, nil
+}

@@ -1,0 +1,95 @@
+package setup
+
+import (
+	"fmt"
+	"io"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"fencepost/cmd/fencepost/internal/display"
+)
+
+// expiresSoon is when the nodes begin to warn, too.
+const expiresSoon = 30 * 24 * time.Hour
+
+// A Report says what a directory has after a command.
+type Report struct {
+	Nodes       []NodeReport `json:"nodes"`
+	AdminConfig string       `json:"admin_config"`
+	Permissions string       `json:"permissions"`
+	Next        string       `json:"next"` // what the operator has to do now
+	Warnings    []string     `json:"-"`
+}
+
+// A NodeReport is about one node's folder.
+type NodeReport struct {
+	Name    string    `json:"name"`
+	URL     string    `json:"url"`
+	Raft    string    `json:"raft_addr"`
+	Folder  string    `json:"folder"`
+	Expires time.Time `json:"certificates_expire"`
+	Changed bool      `json:"changed"`
+}
+
+// Print writes the report for a person.
+func (r *Report) Print(w io.Writer) error {
+	rows := [][]string{{"NODE", "API", "RAFT", "EXPIRES", "FOLDER"}}
+	for _, n := range r.Nodes {
+		folder := n.Folder
+		if !n.Changed {
+			folder += " (unchanged)"
+		}
+		rows = append(rows, []string{n.Name, n.URL, n.Raft, day(n.Expires), folder})
+	}
+	if err := display.Table(w, rows...); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(w, "\n%s\n", r.Next)
+	return err
+}
+
+func day(t time.Time) string { return t.UTC().Format(time.DateOnly) }
+
+func (p *plan) warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(p.report.Warnings, text) {
+		p.report.Warnings = append(p.report.Warnings, text)
+	}
+}
+
+func (p *plan) reportNode(n Node, expires time.Time) {
+	changed := slices.ContainsFunc(p.steps, func(s step) bool { return path.Dir(s.name) == n.folder() })
+	p.report.Nodes = append(p.report.Nodes, NodeReport{n.Name, "https://" + n.API(), n.Raft(), p.path(n.folder()), expires, changed})
+	if expires.Sub(p.now) < min(expiresSoon, p.validFor/2) {
+		p.warn("the certificates of %s are valid only until %s: run 'fencepost init renew'", n.Name, day(expires))
+	}
+}
+
+func (p *plan) finishReport() *Report {
+	r := &p.report
+	r.AdminConfig, r.Permissions = p.path(path.Join(adminFolder, configFile)), p.path(permissionsFile)
+	switch {
+	case p.first:
+		admin, _ := filepath.Abs(r.AdminConfig) // it was just written
+		r.Next = strings.Join([]string{
+			"Copy each folder to its machine, and start the node there:",
+			"  fencepost server --config FOLDER/" + configFile,
+			"With the systemd unit, its files go to /etc/fencepost, and must belong to user fencepost.",
+			"Then, as the admin:",
+			"  export FENCEPOST_CONFIG=" + display.Quoted(admin),
+			"  fencepost cluster status",
+			"Keep this directory private and backed up: it has the CAs' keys, and the original of the",
+			"permissions, " + display.Quoted(r.Permissions) + ".",
+		}, "\n")
+	case r.Next != "":
+	case p.Issuer != slices.Max(p.Trusted):
+		r.Next = "Copy the folders to their machines, and admin/api-ca.crt to all clients.\nOnce all have them, go on replacing the CA: fencepost init ca use"
+	case len(p.Trusted) > 1:
+		r.Next = "Copy the folders to their machines.\nOnce all have them, finish replacing the CA: fencepost init ca drop"
+	default:
+		r.Next = "Copy the folders to their machines. Running nodes reread certificates and permissions."
+	}
+	return r
+}
