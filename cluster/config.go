@@ -162,7 +162,7 @@ func (c *Config) httpURL() string { return c.url(c.HTTPAddr) }
 
 // peerTransport is the way to the other nodes' APIs; never by a proxy.
 func (c *Config) peerTransport() *http.Transport {
-	t := &http.Transport{IdleConnTimeout: time.Minute}
+	t := &http.Transport{IdleConnTimeout: time.Minute, DialContext: (&net.Dialer{Timeout: c.RPC}).DialContext}
 	if c.HTTPTLS != nil {
 		t.DialTLSContext = c.HTTPTLS.DialTLS(c.RPC)
 	}

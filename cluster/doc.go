@@ -32,6 +32,7 @@
 //
 //	formation.go   finding a cluster, or making one
 //	members.go     who is in the cluster; joining it; promotion
+//	search.go      finding members that have moved, and saying why there is no leader
 //	remove.go      leaving it, and how a node finds out
 //	transfer.go    handing leadership over
 //	stall.go       a leader that cannot commit resigns

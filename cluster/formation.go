@@ -233,6 +233,9 @@ func (p *peers) ask(ctx context.Context, url string) (PeerStatus, error) {
 		return f, err
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusUnauthorized {
+		return f, fmt.Errorf("%s answered %s: it is of another cluster, or has another node_secret", url, resp.Status)
+	}
 	if resp.StatusCode != http.StatusOK {
 		return f, fmt.Errorf("%s answered %s", url, resp.Status)
 	}
@@ -271,13 +274,19 @@ func (rg *registrar) rememberedURLs() []string {
 	return urls
 }
 
-// askToJoin asks the peers, and the members that it knows, one after another, to
+// askToJoin asks the leader, the peers, and the members that it knows, one after another, to
 // record this node; whichever leads does, and the others pass the question on or say
 // that they cannot. ErrRemoved: the cluster has had it, and does not have it now.
 func (rg *registrar) askToJoin(ctx context.Context) error {
-	urls := rg.rememberedURLs()
+	urls, leader := rg.rememberedURLs(), rg.report.Status().LeaderURL
+	if leader != "" { // the others may all be outdated
+		urls = slices.Insert(slices.DeleteFunc(urls, func(url string) bool { return url == leader }), 0, leader)
+	}
 	err := ErrNoLeader
 	for _, url := range urls {
+		if now := rg.report.Status().LeaderURL; now != leader && now != "" {
+			break // the next attempt begins there
+		}
 		if url == rg.cfg.httpURL() && len(urls) > 1 {
 			continue
 		}

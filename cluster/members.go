@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -82,7 +83,7 @@ func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(c
 }
 
 func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node) error {
-	formers := ms.formerSelves(mb, node)
+	formers, displaced := ms.predecessors(mb, node)
 	for _, id := range formers {
 		// Nobody sends heartbeats to what is not in the configuration any more.
 		if _, member := mb.server(id); member && mb.health.healthy(id) {
@@ -90,6 +91,12 @@ func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node)
 		}
 	}
 	steps := 0 // that have committed: from the first on, "surely nothing happened" is over (P10)
+	if displaced.ID != "" {
+		if err := ms.displace(ctx, mb, node, displaced); err != nil {
+			return err
+		}
+		steps++
+	}
 	err := ms.joinSteps(ctx, mb, node, formers, &steps)
 	if err != nil && steps > 0 && !errors.Is(err, ErrOutcomeUnknown) {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
@@ -97,20 +104,44 @@ func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node)
 	return err
 }
 
-// formerSelves are the ids that this node had before it was wiped.
-func (ms *membership) formerSelves(mb *member, node *fsmpb.Node) (ids []string) {
+// predecessors returns the ids that this node had before it was wiped, and another member whose
+// recorded Raft address it has taken. The address tells who a node was only if neither its id nor
+// its name is known.
+func (ms *membership) predecessors(mb *member, node *fsmpb.Node) (formers []string, displaced raft.Server) {
 	for _, m := range ms.machine.Members() {
 		if m.Name == node.Name && m.Id != node.Id {
-			ids = append(ids, m.Id)
+			formers = append(formers, m.Id)
 		}
 	}
+	_, member := mb.server(node.Id)
 	for _, s := range mb.configuration().Servers {
-		id := string(s.ID)
-		if string(s.Address) == node.RaftAddr && id != node.Id && !slices.Contains(ids, id) {
-			ids = append(ids, id)
+		switch id := string(s.ID); {
+		case string(s.Address) != node.RaftAddr || id == node.Id || slices.Contains(formers, id):
+		case member || len(formers) > 0:
+			displaced = s
+		default:
+			formers = append(formers, id)
 		}
 	}
-	return ids
+	return formers, displaced
+}
+
+// displace takes the address from the member that had it before node. That one keeps its vote,
+// and gets its new address when it registers.
+func (ms *membership) displace(ctx context.Context, mb *member, node *fsmpb.Node, other raft.Server) error {
+	if _, member := mb.server(node.Id); member {
+		if err := ms.answersRaft(mb, raft.ServerID(node.Id), other.Address); err != nil { // proven lets the leader's own pass
+			return err
+		}
+	} else if mb.health.healthy(string(other.ID)) { // a newcomer doesn't speak Raft yet, and can prove nothing
+		return ErrNameInUse
+	}
+	ms.cfg.Logger.Info("a node has taken over another member's Raft address", "name", node.Name, "address", other.Address, "former_owner", other.ID)
+	update := mb.raft.AddNonvoter
+	if other.Suffrage == raft.Voter {
+		update = mb.raft.AddVoter
+	}
+	return awaitRaft(ctx, nil, update(other.ID, transport.NoAddress(other.ID), 0, gate.Bound))
 }
 
 func (ms *membership) joinSteps(ctx context.Context, mb *member, node *fsmpb.Node, formers []string, steps *int) error {
@@ -198,6 +229,7 @@ type roster struct {
 	machine  *machine.Machine
 	peers    *peers
 	report   *reporter
+	foundAt  func(id string) string // the URL of a member that may have moved; "": none is known
 }
 
 // knownMembers are the nodes on record, and those that only Raft's configuration has. After a
@@ -261,7 +293,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			continue
 		}
 		wg.Go(func() {
-			f, err := ro.peers.ask(ctx, ro.cfg.url(node.HttpAddr))
+			f, err := ro.peers.ask(ctx, cmp.Or(ro.foundAt(node.Id), ro.cfg.url(node.HttpAddr)))
 			if err != nil || f.ID != node.Id || f.Removed {
 				_, list[i].Unfit = errors.AsType[*tls.CertificateVerificationError](err)
 				return
@@ -313,17 +345,10 @@ func (ms *membership) proven(ctx context.Context, node *fsmpb.Node) error {
 	return ms.answersRaft(mb, raft.ServerID(node.Id), raft.ServerAddress(node.RaftAddr))
 }
 
-// answersRaft checks that the node at a Raft address has this id. It asks for a vote in
-// term 0, which changes nothing there; the answer names the node. Nodes of other clusters
-// don't answer, and with TLS only a member's certificate is accepted.
+// answersRaft checks that the node at a Raft address has this id.
 func (ms *membership) answersRaft(mb *member, id raft.ServerID, at raft.ServerAddress) error {
-	ask := &raft.RequestPreVoteRequest{RPCHeader: mb.rpcHeader(ms.identity.get().ID)}
-	var answer raft.RequestPreVoteResponse
-	if err := mb.transport.RequestPreVote(id, at, ask, &answer); err != nil {
+	if err := mb.transport.Identify(id, at); err != nil {
 		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
-	}
-	if string(answer.ID) != string(id) {
-		return fmt.Errorf("%w: the Raft address %s is node %s", ErrUnproven, at, answer.ID)
 	}
 	return nil
 }

@@ -52,6 +52,7 @@ type Node struct {
 	transfers *transfers
 	members   *membership
 	registrar *registrar
+	finder    *finder
 	fitness   *fitness
 
 	close     context.CancelFunc
@@ -123,7 +124,8 @@ func newNode(settings Config) *Node {
 	n.quotas = &quotas{cfg: cfg, machine: m}
 	n.report = &reporter{cfg: cfg, identity: id, life: life, machine: m, lead: lead, condition: n.quotas.condition, started: time.Now()}
 	n.peers = &peers{&http.Client{Transport: cfg.peerTransport()}, cfg.SignRequest}
-	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report}
+	n.finder = &finder{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers}
+	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, foundAt: n.finder.urlOf}
 	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: lead, roster: n.roster, atRaft: p.atRaft.Load}
 	n.fitness = &fitness{cfg: cfg, transfers: n.transfers, unfit: make(chan struct{}, 1)}
 	n.members = &membership{
@@ -131,6 +133,7 @@ func newNode(settings Config) *Node {
 		propose: p.propose, read: n.reader.read, changing: make(chan struct{}, 1),
 	}
 	n.registrar = &registrar{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, ready: lead.ready, join: n.members.Join}
+	n.finder.urls = n.registrar.PeerURLs
 	n.restores = &restores{
 		cfg: cfg, identity: id, life: life, machine: m, lead: lead, propose: p.propose, room: n.quotas.room, askPeer: n.peers.ask,
 		wall: time.Now, backups: make(chan struct{}, backupsAtOnce),
@@ -195,6 +198,7 @@ func (n *Node) run(p *parts) error {
 		return r != nil && r.State() == raft.Follower
 	}
 	peers := transport.New(n.life.closed, p.transport, transport.Node{
+		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()),
 		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.RPC,
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
 	})
@@ -218,6 +222,7 @@ func (n *Node) run(p *parts) error {
 	n.wg.Go(func() { work.watchCommits(n.life.closed, mb, n.identity.get().ID) })
 	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
 	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
+	n.wg.Go(func() { n.finder.run(n.life.closed, mb) })
 	if n.identity.dir != nil {
 		n.wg.Go(func() { n.registrar.register(n.life.closed, mb) })
 	}

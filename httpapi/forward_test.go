@@ -401,6 +401,17 @@ func TestAStrangerAtTheLeadersAddress(t *testing.T) {
 	p.do("GET", "/v1/leases/l", "").is(503, "no_leader")
 }
 
+// The leader has moved, and the leader of another cluster has its address.
+func TestP10_AnotherClusterAtTheLeadersAddress(t *testing.T) {
+	p := newPair(t)
+	p.leader.status.ClusterID = "another"
+	p.do("POST", "/v1/leases/l/acquire", acquireBody).is(503, "no_leader")
+	p.do("GET", "/v1/leases/l", "").is(503, "no_leader")
+	if len(p.seen) != 2 || p.leader.state.Counts().Leases != 0 {
+		t.Errorf("the other cluster got %d requests, and has %d leases", len(p.seen), p.leader.state.Counts().Leases)
+	}
+}
+
 // A client that leaves ends the work at the leader too.
 func TestAClientThatLeavesIsNotWaitedFor(t *testing.T) {
 	p := newPair(t)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -140,5 +141,6 @@ func (f *storedFiles) vote() (term, votedIn uint64, votedFor string, err error) 
 		}
 	}
 	candidate, err := f.value([]byte("LastVoteCand"))
-	return term, votedIn, string(candidate), err
+	votedFor, _, _ = strings.Cut(string(candidate), " ") // its id may follow the address
+	return term, votedIn, votedFor, err
 }

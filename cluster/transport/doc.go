@@ -10,6 +10,7 @@
 //	connections.go who may connect; secret.go how both sides prove that they know the secret
 //	rotation.go    open connections follow a change of the secret
 //	terms.go       messages of absurd terms are refused
+//	routes.go      messages go to where a member is now, and only its own answers count
 //	heartbeats.go  which heartbeats may overtake other messages
 //	transport.go   commits are announced only once the leader has them on its disk, and nodes that
 //	               come back are sent at once what they lack; followers.go how far each of them is

@@ -17,12 +17,13 @@ type heartbeatFilter struct {
 	closed chan struct{}
 	once   *sync.Once
 	node   Node
+	router *router
 
 	commits *leaderCommits
 }
 
-func newHeartbeatFilter(t termLimiter, n Node) heartbeatFilter {
-	f := heartbeatFilter{t, make(chan raft.RPC), make(chan struct{}), new(sync.Once), n, new(leaderCommits)}
+func newHeartbeatFilter(t termLimiter, r *router, n Node) heartbeatFilter {
+	f := heartbeatFilter{t, make(chan raft.RPC), make(chan struct{}), new(sync.Once), n, r, new(leaderCommits)}
 	go func() {
 		for {
 			select {
@@ -42,6 +43,10 @@ func (f heartbeatFilter) pass(rpc raft.RPC) {
 		rpc.Respond(nil, err)
 		return
 	}
+	if f.router.answerOwn(rpc) {
+		return
+	}
+	f.router.noteCandidate(rpc.Command)
 	f.commits.note(rpc.Command)
 	if rpc.Reader != nil && f.node.SnapshotIdle > 0 {
 		rpc = withIdleTimeout(rpc, f.node.SnapshotIdle, f.closed)
@@ -69,6 +74,9 @@ func (f heartbeatFilter) Consumer() <-chan raft.RPC { return f.inbox }
 
 func (f heartbeatFilter) SetHeartbeatHandler(handle func(raft.RPC)) {
 	f.Network.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if f.router.answerOwn(rpc) {
+			return
+		}
 		a, ok := rpc.Command.(*raft.AppendEntriesRequest)
 		if !ok || !f.node.HandleHeartbeat(a.Term, func() { handle(rpc) }) {
 			f.pass(rpc)

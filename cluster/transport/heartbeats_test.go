@@ -68,7 +68,7 @@ func attacked(t *testing.T, hold chan struct{}) (r *raft.Raft, o *storage.Store,
 	}
 	var at atomic.Pointer[raft.Raft]
 	var trans Network = lateVote{lt, hold}
-	v := newHeartbeatFilter(termLimiter{trans, time.Now}, Node{HandleHeartbeat: func(term uint64, handle func()) bool {
+	v := newHeartbeatFilter(termLimiter{trans, time.Now}, newRouter(trans, Node{}), Node{HandleHeartbeat: func(term uint64, handle func()) bool {
 		return o.HandleHeartbeat(term, func() bool { r := at.Load(); return r != nil && r.State() == raft.Follower }, handle)
 	}})
 	t.Cleanup(func() { v.Close() })

@@ -21,7 +21,7 @@ func adjust(r *raft.Raft, request any, deliver func(raft.RPC)) any {
 		return &own
 	case *raft.RequestVoteRequest:
 		own := *q
-		own.ID = asVoter(r, q.ID)
+		own.ID, own.Addr = asVoter(r, q.ID), withID(q.RPCHeader)
 		return &own
 	}
 	return request
@@ -46,7 +46,7 @@ func skipApplied(q raft.AppendEntriesRequest, applied uint64) *raft.AppendEntrie
 //
 // The library refuses candidates that have no vote in this node's configuration. But this node may
 // have missed the promotion of the only candidate that can win. So while it knows no leader, the logs
-// alone decide. The id serves only that check: the vote is recorded under the candidate's address.
+// alone decide. The id serves only that check: the vote is recorded under the candidate's address (withID).
 func asVoter(r *raft.Raft, candidate []byte) []byte {
 	if leader, _ := r.LeaderWithID(); leader != "" {
 		return candidate

@@ -21,6 +21,9 @@ type Network interface {
 
 // Node is what a Transport needs to know of its node.
 type Node struct {
+	// ID and Addr are what the others know it by. Without Addr, the network's own counts.
+	ID   raft.ServerID
+	Addr raft.ServerAddress
 	// Now is the wall clock.
 	Now func() time.Time
 	// CommitLimit is the last index that may be announced as committed.
@@ -62,6 +65,7 @@ type Transport struct {
 	Network
 	ctx       context.Context
 	node      Node
+	router    *router
 	followers followers
 	commits   *leaderCommits
 	resigned  atomic.Pointer[resignation]
@@ -74,8 +78,9 @@ type resignation struct {
 
 // New makes the transport of a node. Its work ends with ctx.
 func New(ctx context.Context, network Network, n Node) *Transport {
-	checked := newHeartbeatFilter(termLimiter{network, n.Now}, n)
-	t := &Transport{Network: commitLimiter{checked, n.CommitLimit}, ctx: ctx, node: n, commits: checked.commits}
+	router := newRouter(network, n)
+	checked := newHeartbeatFilter(termLimiter{router, n.Now}, router, n)
+	t := &Transport{Network: commitLimiter{checked, n.CommitLimit}, ctx: ctx, node: n, router: router, commits: checked.commits}
 	t.resigned.Store(new(resignation))
 	return t
 }
@@ -92,17 +97,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args
 	if r := t.resigned.Load(); args.Term > r.term && time.Now().Before(r.abstainUntil) {
 		return ErrResigned
 	}
-	err := t.Network.RequestPreVote(id, to, args, resp)
-	resp.Granted = resp.Granted && string(resp.ID) == string(id)
-	return err
-}
-
-// RequestVote counts a vote only for the node that gave it. A candidate with an outdated
-// configuration may reach a wiped node at the address of its former self.
-func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	err := t.Network.RequestVote(id, to, args, resp)
-	resp.Granted = resp.Granted && string(resp.ID) == string(id)
-	return err
+	return t.Network.RequestPreVote(id, to, args, resp)
 }
 
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {

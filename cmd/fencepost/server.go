@@ -28,7 +28,10 @@ func newServerCommand(env *environment) *cobra.Command {
 
 Start all nodes with the same --peers, which include the node's own URL, and the same
 --expect. A new node joins its peers' cluster. If there is none, the nodes form one when
-all of them have started.`,
+all of them have started.
+
+Nodes that have moved, even all at once, find each other through --peers. The flag never
+changes who is a member.`,
 		Args: arguments(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("auth-file") && s.AuthFile == "" {

@@ -22,6 +22,8 @@ type Cluster struct {
 	Limits []Limit `json:"limits,omitzero"`
 	// Absent if all nodes that answer use their files as they are on disk.
 	RejectedFiles []RejectedFile `json:"rejected_files,omitzero"`
+	// For people: why the node that answers has no leader, and what to do. Absent while an election can be expected.
+	Problems []string `json:"problems,omitzero"`
 }
 
 // Limit is how much of one limit a node uses.

@@ -827,6 +827,8 @@ export interface components {
             limits?: components["schemas"]["Limit"][];
             /** @description Absent if all nodes that answer use their files as they are on disk. */
             rejected_files?: components["schemas"]["RejectedFile"][];
+            /** @description For people: why the node that answers has no leader, and what to do. Absent while an election can be expected. */
+            problems?: string[];
         };
         /** @description Compacted is what a watch ends with that was too slow: list again, and watch from there. */
         Compacted: {

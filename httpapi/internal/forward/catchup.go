@@ -79,7 +79,7 @@ func (f *Forwarder) askIndex(ctx context.Context, q *Request, to hop) (uint64, e
 	}
 	defer resp.Body.Close()
 	index, err := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
-	if err != nil || resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusNotFound {
+	if err != nil || OfOtherCluster(resp.Header, q.Status.ClusterID) || resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusNotFound {
 		f.log.Debug("asking the leader for its index failed", "request_id", q.ID, "status", resp.StatusCode)
 		return 0, cluster.ErrNoLeader
 	}

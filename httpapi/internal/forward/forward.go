@@ -113,6 +113,11 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to hop) error {
 	switch {
 	case resp.Header.Get(wire.HeaderNode) == "": // whoever listens there is no fencepost; its 404 says nothing about leases
 		return notForwarded(q.mutation())
+	case OfOtherCluster(resp.Header, q.Status.ClusterID):
+		if repeated := q.mutation() && connections.Load() > 1; repeated || q.Streamed {
+			return notForwarded(repeated)
+		}
+		return errUnreached
 	case resp.StatusCode == http.StatusUnauthorized && q.Principal != "": // the client's credentials were not sent, and are not at fault
 		if q.mutation() && connections.Load() > 1 {
 			return notForwarded(true)

@@ -72,6 +72,7 @@ func (f *Forwarder) outgoing(ctx context.Context, q *Request, to hop, upload io.
 	header.Del("Origin") // it was checked here, and would not fit there
 	header.Del("Sec-Fetch-Site")
 	to.mark(header, q.Status.Name)
+	header[wire.HeaderCluster] = []string{q.Status.ClusterID}
 	header["X-Request-Id"] = []string{q.ID}
 	if q.Key != "" {
 		header[wire.HeaderIdempotencyKey] = []string{q.Key}

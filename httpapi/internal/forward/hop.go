@@ -27,6 +27,13 @@ func (h hop) mark(header http.Header, from string) {
 // Forwarded says whether another node has sent a request on.
 func Forwarded(h http.Header) bool { return len(h[wire.HeaderForwarded]) > 0 || relays(h) }
 
+// OfOtherCluster says that a forwarded request, or its answer, comes from a node of another cluster.
+// That may have the address which the leader had before it moved.
+func OfOtherCluster(h http.Header, own string) bool {
+	theirs := h[wire.HeaderCluster]
+	return len(theirs) > 0 && theirs[0] != "" && own != "" && theirs[0] != own
+}
+
 // relays says that another node can't reach the leader, and asks this one to pass the request on.
 func relays(h http.Header) bool {
 	return len(h[wire.HeaderRelay]) > 0 && len(h[wire.HeaderForwarded]) == 0

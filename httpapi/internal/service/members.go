@@ -145,6 +145,9 @@ func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*
 		return r, err
 	}
 	all.Index = info.Index
+	if node, ok := m.Node.(interface{ Problems() []string }); ok { // no part of MemberNode, which others may have implemented
+		all.Problems = node.Problems()
+	}
 	for _, n := range members {
 		role := wire.RoleNonvoter
 		if n.Voter {

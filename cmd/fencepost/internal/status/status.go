@@ -114,6 +114,8 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 	quorum = voters > 0 && spare >= 0
 	text = fmt.Sprintf("OK: %d of %d voters are up", up, voters)
 	switch {
+	case !quorum && s.Leader == "" && answer > voters/2 && len(s.Problems) > 0:
+		text = fmt.Sprintf("NO LEADER: %d of %d voters answer, but elect none", answer, voters)
 	case !quorum && s.Leader == "" && answer > voters/2:
 		text = fmt.Sprintf("NO LEADER: %d of %d voters answer. Look again in a moment: an election takes about a second", answer, voters)
 	case !quorum:
@@ -137,8 +139,11 @@ func needsAttention(s *wire.Cluster) bool {
 	return len(s.RejectedFiles) > 0 || slices.ContainsFunc(s.Limits, func(l wire.Limit) bool { return l.Full })
 }
 
-// statusWarnings has a line for each rejected file, and for each limit that is full or nearly so.
+// statusWarnings has a line for each reason to have no leader, for each rejected file, and for each limit that is full or nearly so.
 func statusWarnings(s *wire.Cluster) (lines []string) {
+	for _, problem := range s.Problems {
+		lines = append(lines, "PROBLEM: "+problem+".")
+	}
 	for _, f := range s.RejectedFiles {
 		files := map[string]string{
 			"permissions": "--auth-file, so revoked tokens may still work",

@@ -43,3 +43,17 @@ func TestStatusWithoutAQuorum(t *testing.T) {
 		t.Errorf("the one that answers is %q, and the one that does not %q", a, b)
 	}
 }
+
+func TestStatusPromisesNoElectionIfThereAreProblems(t *testing.T) {
+	node := wire.Node{Role: wire.RoleVoter, AppliedIndex: 7}
+	for problem, want := range map[string]string{"": "an election takes", "n2 is walled in": "elect none\nPROBLEM: n2 is walled in.\n"} {
+		s := &wire.Cluster{Nodes: []wire.Node{node, node, node}}
+		if problem != "" {
+			s.Problems = []string{problem}
+		}
+		var got strings.Builder
+		if err := Print(&got, s); err != nil || !strings.Contains(got.String(), want) {
+			t.Errorf("got %q, %v, want %q", got.String(), err, want)
+		}
+	}
+}

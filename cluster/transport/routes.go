@@ -1,0 +1,209 @@
+package transport
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"golang.org/x/time/rate"
+)
+
+const (
+	// maxHeard bounds how many senders' addresses are kept.
+	maxHeard = 64
+	// redialEvery spaces the closing of connections that may have been made with an outdated DNS answer.
+	redialEvery = 10 * time.Second
+	// noAddress begins the address of a member whose own is not known. Nobody can dial it.
+	noAddress = "unknown/"
+)
+
+// ErrWrongNode says that another node has answered than the one that a message was for.
+var ErrWrongNode = errors.New("another node has this address")
+
+var errNoAddress = errors.New("another member has taken over its address")
+
+// NoAddress is what Raft's configuration has for a member whose address another one has taken.
+// The library allows no address twice, and none that is empty.
+func NoAddress(id raft.ServerID) raft.ServerAddress { return raft.ServerAddress(noAddress + id) }
+
+// router sends each message to where its addressee is now, and counts an answer only if that
+// node has given it. The library takes whoever answers at an address for the member that had it.
+// After two members have swapped addresses, one could then be counted twice for a majority.
+type router struct {
+	Network
+	node   Node
+	redial *rate.Limiter
+
+	mu     sync.Mutex                           // guards what follows
+	routes map[raft.ServerID]raft.ServerAddress // in place of the configuration's
+	heard  map[raft.ServerID]raft.ServerAddress // as candidates have given them
+}
+
+func newRouter(network Network, n Node) *router {
+	return &router{
+		Network: network, node: n, redial: rate.NewLimiter(rate.Every(redialEvery), 1),
+		routes: map[raft.ServerID]raft.ServerAddress{}, heard: map[raft.ServerID]raft.ServerAddress{},
+	}
+}
+
+// SetRoute has messages for a member go to this address; "": to the one in Raft's configuration.
+func (t *Transport) SetRoute(id raft.ServerID, to raft.ServerAddress) {
+	t.router.mu.Lock()
+	defer t.router.mu.Unlock()
+	if t.router.routes[id] = to; to == "" {
+		delete(t.router.routes, id)
+	}
+}
+
+// Routes returns those that SetRoute has set, and the addresses that candidates have given as their own.
+func (t *Transport) Routes() (set, heard map[raft.ServerID]raft.ServerAddress) {
+	t.router.mu.Lock()
+	defer t.router.mu.Unlock()
+	return maps.Clone(t.router.routes), maps.Clone(t.router.heard)
+}
+
+// Identify checks that the node at exactly this address has this id. It asks for a pre-vote in
+// term 0, which changes nothing there; the answer names the node. Nodes of other clusters
+// don't answer, and with TLS only a member's certificate is accepted.
+func (t *Transport) Identify(id raft.ServerID, at raft.ServerAddress) error {
+	return t.router.identify(id, at)
+}
+
+func (r *router) identify(id raft.ServerID, at raft.ServerAddress) error {
+	if strings.HasPrefix(string(at), noAddress) {
+		return errNoAddress
+	}
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.node.ID), Addr: []byte(r.LocalAddr())}
+	var answer raft.RequestPreVoteResponse
+	if err := r.Network.RequestPreVote(id, at, &raft.RequestPreVoteRequest{RPCHeader: header}, &answer); err != nil {
+		return err
+	}
+	return r.checkSender(id, at, answer.RPCHeader)
+}
+
+func (r *router) route(id raft.ServerID, recorded raft.ServerAddress) raft.ServerAddress {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if to, ok := r.routes[id]; ok {
+		return to
+	}
+	return recorded
+}
+
+// checkSender refuses an answer of another node. If the address has a host name, that may have
+// been looked up before it moved. The library would keep such a connection for ever.
+func (r *router) checkSender(id raft.ServerID, at raft.ServerAddress, answer raft.RPCHeader) error {
+	if string(answer.ID) == string(id) {
+		return nil
+	}
+	host, _, _ := net.SplitHostPort(string(at))
+	if pool, ok := r.Network.(interface{ CloseStreams() }); ok && net.ParseIP(host) == nil && r.redial.Allow() {
+		pool.CloseStreams()
+	}
+	return fmt.Errorf("%w: %s is node %s", ErrWrongNode, at, answer.ID)
+}
+
+// LocalAddr keeps the host name, which the library would replace by its IP address: certificates
+// and the proof of the secret are for the name.
+func (r *router) LocalAddr() raft.ServerAddress {
+	if r.node.Addr != "" {
+		return r.node.Addr
+	}
+	return r.Network.LocalAddr()
+}
+
+// DecodePeer undoes withID.
+func (r *router) DecodePeer(b []byte) raft.ServerAddress {
+	address, _, _ := bytes.Cut(b, []byte(" "))
+	return r.Network.DecodePeer(address)
+}
+
+// withID adds a candidate's id to its address. The library records a vote under the address
+// alone, and gives it again to whoever has that address in the same term.
+func withID(candidate raft.RPCHeader) []byte {
+	return bytes.Join([][]byte{candidate.Addr, candidate.ID}, []byte(" "))
+}
+
+func (r *router) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	to = r.route(id, to)
+	err := r.Network.AppendEntries(id, to, args, resp)
+	if err == nil {
+		err = r.checkSender(id, to, resp.RPCHeader)
+	}
+	if err != nil {
+		*resp = raft.AppendEntriesResponse{} // the library uses it again, and decoding keeps what an answer lacks
+	}
+	return err
+}
+
+// RequestVote counts a vote only for the node that gave it. A candidate may also reach a wiped
+// node at the address of its former self.
+func (r *router) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	to = r.route(id, to)
+	err := r.Network.RequestVote(id, to, args, resp)
+	resp.Granted = err == nil && r.checkSender(id, to, resp.RPCHeader) == nil && resp.Granted
+	return err
+}
+
+func (r *router) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	to = r.route(id, to)
+	err := r.Network.RequestPreVote(id, to, args, resp)
+	resp.Granted = err == nil && r.checkSender(id, to, resp.RPCHeader) == nil && resp.Granted
+	return err
+}
+
+// InstallSnapshot gets an answer that names no sender. So a success counts only once the member
+// has confirmed, by an empty append, that it has the log up to the snapshot.
+func (r *router) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	if err := r.Network.InstallSnapshot(id, r.route(id, to), args, resp, data); err != nil || !resp.Success {
+		return err
+	}
+	var confirmed raft.AppendEntriesResponse
+	err := r.AppendEntries(id, to, &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term, PrevLogEntry: args.LastLogIndex, PrevLogTerm: args.LastLogTerm}, &confirmed)
+	resp.Success, resp.Term = confirmed.Success, max(resp.Term, confirmed.Term)
+	return err
+}
+
+func (r *router) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	return r.Network.TimeoutNow(id, r.route(id, to), args, resp)
+}
+
+// answerOwn answers a message that this node has sent itself, because it has taken over the
+// addressee's address. The library would step down as leader at its own heartbeat.
+func (r *router) answerOwn(rpc raft.RPC) (answered bool) {
+	q, ok := rpc.Command.(raft.WithRPCHeader)
+	if !ok || r.node.ID == "" || string(q.GetRPCHeader().ID) != string(r.node.ID) {
+		return false
+	}
+	switch own := q.GetRPCHeader(); q.(type) {
+	case *raft.AppendEntriesRequest:
+		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: own}, nil)
+	case *raft.RequestPreVoteRequest:
+		rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: own}, nil)
+	default:
+		rpc.Respond(nil, ErrWrongNode)
+	}
+	return true
+}
+
+// noteCandidate remembers where a candidate says it is. One that has moved may know this node's
+// address, while nothing else tells this node the new one.
+func (r *router) noteCandidate(message any) {
+	q, ok := message.(*raft.RequestPreVoteRequest)
+	if !ok {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.heard) >= maxHeard {
+		clear(r.heard)
+	}
+	r.heard[raft.ServerID(q.ID)] = r.DecodePeer(q.Addr)
+}
