@@ -49,6 +49,7 @@ func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
 
 		upgrade(n1)
 		c.transfer(n1)
+		c.terraform(n1, "POST", "?ID=run5", states[0], 200) // a repetition of what the release has saved
 		run(n2, 1<<20)
 		c.terraform(n1, "LOCK", "", `{"ID":"across","Who":"w"}`, 200)
 		c.terraform(n1, "POST", "?ID=across", randomText(100, 5<<20), 413)

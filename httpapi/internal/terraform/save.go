@@ -46,6 +46,7 @@ func (b *Backend) Put(ctx context.Context, c *service.Caller, q Request, lock st
 	s.digest = service.NewDigest("POST " + q.Name).Text(lock).Body(state)
 	s.id = s.digest.Request(service.Key{})
 	s.id.Key = hex.EncodeToString(s.id.Digest)
+	s.plainID = &fsmpb.Request{Key: s.id.Key + "-plain", Path: s.id.Path, Digest: s.id.Digest}
 	for range tries {
 		r, err = s.try(ctx)
 		if code := codeOf(err); code != wire.CodeVersionMismatch && code != wire.CodeStaleToken {
@@ -65,20 +66,22 @@ type saving struct {
 	lock    string
 	state   []byte
 	digest  service.Digest
-	id      *fsmpb.Request // of the write that puts the head
-	counted bool           // the log has refused it for its token
+	counted bool // the log has refused it for its token
+	// id is that of the write that puts the head. An older leader uses it too, and fails on an outcome
+	// with other operations than its own. So while there is one, this leader uses plainID.
+	id, plainID *fsmpb.Request
 }
 
 func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err error) {
 	var (
-		holder  *fsm.Holder
-		have    *inventory
-		decided *fsmpb.Outcome
-		record  lockRecord
+		holder                *fsm.Holder
+		have                  *inventory
+		decided, plainDecided *fsmpb.Outcome
+		record                lockRecord
 	)
 	if r.Meta, err = s.backend.service.Read(ctx, s.Attempt, false, func(state *fsm.State) {
 		holder, have, decided = state.LastHolder(s.Name), takeInventory(state, s.Name), state.Decided(s.caller.Principal, s.id)
-		record = findLock(state, s.caller, s.Name, s.lock)
+		record, plainDecided = findLock(state, s.caller, s.Name, s.lock), state.Decided(s.caller.Principal, s.plainID)
 	}); err != nil {
 		return r, err
 	}
@@ -86,7 +89,7 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 	if s.token = 0; ended == nil {
 		s.token = holder.Token
 	}
-	if r.Value = s.savedBefore(have, decided); r.Value != nil {
+	if r.Value = s.savedBefore(have, decided, plainDecided); r.Value != nil {
 		return r, nil
 	}
 	if ended != nil {
@@ -98,8 +101,11 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 		return r, err
 	}
 	last := s.unremembered() // if the key has an outcome that does not count
-	if decided == nil {
+	switch {
+	case u.compress && decided == nil:
 		last.Key, _ = service.ParseKey(s.id.Key) // any digest is a valid key
+	case !u.compress && plainDecided == nil:
+		last.Key, _ = service.ParseKey(s.plainID.Key)
 	}
 	done, err := u.save(ctx, s.state, s.id.Key, last, s.digest)
 	if r.Index = done.Index; err != nil {
@@ -115,7 +121,7 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 
 // savedBefore is the answer to an earlier attempt that succeeded; nil if there is none. It does not
 // count if a newer lock has the same ID, or if the state was deleted or restored since.
-func (s *saving) savedBefore(have *inventory, decided *fsmpb.Outcome) *wire.Put {
+func (s *saving) savedBefore(have *inventory, decided ...*fsmpb.Outcome) *wire.Put {
 	counts := func(token uint64) bool { return s.token == 0 || s.token == token }
 	for _, t := range have.runs {
 		if h, ok := headerOf(t.head); ok && h.upload == s.id.Key && counts(t.head.Token) {
@@ -123,8 +129,10 @@ func (s *saving) savedBefore(have *inventory, decided *fsmpb.Outcome) *wire.Put 
 		}
 	}
 	// A plain state has no header, and a later state of the same run may have replaced this one.
-	if ops := decided.GetOps(); len(ops) > 0 && len(have.runs) > 0 && have.runs[0].head.Version >= ops[0].Version && counts(ops[0].Watermark) {
-		return &wire.Put{Key: ops[0].Key, Version: ops[0].Version, Watermark: ops[0].Watermark}
+	for _, o := range decided {
+		if ops := o.GetOps(); len(ops) > 0 && len(have.runs) > 0 && have.runs[0].head.Version >= ops[0].Version && counts(ops[0].Watermark) {
+			return &wire.Put{Key: ops[0].Key, Version: ops[0].Version, Watermark: ops[0].Watermark}
+		}
 	}
 	return nil
 }
