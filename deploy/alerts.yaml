@@ -83,6 +83,22 @@ groups:
         annotations:
           summary: The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
           runbook_url: docs/operations/tls.md#expired-certificates
+      - alert: FencepostBackupOld
+        # For a daily backup. max_over_time bridges restarts, in which a node has no value or an earlier one.
+        # abs catches a time in the future, from a leader with a wrong clock.
+        expr: abs(time() - (max by (job) (max_over_time(fencepost_last_backup_timestamp_seconds[1h])) > 0)) > 26 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old.
+          runbook_url: docs/operations/runbook.md#backups-are-missing
+      - alert: FencepostNoBackup
+        expr: max by (job) (max_over_time(fencepost_last_backup_timestamp_seconds[1h])) == 0
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: No backup of {{ $labels.job }} is on record.
+          runbook_url: docs/operations/runbook.md#backups-are-missing
       - alert: FencepostQueueStuck
         # Standbys wait for ever, and that is normal. So this looks for queues that have become longer for good.
         expr: max by (job) (min_over_time(fencepost_waiters[1h])) > max by (job) (max_over_time(fencepost_waiters[1h] offset 2h))

@@ -56,6 +56,45 @@ tests:
               runbook_url: docs/operations/runbook.md#a-changed-file-is-rejected
       - {eval_time: 15m, alertname: FencepostFileRejected}
 
+  - name: daily backups, while nodes restart and read their logs anew, one lags, and an empty one joins
+    interval: 5m
+    input_series:
+      - {series: 'fencepost_last_backup_timestamp_seconds{job="fencepost", instance="n1"}', values: '1x287 86400x50 stale _x4 0 1x3 86400x230'}
+      - {series: 'fencepost_last_backup_timestamp_seconds{job="fencepost", instance="n2"}', values: '1x338 stale _x4 1x230'}
+      - {series: 'fencepost_last_backup_timestamp_seconds{job="fencepost", instance="n3"}', values: '_x344 0x230'}
+    promql_expr_test:
+      - {eval_time: 47h, expr: 'count_over_time(ALERTS[47h])'}
+
+  - name: backups that stop, with a restart of all nodes, and begin again
+    interval: 5m
+    input_series:
+      - {series: 'fencepost_last_backup_timestamp_seconds{job="fencepost", instance="n1"}', values: '3600x347 stale _x3 0 3600x17 111600x20'}
+    alert_rule_test:
+      - {eval_time: 27h, alertname: FencepostBackupOld}
+      - eval_time: 29h20m # during the restart
+        alertname: FencepostBackupOld
+        exp_alerts:
+          - exp_labels: {severity: warning, job: fencepost}
+            exp_annotations:
+              summary: The last backup of fencepost is 1d 4h 20m 0s old.
+              runbook_url: docs/operations/runbook.md#backups-are-missing
+      - {eval_time: 29h20m, alertname: FencepostNoBackup}
+      - {eval_time: 31h, alertname: FencepostBackupOld}
+
+  - name: a cluster without any backup until its fifth hour, beside one whose last backup is dated in the future
+    interval: 5m
+    input_series:
+      - {series: 'fencepost_last_backup_timestamp_seconds{job="fencepost-a", instance="a1"}', values: '0x29 stale _x2 0x20 16200x20'}
+      - {series: 'fencepost_last_backup_timestamp_seconds{job="fencepost-b", instance="b1"}', values: '1e9x80'}
+    promql_expr_test:
+      - {eval_time: 1h, expr: 'ALERTS{alertstate="firing", job="fencepost-a"}'}
+      - eval_time: 3h
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="FencepostNoBackup", job="fencepost-a"}', value: 1}
+          - {labels: '{alertname="FencepostBackupOld", job="fencepost-b"}', value: 1}
+      - {eval_time: 5h, expr: 'ALERTS{job="fencepost-a"}'}
+
   - name: each alert, for its cause
     interval: 1m
     input_series:

@@ -15,9 +15,12 @@ description: |-
 contents:
   - {src: "${PROGRAM}", dst: /usr/bin/fencepost, expand: true, file_info: {mode: 0755}}
   - {src: "${STAGE}/fencepost.service", dst: /usr/lib/systemd/system/fencepost.service, expand: true}
+  - {src: "${STAGE}/fencepost-backup.service", dst: /usr/lib/systemd/system/fencepost-backup.service, expand: true}
+  - {src: deploy/fencepost-backup.timer, dst: /usr/lib/systemd/system/fencepost-backup.timer, file_info: {mode: 0644}}
   - {src: "${STAGE}/doc", dst: /usr/share/doc/fencepost, expand: true, type: tree}
   - {src: deploy/sysusers.conf, dst: /usr/lib/sysusers.d/fencepost.conf, file_info: {mode: 0644}}
   - {src: deploy/fencepost.yaml, dst: /etc/fencepost/fencepost.yaml, type: config, file_info: {mode: 0644}}
+  - {src: deploy/backup.yaml, dst: /etc/fencepost/backup.yaml, type: config, file_info: {mode: 0644}}
 scripts:
   postinstall: deploy/debian/postinst
   preremove: deploy/debian/prerm
