@@ -54,8 +54,10 @@ func (s *State) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
 	}
 	keys, o := s.PlanDeletion(c)
 	for _, k := range keys {
-		s.replaceKey(k.Key, k, &Key{Key: k.Key, Lease: k.Lease, Watermark: k.Watermark})
-		s.event(Event{Kind: EventDeleted, Name: k.Key, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: k.Lease})
+		// The names are parts of the packed row, and would keep its value in memory.
+		name, lease := strings.Clone(k.Key), strings.Clone(k.Lease)
+		s.replaceKey(name, k, &Key{Key: name, Lease: lease, Watermark: k.Watermark})
+		s.event(Event{Kind: EventDeleted, Name: name, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: lease})
 	}
 	s.remember(c.Principal, c.Request, o, false)
 	return o

@@ -2,12 +2,14 @@ package fsm
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
 
 	"fencepost/fsm/fsmpb"
+	"fencepost/fsm/internal/table"
 	"fencepost/scripts/check/model"
 )
 
@@ -52,4 +54,32 @@ func TestP15_DeletingByPrefixTakesBoundedSteps(t *testing.T) {
 		}
 	}
 	compareWithModel(t, s, m)
+}
+
+// It is the way out of a full memory, so what stays of a key must not keep its value alive.
+func TestP15_DeletingByPrefixFreesTheValues(t *testing.T) {
+	const count, valueBytes = 20_000, 500
+	s := New()
+	s.keys = table.New(1, packKey, readKey)
+	for i := range count {
+		name := fmt.Sprint("t/", i)
+		s.setKey(name, &Key{Key: name, Present: true, Value: make([]byte, valueBytes), Version: 1, Token: 1, Watermark: 1, Lease: "l"})
+	}
+	live := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	before, after := live(), ""
+	for index := range uint64(count / MaxDeletionLimit) {
+		o, _, err := s.Apply(index+2, 1, &fsmpb.Command{Op: &fsmpb.Command_DeletePrefix{DeletePrefix: &fsmpb.DeletePrefix{Prefix: "t/", After: after, Limit: MaxDeletionLimit}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		after = o.Deletion.Next
+	}
+	if freed := before - live(); freed < count*valueBytes/2 || s.Counts().Keys != 0 {
+		t.Errorf("deleting %d bytes of values freed %d, and left %d keys", count*valueBytes, freed, s.Counts().Keys)
+	}
 }

@@ -98,7 +98,7 @@ func (e *environment) saveBackup(ctx context.Context, c *client.Client, path str
 	if err != nil {
 		return err
 	}
-	e.backups().Report(ctx, c, b)
+	e.backups().Report(ctx, c, path, b)
 	if keep > 0 {
 		// Only a warning: a scheduler that retried would soon replace all backups with new ones.
 		if err := backupfile.Prune(path, b, keep); err != nil {

@@ -96,6 +96,7 @@ func TestTheTimeOfTheLastBackupIsReplicated(t *testing.T) {
 	if _, err := os.Stat("/dev/full"); err == nil {
 		expectCommand(t, nil, exitRefused, "no space left", "snapshot", "save", "/dev/full", at)
 	}
+	expectCommand(t, nil, exitDone, "saved", "snapshot", "save", os.DevNull, at)
 	c.mustDo("GET", "/v1/snapshot", "")
 	c.mustAcquire("a", time.Hour)
 	if got := c.lastBackup(c.leader()); got != 0 {

@@ -48,14 +48,27 @@ func (e Files) Save(ctx context.Context, c *client.Client, path string) (*fsm.Ba
 	return b, errors.Join(err, f.Close())
 }
 
-// Report tells the cluster that the backup is stored. The backup is good even if that fails, so it only warns.
-func (e Files) Report(ctx context.Context, c *client.Client, b *fsm.Backup) {
+// Report tells the cluster that the backup is stored at path. The backup is good even if that fails, so it only warns.
+func (e Files) Report(ctx context.Context, c *client.Client, path string, b *fsm.Backup) {
+	if e.discards(path) {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, e.Timeout)
 	defer cancel()
 	err := c.BackupSaved(ctx, b.Header.ClusterId, b.Header.Index)
 	if err != nil && !errors.Is(err, client.ErrNotFound) { // an older version has neither the call nor the metric
 		e.Warn("the backup is saved, but the metric of the last backup may not show it: %v", err)
 	}
+}
+
+// discards says whether path leads to /dev/null.
+func (e Files) discards(path string) bool {
+	if path == stream.Stdio {
+		return stream.Names(os.DevNull, e.Stdout)
+	}
+	null, err := os.Stat(os.DevNull)
+	named, err2 := os.Stat(path)
+	return err == nil && err2 == nil && os.SameFile(null, named)
 }
 
 func (e Files) streamBackup(ctx context.Context, c *client.Client, to io.Writer) (*fsm.Backup, error) {

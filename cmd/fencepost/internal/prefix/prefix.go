@@ -2,6 +2,7 @@
 package prefix
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -98,7 +99,8 @@ func table(w io.Writer, keys []wire.MatchedKey, header bool) error {
 	for _, k := range keys {
 		rows = append(rows, []string{k.Key, strconv.FormatUint(k.Version, 10), strconv.FormatUint(k.Bytes, 10), cmp.Or(k.Lease, "(open)")})
 	}
-	return display.Table(w, rows...)
+	buffered := bufio.NewWriter(w) // a table is written cell by cell
+	return cmp.Or(display.Table(buffered, rows...), buffered.Flush())
 }
 
 // Delete deletes the keys. If it stops after it may have deleted some, the error has the exit code
