@@ -62,6 +62,8 @@ func (t *Rows) Set(name, row string) (old string, existed bool) {
 	t.next = append(t.next, block[end:]...)
 	if !existed {
 		t.count++
+	} else if len(old) > 2*len(row)+32 { // a value was deleted
+		t.blocks.Delete(first) // the tree would keep its key, which is part of an old block
 	}
 	cut := 0
 	if len(t.next) > blockBytes && begin == len(block) {
