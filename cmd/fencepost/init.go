@@ -28,6 +28,7 @@ func newInitCommand(env *environment) *cobra.Command {
 
 An address is HOST, HOST:PORT or HOST:PORT:RAFT-PORT. The default port is 7001, and Raft's
 is 100 higher. Without NAME=, a node is named after its host, or n1, n2 and so on.
+A directory has up to 15 nodes.
 
   nodes/NAME/  copy it to that machine, and run: fencepost server --config FOLDER/fencepost.yaml
   admin/       for the other commands: export FENCEPOST_CONFIG=FOLDER/fencepost.yaml
