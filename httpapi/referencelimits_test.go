@@ -103,7 +103,7 @@ func listNodeLimits(p *testdocs.Page, c cluster.Config) {
 	p.Row("idle connection", showTime(idleBound))
 	p.Row("a watcher that reads nothing", showTime(watchWriteBound))
 	p.Row("in-flight bytes of large requests, and of large responses", showBytes(admission.TransferBytes)+" each")
-	p.Row("in-flight bytes of Terraform states", showBytes(admission.StateBytes)+"; more uploads wait for up to "+showTime(admission.StateWait))
+	p.Row("in-flight bytes of Terraform states", showBytes(admission.StateBytes)+", of which "+showBytes(admission.SmallStateBytes)+" only for small ones; more uploads wait for up to "+showTime(admission.StateWait))
 	p.Row("slowest upload of a state, while others wait", showBytes(admission.StateProgress)+" in "+showTime(admission.StateStall))
 	p.Row("a [stream](stream.md)'s request line, and result of a read", showBytes(wire.MaxStreamLine)+", "+showBytes(wire.MaxStreamRead))
 	p.Row("operations in flight on a stream, and on all beyond an even share", showCount(multiplex.ConnUnits)+", "+showCount(multiplex.NodeUnits)+"; each "+showBytes(multiplex.UnitBytes)+" of a line counts as one more")

@@ -127,7 +127,7 @@ func TestRefusingAStateTakesNoMemory(t *testing.T) {
 	}
 }
 
-// Uploads that are under way keep small states from nothing, and a large one waits for its room.
+// Slow uploads don't hold up a small state, and a large one waits for room.
 func TestLargeUploadsWaitForRoom(t *testing.T) {
 	spec := loadSpec(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -13,6 +13,8 @@ import (
 const (
 	// StateBytes is how much memory the states may take that a node receives, forwards or saves.
 	StateBytes = 128 << 20
+	// SmallStateBytes of that are kept for small states, so that they need not wait for large ones.
+	SmallStateBytes = 32 << 20
 	// StateWait is how long an upload waits for room. Proxies commonly give up after a minute.
 	StateWait = 50 * time.Second
 	// While others wait, an upload is cut off if it takes StateStall for StateProgress bytes.
@@ -22,7 +24,7 @@ const (
 
 func newStateTransfers() *transfers {
 	t := newTransfers(StateBytes)
-	t.head, t.patience = StateStall, StateWait
+	t.head, t.patience, t.reserve = StateStall, StateWait, SmallStateBytes
 	return t
 }
 

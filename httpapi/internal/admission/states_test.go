@@ -20,14 +20,15 @@ func (c notedConn) Close() error {
 
 func TestOnlyAStalledStateMakesRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		const third = (StateBytes - SmallStateBytes) / 3
 		control := New()
 		receive := func() (*Ticket, chan struct{}, error) {
 			conn := notedConn{closed: make(chan struct{})}
 			ticket := &Ticket{Control: control, Conn: conn}
-			return ticket, conn.closed, ticket.ReceiveState(t.Context(), StateBytes/3)
+			return ticket, conn.closed, ticket.ReceiveState(t.Context(), third)
 		}
 		saving, savingCut, _ := receive()
-		saving.StateReceived(StateBytes / 3)
+		saving.StateReceived(third)
 		slow, slowCut, _ := receive()
 		stalled, stalledCut, _ := receive()
 		go func() {
@@ -47,9 +48,12 @@ func TestOnlyAStalledStateMakesRoom(t *testing.T) {
 		if waited := time.Since(began); err != nil || waited < StateStall {
 			t.Fatalf("in the place of the stalled one: got %v after %s", err, waited)
 		}
-		next.StateReceived(StateBytes / 3)
+		next.StateReceived(third)
 		if _, _, err := receive(); err == nil {
 			t.Error("a fourth state got room")
+		}
+		if began, small := time.Now(), (&Ticket{Control: control}); small.ReceiveState(t.Context(), SmallStateBytes/4) != nil || time.Since(began) > 0 {
+			t.Error("a small state has waited for large ones")
 		}
 		select {
 		case <-savingCut:

@@ -29,6 +29,7 @@ const (
 // clients that stop in the middle keep out nobody, and slow ones that are honest are served.
 type transfers struct {
 	head, patience time.Duration // see transferHead and transferWait
+	reserve        int           // the room that a transfer leaves free, unless it takes at most a quarter of that
 
 	mu    sync.Mutex // guards all, and every transfer
 	room  int
@@ -57,7 +58,11 @@ func newTransfers(room int) *transfers {
 func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if by := bytes - f.bytes; by <= t.room {
+	room := t.room
+	if bytes > t.reserve/4 {
+		room = max(0, room-t.reserve)
+	}
+	if by := bytes - f.bytes; by <= room {
 		t.room -= by
 		t.taken[f.client] += by
 		f.bytes = bytes
@@ -70,7 +75,7 @@ func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}
 	for _, taken := range t.taken {
 		most = max(most, taken)
 	}
-	missing := bytes - f.bytes - t.room
+	missing := bytes - f.bytes - room
 	for e := t.under.Front(); e != nil && missing > 0; e = e.Next() {
 		oldest := e.Value.(*transfer)
 		if time.Since(oldest.began) < t.head {
