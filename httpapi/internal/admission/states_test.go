@@ -65,3 +65,22 @@ func TestOnlyAStalledStateMakesRoom(t *testing.T) {
 		<-done
 	})
 }
+
+func TestALargeStateSparesASlowSmallOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		control, conn := New(), notedConn{closed: make(chan struct{})}
+		small, large := &Ticket{Control: control, Conn: conn}, &Ticket{Control: control}
+		if small.ReceiveState(t.Context(), 1<<20) != nil || large.ReceiveState(t.Context(), StateBytes/2) != nil {
+			t.Fatal("no room")
+		}
+		large.StateReceived(StateBytes / 2)
+		if (&Ticket{Control: control}).ReceiveState(t.Context(), StateBytes/2) == nil {
+			t.Error("a second large state got room")
+		}
+		select {
+		case <-conn.closed:
+			t.Error("the small state was cut off")
+		default:
+		}
+	})
+}

@@ -29,7 +29,7 @@ const (
 // clients that stop in the middle keep out nobody, and slow ones that are honest are served.
 type transfers struct {
 	head, patience time.Duration // see transferHead and transferWait
-	reserve        int           // the room that a transfer leaves free, unless it takes at most a quarter of that
+	reserve        int           // the room that large transfers leave free
 
 	mu    sync.Mutex // guards all, and every transfer
 	room  int
@@ -53,13 +53,15 @@ func newTransfers(room int) *transfers {
 	return &transfers{head: transferHead, patience: transferWait, room: room, taken: map[string]int{}}
 }
 
+func (t *transfers) large(bytes int) bool { return bytes > t.reserve/4 }
+
 // take makes room for a transfer that now takes so many bytes. If there is none, the channel
 // is closed when that may have changed.
 func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	room := t.room
-	if bytes > t.reserve/4 {
+	if t.large(bytes) {
 		room = max(0, room-t.reserve)
 	}
 	if by := bytes - f.bytes; by <= room {
@@ -75,13 +77,17 @@ func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}
 	for _, taken := range t.taken {
 		most = max(most, taken)
 	}
+	spareSmall := false // a large one waits for other large ones
+	for e := t.under.Front(); e != nil && t.large(bytes) && !spareSmall; e = e.Next() {
+		spareSmall = t.large(e.Value.(*transfer).bytes)
+	}
 	missing := bytes - f.bytes - room
 	for e := t.under.Front(); e != nil && missing > 0; e = e.Next() {
 		oldest := e.Value.(*transfer)
 		if time.Since(oldest.began) < t.head {
 			break
 		}
-		if oldest == f || oldest.whole || t.taken[oldest.client] < most {
+		if oldest == f || oldest.whole || spareSmall && !t.large(oldest.bytes) || t.taken[oldest.client] < most {
 			continue
 		}
 		if missing -= oldest.bytes; !oldest.isCut {
