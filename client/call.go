@@ -45,8 +45,6 @@ type call struct {
 	poll    bool // the wait goes on after this attempt
 	queued  bool // an earlier attempt has waited for long
 
-	forbidden time.Time // when an attempt of the wait last got a 403
-
 	lane wire.Lane // of its key, unless that is the caller's
 
 	// Of a short call:
@@ -129,7 +127,7 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 		case refused:
 			return nil, fmt.Errorf("%s: %w", q.what, err)
 		case hopeless:
-			if q.turnedAway(err) || c.evicted(q, err) || c.awaitsToken(err) && !q.overdue(ctx, began, c.patient) {
+			if q.turnedAway(err) || c.awaitsToken(err) && !q.overdue(ctx, began, c.patient) {
 				break
 			}
 			if c.needsNewKey(q, o, err) {

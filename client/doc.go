@@ -80,7 +80,8 @@
 // The files of [WithBearerTokenFile] and [WithTLSFiles] can be replaced while the client runs. A client
 // in use reads them once a second, and after a 401 or a failed connection. If one is missing, empty or cut
 // off, or a certificate doesn't match its key, the last good content stays in use, and [WithLogger] warns.
-// After the TLS files have changed, all requests and watches use new connections.
+// After the TLS files have changed, all requests and watches use new connections. After the token
+// has changed, waits are repeated with the new one, and keep their place.
 //
 // While the nodes refuse the file's token, the client also tries the last one that they accepted. If
 // they refuse both, renewals go on until the lease ends. Other calls, waits and watches are retried

@@ -129,15 +129,3 @@ func (c *Client) awaitsToken(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && e.Status == http.StatusUnauthorized && c.files.token != nil && !c.once && c.files.token.rotating(c.patient)
 }
-
-// evicted says that a wait got a 403, which is also how a node ends a wait whose token was withdrawn.
-// Only another attempt tells that from a missing permission, which is refused again at once.
-func (c *Client) evicted(q *call, err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	if !ok || e.Status != http.StatusForbidden || q.waiting == nil || c.files.token == nil || c.once {
-		return false
-	}
-	again := time.Since(q.forbidden) < maxBackOff+c.attempt
-	q.forbidden = time.Now()
-	return !again
-}

@@ -70,8 +70,8 @@ func (g *tokenGate) serve(w http.ResponseWriter, r *http.Request, node http.Hand
 		return
 	}
 	kept := httptest.NewRecorder()
-	if node.ServeHTTP(kept, r.WithContext(ctx)); ctx.Err() != nil {
-		refuse(403, `{"status":403,"code":"forbidden"}`)(w, r)
+	if node.ServeHTTP(kept, r.WithContext(ctx)); ctx.Err() != nil && r.Context().Err() == nil {
+		g.serve(w, r, node) // which refuses it
 		return
 	}
 	w.Header().Set("Content-Type", kept.Header().Get("Content-Type"))
@@ -245,15 +245,30 @@ func TestATokenThatStaysRefusedIsA401(t *testing.T) {
 	})
 }
 
-func TestAWaitWithoutPermissionEnds(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		g := newGated(t)
-		g.net.set(says(refuse(403, `{"status":403,"code":"forbidden"}`)))
-		_, err := g.Acquire(t.Context(), "a", Wait(Forever))
-		if e, ok := errors.AsType[*Error](err); !ok || e.Status != 403 || len(g.net.requests("/acquire")) != 2 {
-			t.Errorf("%v, after %v", err, g.net.requests("/acquire"))
-		}
-	})
+// A node ends a wait whose token it drops, so the wait has to move to the new token before that.
+func TestAWaiterKeepsItsPlaceUnderANewToken(t *testing.T) {
+	for _, wait := range []time.Duration{20 * time.Second, Forever} {
+		bubble.Test(t, func(t *testing.T) {
+			g, ctx := newGated(t), t.Context()
+			blocker, ended := must(g.other.Acquire(ctx, "a")), make(chan error)
+			go func() { _, err := g.Acquire(ctx, "a", Wait(wait)); ended <- err }()
+			sleep(time.Second / 2)
+			writeFile(t, g.path, "SECRET-2")
+			sleep(3 * time.Second) // the nodes don't know it yet
+			g.allow("SECRET-1", "SECRET-2")
+			sleep(5 * time.Second)
+			_, before := g.seen()
+			g.allow("SECRET-2")
+			sleep(time.Second)
+			if err := errors.Join(blocker.Release(ctx), <-ended); err != nil {
+				t.Error(err)
+			}
+			sent := g.net.requests("/acquire")
+			if _, refused := g.seen(); refused != before || sent[0].key != sent[len(sent)-1].key {
+				t.Errorf("%d refusals after the old token was dropped; sent %v", refused-before, sent)
+			}
+		})
+	}
 }
 
 func TestAStreamIsReplacedWithItsToken(t *testing.T) {
