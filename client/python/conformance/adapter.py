@@ -46,9 +46,8 @@ def say_seen(request: Fields, event: fencepost.Event) -> None:
 
 
 def client_options(request: Fields) -> Fields:
-    for name in "tls_ca", "tls_cert", "tls_key":
-        os.environ["FENCEPOST_" + name.upper()] = request.get(name, "")
-    return {"endpoints": request["endpoints"], "auth_token": request.get("auth_token", ""), "patience": request["patience_ms"] / 1000}
+    credentials = {name: request.get(name) for name in ("auth_token", "auth_token_file", "tls_ca", "tls_cert", "tls_key")}
+    return {"endpoints": request["endpoints"], "patience": request["patience_ms"] / 1000, **credentials}
 
 
 def lease_options(request: Fields) -> Fields:

@@ -13,9 +13,10 @@ from typing import NamedTuple
 
 from . import _limits as limits
 from ._connection import Connection
+from ._credentials import authorization
 from ._endpoints import Address
 from ._errors import Compacted, Error, Held, LeaseLost, OutcomeUnknown, Refused, Unavailable, log
-from ._http import Response
+from ._http import Response, Secret
 from ._nodes import Nodes
 
 # The codes of status 503. Any other 503 comes from a proxy, which may have passed the request on.
@@ -62,6 +63,8 @@ class Call:
         self._name = f"{request.method} {request.path}"
         self._seconds = request.attempt or limits.ATTEMPT_SECONDS
         self._attempts = 0
+        self._token = Secret("")  # of the last attempt
+        self._give_up = 0.0
         self._reached = False  # a node has answered, and not just a proxy
         self._failures: dict[str, Exception] = {}  # the last of each address, the newest last
         self._previous: Connection | None = None  # keeps the place in a queue until the next attempt stands there
@@ -69,7 +72,7 @@ class Call:
     async def run(self) -> Answer:
         """Asks one address after the other until one decides."""
         nodes, request = self._nodes, self._request
-        give_up = max(time.monotonic(), request.queue_until) + (nodes.patience if request.patience is None else request.patience)
+        self._give_up = max(time.monotonic(), request.queue_until) + (nodes.patience if request.patience is None else request.patience)
         warn = time.monotonic() + limits.PATIENCE_SECONDS
         try:
             while True:
@@ -82,7 +85,7 @@ class Call:
                     warn = time.monotonic() + limits.QUEUE_SECONDS + limits.PATIENCE_SECONDS
                     continue
                 count = len(nodes.all())
-                if time.monotonic() >= give_up and self._attempts >= min(count, 5):  # little patience still tries a whole cluster
+                if time.monotonic() >= self._give_up and self._attempts >= min(count, 5):  # little patience still tries a whole cluster
                     raise self._undecided() from next(reversed(self._failures.values()), None)
                 if warn < time.monotonic() < request.queue_until:
                     warn = time.monotonic() + limits.PATIENCE_SECONDS
@@ -103,13 +106,16 @@ class Call:
     async def _attempt(self, address: Address) -> Answer | None:
         """None: the call is not decided."""
         self._attempts += 1
+        credentials = self._nodes.credentials
+        await credentials.refresh()
+        self._token = credentials.token
         request, connection, began = self._request, self._nodes.connection(address, self._seconds), time.monotonic()
         stays_open = False
         try:
             await connection.open()
             self._may_go_on()  # connecting takes time
             sent, was_unknown, self.unknown = clocks(), self.unknown, True  # until an answer says otherwise
-            headers = {"Idempotency-Key": request.key, **request.headers, **self._nodes.credentials()}
+            headers = {"Idempotency-Key": request.key, **request.headers, **authorization(self._token)}
             await connection.send(request.method, request.path, headers, request.body())
             if time.monotonic() < request.queue_until and await self._queued(connection):
                 self._close_previous()
@@ -120,11 +126,13 @@ class Call:
             stays_open = succeeded and request.stream
         except OSError as e:
             self._failed(address, e, time.monotonic() - began if isinstance(e, socket.timeout) else 0.0)
+            await credentials.refresh(limits.REREAD_SECONDS / 10)  # perhaps the handshake has failed
             return None
         finally:
             if not stays_open:
                 self._close_previous()
                 connection.close()
+        await credentials.note(self._token, response.status)  # it suspends only after a 401
         if succeeded:
             self._nodes.answered(address, response)
             return Answer(response, sent, connection)
@@ -142,6 +150,9 @@ class Call:
                     return True
                 if time.monotonic() >= began + limits.ATTEMPT_SECONDS:
                     self._close_previous()
+                await self._nodes.credentials.refresh()
+                if self._nodes.credentials.token != self._token:  # a node ends the wait when it drops the old token
+                    return True
                 self._nodes.heard(await probe.get("/livez"))
         return False
 
@@ -164,6 +175,8 @@ class Call:
         if not 200 < response.status < 500:
             self.unknown = self.unknown or refused.code not in _NOT_APPLIED
             return
+        if response.status == 401 and time.monotonic() < self._give_up and self._nodes.credentials.rotating(self._nodes.patience):
+            return  # the token file may be replaced yet
         if of_proxy and (self._reached or self._attempts < len(self._nodes.all())):
             return  # another address may lead to a node
         if self.unknown and time.monotonic() < self._request.queue_until and (of_proxy or response.status == 429):
@@ -181,8 +194,8 @@ class Call:
         if ours or problem and of_node:
             return {"lease_held": Held, "compacted": Compacted}.get(str(code), Refused)(response.status, problem), False
         said = str(Refused(response.status, problem)) if code else response.body.decode(errors="replace")
-        if self._nodes.auth_token:  # an error page may quote the request
-            said = said.replace(self._nodes.auth_token, "<secret>")
+        if self._token:  # an error page may quote the request
+            said = said.replace(self._token, "<secret>")
         said = " ".join("".join(c if c.isprintable() else " " for c in said[:1000]).split())[:200]
         who = "a node" if of_node else f"a proxy or other server at {address}, not by fencepost"
         return Refused(response.status, {"title": f"answered by {who}: {said or 'no details'}"}), not of_node

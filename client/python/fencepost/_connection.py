@@ -20,7 +20,7 @@ class Connection:
     def __init__(self, driver: Driver, address: Address, tls: ssl.SSLContext | None, seconds: float) -> None:
         self.address = address
         self.response = Response()  # to the last request
-        self._driver, self._tls, self._seconds = driver, tls, seconds
+        self._driver, self.tls, self._seconds = driver, tls, seconds
         self._socket: Socket | None = None
 
     async def open(self) -> None:
@@ -33,8 +33,8 @@ class Connection:
         if self._socket is None:
             seconds, endpoint = min(limits.CONNECT_SECONDS, self._seconds), self.address.endpoint
             self._socket = await self._driver.connect(self.address.family, self.address.target, seconds)
-            if self._tls is not None and endpoint.scheme == "https":
-                await self._socket.start_tls(self._tls, endpoint.host, seconds)
+            if self.tls is not None and endpoint.scheme == "https":
+                await self._socket.start_tls(self.tls, endpoint.host, seconds)
         return self._socket
 
     async def get(self, path: str, headers: Mapping[str, str] = {}) -> Response:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import math
-import ssl
 import time
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from . import _limits as limits
 from ._connection import Connection
+from ._credentials import Credentials
 from ._driver import Driver
 from ._endpoints import Address, Endpoint
 
@@ -27,9 +27,9 @@ class Roster:
     """An address that is right in a private network can be nobody's from here, or somebody else's.
     Only the discovery uses this, which runs once at a time."""
 
-    def __init__(self, driver: Driver, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, driver: Driver, credentials: Credentials) -> None:
         self.former: set[tuple[Any, ...]] = set()  # the configured addresses that were members, and are no more
-        self._driver, self._tls = driver, tls
+        self._driver, self._credentials = driver, credentials
         self._seen: set[tuple[Any, ...]] = set()  # those that ever were
         self._endpoints: dict[str, Endpoint] = {}  # of the members, by URL
         self._checked: dict[Address, Failure | None] = {}  # None: it has named our cluster
@@ -58,7 +58,7 @@ class Roster:
         if failure is None or time.monotonic() < failure.until:
             return failure
         try:
-            with contextlib.closing(Connection(self._driver, member, self._tls, limits.ATTEMPT_SECONDS)) as connection:
+            with contextlib.closing(Connection(self._driver, member, self._credentials.tls, limits.ATTEMPT_SECONDS)) as connection:
                 await connection.open()
         except OSError:
             return failure.again(limits.CONNECT_SECONDS, 12 * limits.MEMBERS_SECONDS)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import socket
-import ssl
 import weakref
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from . import _limits as limits
 from ._connection import Connection
+from ._credentials import Credentials, authorization
 from ._driver import Background, Driver
 from ._endpoints import Address, Endpoint
-from ._http import Response, Secret
+from ._http import Response
 from ._members import Failure, Roster
 
 
@@ -23,21 +23,17 @@ class Nodes:
 
     Threads share it without a lock. A race costs at most an attempt at a bad address."""
 
-    def __init__(self, driver: Driver, endpoints: Sequence[Endpoint], tls: ssl.SSLContext | None, auth_token: Secret, patience: float) -> None:
-        self.driver, self.endpoints, self.auth_token, self.patience = driver, endpoints, auth_token, patience
+    def __init__(self, driver: Driver, endpoints: Sequence[Endpoint], credentials: Credentials, patience: float) -> None:
+        self.driver, self.endpoints, self.credentials, self.patience = driver, endpoints, credentials, patience
         self.members: tuple[Address, ...] = ()
-        self._tls = tls
         self._at: Address | None = None
         self._failures: dict[Address, Failure] = {}  # since each last answered
         self._leader: str | None = None  # as the last answer named it; None: no cluster has answered
         self._discovery, self._discovery_pause = Background(driver), 0.0
-        self._roster = Roster(driver, tls)
+        self._roster = Roster(driver, credentials)
 
     def connection(self, address: Address, seconds: float) -> Connection:
-        return Connection(self.driver, address, self._tls, seconds)
-
-    def credentials(self) -> Mapping[str, str]:
-        return {"Authorization": Secret("Bearer " + self.auth_token)} if self.auth_token else {}
+        return Connection(self.driver, address, self.credentials.tls, seconds)
 
     def configured(self) -> list[Address]:
         return [address for endpoint in self.endpoints for address in endpoint.addresses]
@@ -108,13 +104,16 @@ class Nodes:
             address = self.pick()
             if address is None:
                 return
+            await self.credentials.refresh()
+            token = self.credentials.token
             try:
                 with contextlib.closing(self.connection(address, limits.ATTEMPT_SECONDS)) as connection:
                     await connection.open()
-                    response = await connection.get("/v1/cluster?consistency=stale", {"Prefer": "return=minimal", **self.credentials()})
+                    response = await connection.get("/v1/cluster?consistency=stale", {"Prefer": "return=minimal", **authorization(token)})
             except OSError as e:
                 self.failed(address, limits.CONNECT_SECONDS if isinstance(e, socket.timeout) else 0.0)
                 continue
+            await self.credentials.note(token, response.status)
             self._discovery_pause = min(2 * self._discovery_pause, limits.MEMBERS_SECONDS)
             cluster = response.document
             if response.status == 200 and cluster.get("cluster_id") and cluster.get("leader") and not cluster.get("removed"):

@@ -108,6 +108,10 @@ class Follower:
 
     async def _read(self, stream: Connection) -> None:
         self._nodes.refresh()
+        await self._nodes.credentials.refresh()
+        if self._begun and stream.tls is not self._nodes.credentials.tls:  # its CA may have been removed
+            self._drop()
+            return
         body = stream.response.body
         try:
             if b"\n\n" not in body:
