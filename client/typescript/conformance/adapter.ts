@@ -1,5 +1,5 @@
 // The adapter for scripts/conformance. docs/reference/clients.md describes its protocol.
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import {
   Client,
@@ -25,6 +25,7 @@ interface Request extends Write {
   endpoints: string;
   patience_ms: number;
   auth_token?: string;
+  auth_token_file?: string;
   tls_ca?: string;
   tls_cert?: string;
   tls_key?: string;
@@ -67,12 +68,12 @@ async function run(r: Request, call: Call): Promise<object | void> {
       signal.addEventListener("abort", () => reject(signal.reason as Error));
       send(r.id, { event: "held", token: lease.token });
     });
-  const read = (path?: string) => (path ? readFileSync(path) : undefined);
 
   switch (r.op) {
     case "connect": {
-      const tls = { ca: read(r.tls_ca), cert: read(r.tls_cert), key: read(r.tls_key) };
-      client = new Client({ endpoints: r.endpoints, patienceMs: r.patience_ms, authToken: r.auth_token, tls });
+      const tlsFiles = { ca: r.tls_ca, cert: r.tls_cert, key: r.tls_key };
+      const credentials = { authToken: r.auth_token, authTokenFile: r.auth_token_file, tlsFiles };
+      client = new Client({ endpoints: r.endpoints, patienceMs: r.patience_ms, ...credentials });
       return;
     }
     case "hold":

@@ -57,7 +57,8 @@ export async function acquire(cluster: Cluster, name: string, options: LeaseOpti
         exchange(node, message, limitMs, signal) {
           const wait_ms = Math.min(leftMs(), MAX_REQUEST_WAIT_MS);
           if (wait_ms === 0) return node.exchange(message, limitMs, signal);
-          return stand(node, { ...message, body: post("", { ...request, wait_ms }).body }, wait_ms, limitMs, signal);
+          const { body } = post("", { ...request, wait_ms });
+          return stand(node, { ...message, body }, wait_ms, limitMs, cluster.settings.credentials, signal);
         },
       });
     } catch (error) {

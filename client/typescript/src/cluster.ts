@@ -1,4 +1,5 @@
 import { randomUUID } from "node:crypto";
+import { authorization, REREAD_MS } from "./credentials.js";
 import { describe, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
 import { Members } from "./members.js";
 import { type Answer, type Message, NetworkError, type Node } from "./node.js";
@@ -52,9 +53,14 @@ export class Cluster {
     return Math.min(2000 * 2 ** Math.floor(timeouts / Math.max(3, this.pool.nodes.length)), 8000);
   }
 
+  /** Whether an attempt got a 401 that a new token may yet cure. */
+  awaitsToken(error: unknown): boolean {
+    return error instanceof RefusedError && error.status === 401 && this.settings.credentials.rotating(this.settings.patienceMs);
+  }
+
   async call<T extends object>(call: Call<T>): Promise<Reply<T>> {
     const { key = randomUUID(), signals = [] } = call;
-    const headers = { ...call.headers, ...this.settings.credentials, ...(key && { "idempotency-key": key }) };
+    const headers = { ...call.headers, ...(key && { "idempotency-key": key }) };
     const scope = new Scope(...signals);
     const unfollow = this.members.follow();
     try {
@@ -81,8 +87,8 @@ export class Cluster {
       const { verdict, error } = result;
       if (verdict === "refused") throw error;
       // A waiter that has a place can meet a limit because its last request still counts.
-      if (verdict === "rejected" && !(queued && error instanceof RefusedError && error.status === 429))
-        throw unknown ? giveUp(error) : error;
+      const limited = queued && error instanceof RefusedError && error.status === 429;
+      if (verdict === "rejected" && !limited && !this.awaitsToken(error)) throw unknown ? giveUp(error) : error;
       unknown ||= call.key !== null && (verdict === "unknown" || verdict === "queued");
       if (verdict === "queued") {
         [queued, failures] = [true, 0];
@@ -93,18 +99,25 @@ export class Cluster {
       const untried = ++failures < this.pool.nodes.length && verdict === "unsent";
       if (!untried) await sleep(backoffMs(failures, call.maxPauseMs), signal);
       if (signal.aborted) throw unknown ? giveUp(signal.reason) : signal.reason;
-      if (began.elapsedMs >= patienceMs && (!untried || unknown)) throw giveUp(last.error);
+      if (began.elapsedMs >= patienceMs && (!untried || unknown)) {
+        throw !unknown && last.verdict === "rejected" ? last.error : giveUp(last.error);
+      }
     }
   }
 
   async #attempt<T extends object>(call: Call<T>, limitMs: number, signal: AbortSignal): Promise<Reply<T> | Failure> {
+    const { credentials } = this.settings;
     let node: Node | undefined;
     try {
+      await credentials.refresh();
       node = await this.pool.pick(signal);
       if (call.signals?.some((s) => s?.aborted)) return { verdict: "unsent", error: new Error("aborted") };
       const sent = new Stopwatch();
-      const answer = await (call.exchange ? call.exchange(node, call, limitMs, signal) : node.exchange(call, limitMs, signal));
+      const { token } = credentials;
+      const message = { ...call, headers: { ...call.headers, ...authorization(token) } };
+      const answer = await (call.exchange?.(node, message, limitMs, signal) ?? node.exchange(message, limitMs, signal));
       if (!answer) return { verdict: "queued", error: new Error("still waiting") };
+      await credentials.note(token, answer.status);
       const document = answer.status === 200 ? parse<T>(answer.body, call.expect) : undefined;
       const result = document ? { document, sent } : judge(call.what, node, answer);
       if ("document" in result || result.verdict === "refused") this.pool.answered(node);
@@ -115,6 +128,7 @@ export class Cluster {
       // A caller's short timeout must not keep the client at a silent node.
       const cancelled = signal.aborted && (signal.reason as Error | null)?.name !== "TimeoutError";
       if (node && !cancelled) this.pool.failed(node, error.silent);
+      await credentials.refresh(REREAD_MS / 10); // perhaps the handshake has failed
       return { verdict: error.sent ? "unknown" : "unsent", error, silent: error.silent };
     }
   }

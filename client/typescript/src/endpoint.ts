@@ -1,6 +1,6 @@
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import type { SecureContext } from "node:tls";
+import type { Credentials } from "./credentials.js";
 import { hostOf, Node } from "./node.js";
 
 const MAX_ADDRESSES = 32;
@@ -11,17 +11,17 @@ export class Endpoint {
   nodes: Node[] = [];
   /** Why the last lookup failed. */
   error: unknown;
-  readonly #tls: SecureContext | undefined;
+  readonly #credentials: Credentials;
   #lookup: Promise<void> | undefined;
   #lookedUp = -Infinity;
 
   constructor(
     readonly base: string,
-    tls: SecureContext | undefined,
+    credentials: Credentials,
   ) {
     this.url = new URL(base);
-    this.#tls = tls;
-    if (isIP(hostOf(this.url))) this.nodes = [new Node(this.url, hostOf(this.url), tls)];
+    this.#credentials = credentials;
+    if (isIP(hostOf(this.url))) this.nodes = [new Node(this.url, hostOf(this.url), credentials)];
   }
 
   /** Looks the name up, unless the last lookup is younger than this. It returns the lookup that runs, which never rejects. */
@@ -37,7 +37,7 @@ export class Endpoint {
       const found = await lookup(this.url.hostname, { all: true });
       const addresses = [...new Set(found.map(({ address }) => address))].slice(0, MAX_ADDRESSES);
       this.nodes = addresses.map(
-        (address) => this.nodes.find((node) => node.address === address) ?? new Node(this.url, address, this.#tls),
+        (address) => this.nodes.find((node) => node.address === address) ?? new Node(this.url, address, this.#credentials),
       );
     } catch (error) {
       this.error = error;

@@ -1,3 +1,4 @@
+import { authorization } from "./credentials.js";
 import { Endpoint } from "./endpoint.js";
 import type { Answer, Node } from "./node.js";
 import type { Pool } from "./pool.js";
@@ -70,10 +71,14 @@ export class Members {
 
   async #poll(signal: AbortSignal): Promise<void> {
     const node = await this.#pool.pick(signal);
+    const { credentials } = this.#settings;
+    await credentials.refresh();
+    const { token } = credentials;
     const answer = await ask(node, "/v1/cluster?consistency=stale", signal, {
-      ...this.#settings.credentials,
+      ...authorization(token),
       prefer: "return=minimal",
     });
+    await credentials.note(token, answer?.status);
     const cluster = answer?.status === 200 ? parse<Schemas["Cluster"]>(answer.body, "nodes") : undefined;
     if (signal.aborted) return;
     // Between renewals, nothing else would leave this node.
@@ -109,7 +114,7 @@ export class Members {
     if (this.#pool.configured.some(({ base }) => base === url)) return [];
     const known = this.#pool.members.filter(({ base }) => base === url);
     if (known.length > 0) return known;
-    const endpoint = new Endpoint(url, this.#settings.tls);
+    const endpoint = new Endpoint(url, this.#settings.credentials);
     await endpoint.refresh(0);
     const answers = await Promise.all(endpoint.nodes.map((node) => ask(node, "/livez", signal)));
     return answers.some((answer) => answer?.headers["fencepost-cluster"] === this.#told.cluster) ? [endpoint] : [];

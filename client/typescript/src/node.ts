@@ -4,6 +4,7 @@ import * as http from "node:http";
 import * as https from "node:https";
 import { isIP } from "node:net";
 import type { SecureContext } from "node:tls";
+import type { Credentials } from "./credentials.js";
 import { describe } from "./errors.js";
 import { Scope } from "./scope.js";
 
@@ -41,18 +42,29 @@ const CERTIFICATE_REFUSED = /^ERR_SSL_.*ALERT_.*(CERTIFICATE|UNKNOWN_CA)/;
 
 /** One address of an endpoint, with its connections. Idle ones don't keep the process alive. */
 export class Node {
-  readonly #agent: http.Agent;
+  readonly #credentials: Credentials;
+  #connections: { agent: http.Agent; tls: SecureContext | undefined } | undefined;
   readonly #secure: boolean;
 
   constructor(
     readonly url: URL,
     readonly address: string,
-    tls: SecureContext | undefined,
+    credentials: Credentials,
   ) {
-    const options = { keepAlive: true, timeout: IDLE_MS };
-    const servername = isIP(hostOf(url)) ? "" : url.hostname; // the certificate is checked against this
+    this.#credentials = credentials;
     this.#secure = url.protocol === "https:";
-    this.#agent = this.#secure ? new https.Agent({ ...options, servername, secureContext: tls }) : new http.Agent(options);
+  }
+
+  /** A new TLS context gets a new agent, so that no request uses a connection or session that a removed CA vouched for. */
+  #agent(): http.Agent {
+    const { tls } = this.#credentials;
+    if (this.#connections && this.#connections.tls === tls) return this.#connections.agent;
+    this.closeIdleConnections(); // the busy ones time out once they are idle
+    const options = { keepAlive: true, timeout: IDLE_MS };
+    const servername = isIP(hostOf(this.url)) ? "" : this.url.hostname; // the certificate is checked against this
+    const agent = this.#secure ? new https.Agent({ ...options, servername, secureContext: tls }) : new http.Agent(options);
+    this.#connections = { agent, tls };
+    return agent;
   }
 
   toString(): string {
@@ -75,7 +87,7 @@ export class Node {
       if (signal.aborted) return reject(this.failure(signal.reason, false, signal));
       let sent = false;
       const request = (this.#secure ? https : http).request({
-        agent: this.#agent,
+        agent: this.#agent(),
         host: this.address,
         port: this.url.port,
         method,
@@ -120,7 +132,7 @@ export class Node {
   }
 
   closeIdleConnections(): void {
-    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+    for (const socket of Object.values(this.#connections?.agent.freeSockets ?? {}).flat()) socket?.destroy();
   }
 }
 

@@ -18,8 +18,8 @@ export class Pool {
   readonly #failures = new WeakMap<Node, { until: number; penaltyMs: number }>();
   #current: Node | undefined;
 
-  constructor({ endpoints, tls }: Settings) {
-    this.configured = endpoints.map((base) => new Endpoint(base, tls));
+  constructor({ endpoints, credentials }: Settings) {
+    this.configured = endpoints.map((base) => new Endpoint(base, credentials));
   }
 
   get #endpoints(): Endpoint[] {

@@ -1,3 +1,4 @@
+import { type Credentials, REREAD_MS } from "./credentials.js";
 import type { Answer, Message, Node } from "./node.js";
 import { Scope } from "./scope.js";
 import { sleep } from "./time.js";
@@ -18,6 +19,7 @@ export async function stand(
   message: Message,
   waitMs: number,
   limitMs: number,
+  credentials: Credentials,
   signal: AbortSignal,
 ): Promise<Answer | undefined> {
   const request = new Scope(signal);
@@ -29,10 +31,19 @@ export async function stand(
   void abortIfHung(node, request, watching.signal);
   try {
     // If the request ends first, it aborts the sleep, and its answer counts.
-    const resend = long ? [sleep(RESEND_MS, watching.signal).then(() => (watching.signal.aborted ? answer : undefined))] : [];
-    return await Promise.race([answer, ...resend]);
+    const due = [newToken(credentials, watching.signal), ...(long ? [sleep(RESEND_MS, watching.signal)] : [])];
+    return await Promise.race([answer, Promise.race(due).then(() => (watching.signal.aborted ? answer : undefined))]);
   } finally {
     watching.abort();
+    request.timeout(OVERLAP_MS);
+  }
+}
+
+/** Resolves when the token has changed, or the signal aborts. A node ends a wait when it drops the old token. */
+async function newToken(credentials: Credentials, signal: AbortSignal): Promise<void> {
+  for (const { token } = credentials; token === credentials.token && !signal.aborted; ) {
+    await sleep(REREAD_MS, signal);
+    if (!signal.aborted) await credentials.refresh();
   }
 }
 

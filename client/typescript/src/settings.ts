@@ -1,5 +1,6 @@
-import { readFileSync } from "node:fs";
-import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
+import type { SecureContextOptions } from "node:tls";
+import { Credentials, type Sources } from "./credentials.js";
+import { caFile, pairFiles, tokenFile } from "./files.js";
 import { duration } from "./time.js";
 
 export interface ClientOptions {
@@ -7,16 +8,19 @@ export interface ClientOptions {
   endpoints?: string | readonly string[] | undefined;
   /** A bearer token. Default: FENCEPOST_AUTH_TOKEN. */
   authToken?: string | undefined;
-  /** `ca`, `cert` and `key` as PEM text. Default: the files FENCEPOST_TLS_CA, FENCEPOST_TLS_CERT and FENCEPOST_TLS_KEY. */
+  /** In place of `authToken`, a file with it, which is reread when it changes. Default: FENCEPOST_AUTH_TOKEN_FILE. */
+  authTokenFile?: string | undefined;
+  /** `ca`, `cert` and `key` as PEM text, and other settings. */
   tls?: SecureContextOptions | undefined;
+  /** Paths of PEM files, which are reread when they change. Default, without `tls`: FENCEPOST_TLS_CA, _CERT and _KEY. */
+  tlsFiles?: { ca?: string | undefined; cert?: string | undefined; key?: string | undefined } | undefined;
   /** How long a call is retried, beyond its wait. Default: 30 seconds. */
   patienceMs?: number | undefined;
 }
 
 export interface Settings {
   endpoints: string[];
-  credentials: { authorization?: string };
-  tls: SecureContext | undefined;
+  credentials: Credentials;
   patienceMs: number;
 }
 
@@ -36,30 +40,32 @@ export function settings(options: ClientOptions): Settings {
     .map(baseUrl);
   if (endpoints.length === 0) throw new TypeError("no endpoints");
 
-  const token = (options.authToken ?? env.FENCEPOST_AUTH_TOKEN ?? "").trim();
-  if (/[^!-~]/.test(token)) throw new TypeError("a bearer token must be printable ASCII, without spaces or line breaks");
-
+  const secure = endpoints.some((url) => url.startsWith("https:"));
   return {
     endpoints: [...new Set(endpoints)],
-    credentials: token ? { authorization: `Bearer ${token}` } : {},
-    tls: endpoints.some((url) => url.startsWith("https:")) ? secureContext(options.tls) : undefined,
+    credentials: new Credentials({ ...tokenSources(options), ...(secure && tlsSources(options)) }),
     patienceMs: duration("patienceMs", options.patienceMs ?? 30_000, 0, MAX_PATIENCE_MS),
   };
 }
 
-function secureContext(tls: SecureContextOptions = { ca: pem("CA"), cert: pem("CERT"), key: pem("KEY") }): SecureContext {
-  if (!tls.cert !== !tls.key) throw new TypeError("a client certificate and its key must be given together");
-  return createSecureContext(tls);
+function variable(name: string): string | undefined {
+  return process.env[`FENCEPOST_${name}`]?.trim();
 }
 
-function pem(kind: string): Buffer | undefined {
-  const path = process.env[`FENCEPOST_TLS_${kind}`]?.trim();
-  try {
-    return path ? readFileSync(path) : undefined;
-  } catch (error) {
-    // The error would show the path, which could be the key itself.
-    throw new TypeError(`FENCEPOST_TLS_${kind} must be the path of a readable file: ${(error as NodeJS.ErrnoException).code}`);
+function tokenSources({ authToken, authTokenFile }: ClientOptions): Sources {
+  if ((authToken ?? authTokenFile ?? null) === null) [authToken, authTokenFile] = [variable("AUTH_TOKEN"), variable("AUTH_TOKEN_FILE")];
+  const token = (authToken ?? "").trim();
+  if (/[^!-~]/.test(token)) throw new TypeError("a bearer token must be printable ASCII, without spaces or line breaks");
+  if (token && authTokenFile) {
+    throw new TypeError("give a bearer token (FENCEPOST_AUTH_TOKEN) or a token file (FENCEPOST_AUTH_TOKEN_FILE), not both");
   }
+  return { token, tokenFile: authTokenFile ? tokenFile(authTokenFile) : undefined };
+}
+
+function tlsSources({ tls, tlsFiles }: ClientOptions): Partial<Sources> {
+  const { ca, cert, key } = tlsFiles ?? (tls ? {} : { ca: variable("TLS_CA"), cert: variable("TLS_CERT"), key: variable("TLS_KEY") });
+  if (!cert !== !key || !tls?.cert !== !tls?.key) throw new TypeError("a client certificate and its key must be given together");
+  return { tls: tls ?? {}, ca: ca ? caFile(ca) : undefined, pair: cert && key ? pairFiles(cert, key) : undefined };
 }
 
 /** Spells an endpoint with a scheme, and without a slash at the end. */

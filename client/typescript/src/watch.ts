@@ -1,4 +1,5 @@
 import type { Cluster } from "./cluster.js";
+import { authorization } from "./credentials.js";
 import { describe, refusedAs, RefusedError, UnavailableError } from "./errors.js";
 import { NetworkError, type Node } from "./node.js";
 import { Scope } from "./scope.js";
@@ -90,7 +91,7 @@ async function* follow(
         if (refusedAs(error, "compacted")) {
           // Nodes keep events from different indexes on, so each is asked.
           if (++compactions >= cluster.pool.nodes.length) throw error;
-        } else if (error instanceof RefusedError && error.status !== 429) {
+        } else if (error instanceof RefusedError && error.status !== 429 && !cluster.awaitsToken(error)) {
           throw error;
         } else if (position.messages === 0 && performance.now() - began >= cluster.settings.patienceMs) {
           throw error instanceof RefusedError
@@ -116,14 +117,18 @@ async function* stream(
   limitMs: number,
   signal: AbortSignal,
 ): AsyncGenerator<WatchEvent, never> {
+  const { credentials } = cluster.settings;
+  await credentials.refresh();
+  const { token, tls } = credentials;
   const scope = new Scope(signal).timeout(limitMs);
   const headers = {
-    ...cluster.settings.credentials,
+    ...authorization(token),
     accept: "text/event-stream",
     ...(position.done !== undefined && { "last-event-id": position.done }),
   };
   try {
     const response = await node.open({ method: "GET", path, headers }, scope.signal);
+    await credentials.note(token, response.statusCode);
     if (response.statusCode !== 200 || !response.headers["content-type"]?.startsWith("text/event-stream")) {
       throw judge("watch", node, await node.read(response, scope.signal)).error;
     }
@@ -131,6 +136,7 @@ async function* stream(
     position.newStream();
     scope.timeout(SILENCE_MS);
     for await (const text of response.setEncoding("utf8") as AsyncIterable<string>) {
+      if (credentials.tls !== tls && position.done !== undefined) throw new Error("the TLS files have changed");
       for (const message of parser.push(text)) {
         scope.timeout(Infinity); // a slow consumer is no silent node
         const event = position.take(message);
