@@ -127,6 +127,12 @@ func cases() []testCase {
 		{"C15 a revoked waiter", revokedWaiter},
 		{"C15 the name is verified", nameIsVerified},
 		{"C15 secrets stay secret", secretsStaySecret},
+		{"C16 the token file is reread", tokenFileIsReread},
+		{"C16 a broken token file", brokenTokenFile},
+		{"C16 a removed CA", removedCA},
+		{"C17 a refused token is retried", refusedTokenIsRetried},
+		{"C17 a wait moves to the new token", waitMovesToTheNewToken},
+		{"C17 token, certificate and CA rotate, and the nodes restart", everythingRotates},
 	}
 }
 

@@ -4,8 +4,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -29,6 +27,7 @@ type request struct {
 	Fail                   bool
 	Ops                    []client.TxnOp
 	AuthToken              string  `json:"auth_token"`
+	TokenFile              string  `json:"auth_token_file"`
 	CA                     string  `json:"tls_ca"`
 	Cert                   string  `json:"tls_cert"`
 	CertKey                string  `json:"tls_key"`
@@ -171,27 +170,8 @@ func (a *adapter) run(ctx context.Context, c, earlier *call) (fields, error) {
 }
 
 func (a *adapter) connect(c *call) error {
-	conf := new(tls.Config)
-	if c.CA != "" {
-		pem, err := os.ReadFile(c.CA)
-		if err != nil {
-			return err
-		}
-		conf.RootCAs = x509.NewCertPool()
-		conf.RootCAs.AppendCertsFromPEM(pem)
-	}
-	if c.Cert != "" {
-		cert, err := tls.LoadX509KeyPair(c.Cert, c.CertKey)
-		if err != nil {
-			return err
-		}
-		conf.Certificates = []tls.Certificate{cert}
-	}
-	options := []client.Option{client.WithTLS(conf), client.WithPatience(c.Patience.duration()), client.WithLogger(slog.Default())}
-	if c.AuthToken != "" {
-		options = append(options, client.WithBearerToken(c.AuthToken))
-	}
-	cl, err := client.New([]string{c.Endpoints}, options...)
+	cl, err := client.New([]string{c.Endpoints}, client.WithPatience(c.Patience.duration()), client.WithLogger(slog.Default()),
+		client.WithBearerToken(c.AuthToken), client.WithBearerTokenFile(c.TokenFile), client.WithTLSFiles(c.CA, c.Cert, c.CertKey))
 	a.client.Store(cl)
 	return err
 }
