@@ -27,6 +27,11 @@ type Watch struct {
 	Kinds    []string // WatchLease, WatchKV and WatchRefused; none: all
 	From     uint64   // first index wanted; 0: from now on. It may be ahead
 	Renewals bool     // with renewals, which are many
+	// Since, without From, begins the watch at a time in the past. If the node's events don't reach
+	// back that far, the first one is of the kind wire.EventGap.
+	Since time.Time
+	// UntilNow ends the loop after everything that was acknowledged before it began.
+	UntilNow bool
 	// Begun, if it is not nil, is called once: no event from then on is missed.
 	Begun func()
 	// Patience is how long to go without any stream before giving up with
@@ -203,7 +208,16 @@ func (f *follower) follow(ctx context.Context, n *endpoint) (sent bool, err erro
 			cancel(errors.New("the TLS files have changed"))
 		}
 	}, f.take)
+	if f.w.UntilNow && err == io.EOF && f.arrived(resp) {
+		return true, errLeft
+	}
 	return true, because(ctx, fmt.Errorf("the stream of %s ended: %w", n.base, err))
+}
+
+// arrived says whether a stream has reached the present. A proxy may end one that was cut as if it were whole.
+func (f *follower) arrived(resp *http.Response) bool {
+	present, err := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
+	return err == nil && f.resumed && f.done >= present
 }
 
 // because is the cause of a cancelled exchange, if it was cancelled.
@@ -224,6 +238,12 @@ func (f *follower) query() url.Values {
 	}
 	if f.w.Renewals {
 		v.Set("renewals", "true")
+	}
+	if !f.w.Since.IsZero() && !f.resumed {
+		v.Set("since", f.w.Since.UTC().Format(wire.TimeFormat))
+	}
+	if f.w.UntilNow {
+		v.Set("follow", "false")
 	}
 	return v
 }

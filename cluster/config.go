@@ -67,6 +67,8 @@ type Config struct {
 	MaxQueue         int // waiters for one lease
 	MaxWaiters       int // in all
 
+	MaxHistoryBytes uint64 // on disk, of past holders and refused writes; 0: none are kept
+
 	// WaiterGrace is how long a waiter whose client has gone keeps its place,
 	// for the client to come back to.
 	WaiterGrace time.Duration
@@ -106,6 +108,7 @@ func DefaultConfig() Config {
 		WaiterGrace:      2 * time.Second,
 		MaxWatchers:      10_000,
 		WatchHistory:     65_536,
+		MaxHistoryBytes:  256 << 20,
 		SnapshotEntries:  500_000,
 		SnapshotBytes:    64 << 20,
 		SnapshotEvery:    time.Hour,
@@ -151,6 +154,8 @@ func (c *Config) Validate() error {
 	need(c.DiskBound >= 100*time.Millisecond, "--disk-bound %s is below 100ms", c.DiskBound)
 	need(c.WaiterGrace >= 0, "--waiter-grace %s is negative", c.WaiterGrace)
 	need(c.WatchHistory >= 1, "--watch-history must be at least 1 event, not %d", c.WatchHistory)
+	need(c.MaxHistoryBytes == 0 || c.MaxHistoryBytes >= MinHistoryBytes && c.MaxHistoryBytes <= MaxHistoryBytes,
+		"--max-history-bytes %d is neither 0 nor between %d (16 MiB) and %d (2 GiB)", c.MaxHistoryBytes, MinHistoryBytes, uint64(MaxHistoryBytes))
 	need(c.Exit != nil, "Exit is not set")
 	return errors.Join(errs...)
 }

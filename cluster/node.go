@@ -82,6 +82,8 @@ func Open(cfg Config) (*Node, error) {
 		dir.Close()
 		return nil, err
 	}
+	record := n.machine.History.Open(n.identity.id.ClusterID == "")
+	n.wg.Go(func() { record(n.life.closed) })
 	n.start()
 	cfg.warnOfOpenPort()
 	if n.identity.id.Removed {
@@ -111,7 +113,7 @@ func newNode(settings Config) *Node {
 		if lead.committed(term) && len(decided) > 0 {
 			waiting.NoteGrants(decided)
 		}
-	}, cfg.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers))
+	}, cfg.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers), n.newHistory())
 	p := &proposer{cfg: cfg, life: life, machine: m, lead: lead, gate: gate.New(gate.Slots), schema: ownSchema(), commitSeconds: n.metrics.commit}
 	waiting = waits.New(cfg.WaiterGrace, m.View, p.submit)
 	p.deliver = waiting.Deliver

@@ -45,6 +45,11 @@ func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
 	return nil, err
 }
 
+// EventsSince says where a watch of the events from a time on begins: see feed.Feed.Since.
+func (n *Node) EventsSince(t time.Time, renewals bool) (from uint64, kept time.Time, complete bool) {
+	return n.machine.Feed.Since(t, renewals)
+}
+
 // tendWatches tells watchers what is new, and ends their watches when the node
 // has been without a leader.
 func tendWatches(ctx context.Context, events *feed.Feed, knowsLeader func() bool) {

@@ -48,6 +48,16 @@ type Event struct {
 	QueueLength int    // how many wait for the name now
 	// Decided is set if the event decided the request of a waiter.
 	Decided *Decision
+	// Writer is never set by Apply. A node adds it to a refusal, partly from its own memory.
+	Writer *Writer
+}
+
+// A Writer says whose write was refused.
+type Writer struct {
+	Lease string // that the token is of, or else that the write named; "": unknown
+	// Who holds that lease now, or the key's if it is unknown.
+	CurrentHolder string
+	CurrentToken  uint64
 }
 
 // A Decision is the outcome of a request that had waited, made by an entry that

@@ -84,6 +84,8 @@ func backingUp(c *service.Caller, _ string) error    { return c.MayBackUp() }
 func nodes(c *service.Caller, _ string) error        { return c.NodeOrAdmin() }
 func releasing(c *service.Caller, name string) error { return c.MayRelease(name) }
 
+func lookingBack(c *service.Caller, name string) error { return c.MayLookBack(name) }
+
 // each is for calls with many names, which are in the body.
 func each(c *service.Caller, _ string) error { return c.Known() }
 

@@ -55,6 +55,10 @@ func descriptions() []described {
 	}
 	key := wire.Key{Key: "reports/today", ValueBase64: new("aGVsbG8="), Version: 57, Token: 41, Watermark: 41, ContentType: "text/plain", Lease: "jobs/nightly"}
 	lock := wire.TerraformLock{ID: "0b2d5a3e-5f0c-4f0e-9a51-8c1f3f6f2f11", Operation: "OperationTypeApply", Who: "alice@laptop"}
+	refused := wire.Event{
+		Index: 58, Kind: wire.EventRefused, Time: "2026-01-02T03:04:05.678Z", Key: "reports/today", Holder: "worker-2", Token: 17, Lease: "jobs/nightly", Watermark: 41,
+		Reason: wire.ReasonNotOnRecord, WriterLease: "jobs/nightly", CurrentHolder: "worker-1", CurrentToken: 41,
+	}
 	fenced := []wire.Code{
 		wire.CodeKeyExpired, wire.CodeStaleToken, wire.CodeWrongLease, wire.CodeVersionMismatch,
 		wire.CodeTokenNotIssued, wire.CodeKeyReused, wire.CodeTokenRequired, wire.CodeQuotaReached,
@@ -225,6 +229,26 @@ func descriptions() []described {
 				"A watch that was too slow ends with the event compacted, whose data is a Compacted document: list again.",
 			answer:   wire.ContentTypeEvents,
 			problems: []wire.Code{wire.CodeCompacted},
+		},
+		{
+			operation: route(http.MethodGet, "/v1/history/{name}"),
+			id:        "getHistory", tag: "History", summary: "Read who held a lease, and its refused writes",
+			description: "The newest holders and refusals, up to limit of each; present holders always. A name that was never used has empty lists. " +
+				"The node asked answers once it has caught up with the leader, and fills its gaps from the other nodes. With Fencepost-Route: local it doesn't ask them. " +
+				"It needs the permission to read or watch the name. Keys and leases in a refusal that you may not see are left out.",
+			answer: wire.History{
+				Name: "jobs/nightly", Refusals: []wire.Event{refused}, Gaps: []wire.Gap{},
+				Holders: []wire.Tenure{
+					{Holder: "worker-2", Token: 17, State: wire.TenureExpired, Granted: "2026-01-02T03:00:00.120Z", Ended: "2026-01-02T03:04:00.250Z", EndedIndex: 40},
+					{Holder: "worker-1", Token: 41, State: wire.TenureHeld, Granted: "2026-01-02T03:04:00.252Z"},
+				},
+			},
+		},
+		{
+			operation: route(http.MethodGet, "/v1/refusals"),
+			id:        "listRefusals", tag: "History", summary: "List the newest refused writes",
+			description: "Those whose key, the key's lease or the writer's lease begins with prefix. It is answered like the history of a lease.",
+			answer:      wire.Refusals{Refusals: []wire.Event{refused}, Gaps: []wire.Gap{}},
 		},
 		{
 			operation: route(http.MethodGet, wire.StreamPath),

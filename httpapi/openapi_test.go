@@ -77,6 +77,7 @@ var parameters = []struct{ name, in, users, schema, description string }{
 	{"earlier", "query", "", aFlag, "Only the earlier states: the newest stays."},
 	{"kind", "query", "", `{"type":"array","items":{"type":"string","enum":["lease","kv","refused","refusal"]}}`, "Only these events; repeated or separated by commas. refusal is a deprecated alias of refused."},
 	{"from", "query", "", anyNumber, "First index wanted; one that has not been reached is waited for. Without it and without Last-Event-ID: from now on."},
+	{"since", "query", "", anyText, "Only what happened since then: a duration before now, such as 12h, or a time in RFC 3339. For a watch, from and Last-Event-ID go first."},
 	{"renewals", "query", "", aFlag, "With renewals, which are many."},
 	{"follow", "query", "", `{"type":"boolean","default":true}`, "false: the stream ends once you have had everything that was acknowledged before the request. A node that cannot catch up with the leader in 3 s answers 503."},
 	{"force", "query", "", aFlag, "For operators: see the description of the call."},
@@ -256,7 +257,7 @@ func (d *description) operation(o described) object {
 	for status, codes := range byStatus {
 		responses[strconv.Itoa(status)] = d.problem(status, codes)
 	}
-	if o.method != http.MethodGet || strings.Contains(o.query, " consistency ") {
+	if o.method != http.MethodGet || strings.Contains(o.query, " consistency ") && o.tag != "History" {
 		responses["307"] = object{"description": "With Fencepost-Route: local, at a follower: the leader has the answer.", "headers": headersOf("307")}
 	}
 	made["responses"] = responses

@@ -5,6 +5,7 @@ import (
 
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/admission"
+	"fencepost/httpapi/internal/past"
 	"fencepost/httpapi/wire"
 )
 
@@ -40,6 +41,7 @@ type handlers struct {
 	states     states
 	members    members
 	watches    watches
+	histories  histories
 	backups    backups
 	health     health
 	pages      pages
@@ -69,7 +71,9 @@ func operations(h handlers) []operation {
 		{method: http.MethodDelete, path: terraformPath + "{name}", query: terraformQuery + "earlier ", need: may(access.Write), class: admission.Common, body: noBody, run: h.states.remove},
 		{method: methodLock, path: terraformPath + "{name}", query: terraformQuery, need: may(access.Acquire), class: admission.Common, body: lockBody, run: h.states.lock},
 		{method: methodUnlock, path: terraformPath + "{name}", query: terraformQuery, need: releasing, class: admission.Common, body: lockBody, run: h.states.unlock},
-		{method: http.MethodGet, path: "/v1/watch", query: " prefix kind from renewals follow ", need: may(access.Watch), class: admission.Common, run: h.watches.watch},
+		{method: http.MethodGet, path: "/v1/watch", query: " prefix kind from since renewals follow ", need: may(access.Watch), class: admission.Common, run: h.watches.watch},
+		{method: http.MethodGet, path: past.HistoryPath + "{name}", query: " since limit consistency ", need: lookingBack, class: admission.Heavy, run: h.histories.get},
+		{method: http.MethodGet, path: past.RefusalsPath, query: " prefix since limit consistency ", need: lookingBack, class: admission.Heavy, run: h.histories.refusals},
 		{method: http.MethodGet, path: wire.StreamPath, need: each, class: admission.Common, run: h.openStream},
 		{method: http.MethodGet, path: "/v1/cluster", query: readQuery, need: known, class: admission.Common, run: h.members.status},
 		{method: http.MethodPost, path: "/v1/cluster/members", need: nodes, class: admission.Unqueued, body: jsonBody, run: h.members.join},

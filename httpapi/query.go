@@ -4,6 +4,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"fencepost/httpapi/internal/document"
@@ -20,6 +21,7 @@ type query struct {
 	after  string
 	limit  int
 	values bool
+	since  time.Time
 	watch  watchQuery
 	force  bool
 	above  uint64
@@ -95,6 +97,10 @@ func (q *query) set(name, value string, l *service.Limits) error {
 	case "from":
 		q.watch.from = max(n, 1) // there is no entry 0
 		return must(isNumber, index)
+	case "since":
+		var err error
+		q.since, err = wire.ParseSince(value, time.Now().UTC())
+		return must(err == nil, "must be a duration such as 12h, or a time such as 2026-12-24T22:00:00Z")
 	case "kind":
 		for part := range strings.SplitSeq(strings.ReplaceAll(value, ", ", ","), ",") {
 			kind := eventKindsOf(part)

@@ -1,11 +1,13 @@
 package httpapi
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
+	"fencepost/cluster"
 	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/wire"
 )
@@ -25,7 +27,7 @@ const (
 
 // exampleOf completes the documents in descriptions() with a path and headers.
 func exampleOf(o described) callExample {
-	name := map[string]string{"Leases": "jobs/nightly", "Terraform": "network", "Cluster": "n3"}[o.tag]
+	name := map[string]string{"Leases": "jobs/nightly", "Terraform": "network", "Cluster": "n3", "History": "jobs/nightly"}[o.tag]
 	e := callExample{
 		method: o.method, body: exampleJSON(o.request), response: exampleJSON(o.answer),
 		target: strings.NewReplacer("{name}", name, "{key}", "reports/today", "{file}", "style.css").Replace(o.path),
@@ -86,6 +88,12 @@ func (e callExample) transcript() string {
 		text += " -d '" + e.body + "'"
 	}
 	return text + "\n" + e.response
+}
+
+// History has a gap, as that of a node which has just joined.
+func (*memory) History(context.Context, cluster.HistoryQuery) (a cluster.HistoryAnswer, _ error) {
+	a.Refusals.Gaps = []cluster.HistoryGap{{Why: cluster.HistoryNotRecorded, Through: 7, UntilMS: 1}}
+	return a, nil
 }
 
 // Each request in the reference succeeds on a node that has the lease, the key and the Terraform state that they name.

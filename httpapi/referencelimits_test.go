@@ -82,6 +82,7 @@ func listQuotas(p *testdocs.Page, l Limits, c cluster.Config) {
 	p.Row("the outcome under your own Idempotency-Key", showMS(fsm.KeepRequestMS))
 	p.Row("the outcome under a key that a node made", "at least "+showTime(service.KeyUsable)+" after the 504 that returns it")
 	p.Row("a disconnected waiter's place", showTime(c.WaiterGrace)+" (`--waiter-grace`)")
+	p.Row("a lease's past holders, and its refused writes", "at least "+showCount(cluster.LeastHistoryKept)+" each for a week, and up to "+showCount(cluster.MostHistoryKept)+", within "+showBytes(int(c.MaxHistoryBytes))+" of disk (`--max-history-bytes`)")
 	p.Row("events", "up to "+showCount(c.WatchHistory)+", and as many renewals (`--watch-history`)")
 }
 

@@ -35,8 +35,6 @@ const (
 	// watchSendBuffer is what the kernel may buffer for one reader, in bytes. Left
 	// alone it takes megabytes for each that has stopped.
 	watchSendBuffer = 128 << 10
-	// eventTime is RFC 3339 with milliseconds.
-	eventTime = "2006-01-02T15:04:05.000Z07:00"
 	// watchRetry tells browsers how soon to come back.
 	watchRetry = "retry: 1000\n"
 )
@@ -74,14 +72,19 @@ func (ws watches) watch(x *exchange) error {
 	if done, err := ws.forwarder.IfCutOff(&x.w, elsewhere, !q.follow); done {
 		return err
 	}
-	if !q.follow {
+	if !q.follow || q.from == 0 && !x.query.since.IsZero() {
 		if err := ws.forwarder.CatchUp(elsewhere); err != nil {
 			return err
 		}
 		x.status = elsewhere.Status
 		x.setIndex(x.status.Index)
 	}
-	w, err := ws.node.Watch(q.from, q.renewals && (q.kinds == 0 || q.kinds&leaseEvents != 0))
+	renewals := q.renewals && (q.kinds == 0 || q.kinds&leaseEvents != 0)
+	gap, err := ws.seek(x, renewals)
+	if err != nil {
+		return err
+	}
+	w, err := ws.node.Watch(q.from, renewals)
 	if err != nil {
 		return err
 	}
@@ -93,6 +96,10 @@ func (ws watches) watch(x *exchange) error {
 		return nil
 	}
 	s := &stream{x: x, watcher: w}
+	if gap != nil {
+		s.appendMessage(gap.Kind, gap)
+		s.b = append(s.b, '\n')
+	}
 	if err := s.run(x.r.Context()); err != nil {
 		ws.log.Debug("a watch has ended", "request_id", x.id, "reached", w.Reached(), "error", err)
 		if _, told := errors.AsType[*feed.CompactedError](err); !q.follow && !told {
@@ -100,6 +107,28 @@ func (ws watches) watch(x *exchange) error {
 		}
 	}
 	return nil
+}
+
+// seek turns the time that a watch asks for into its first index. gap is the event that says what is gone; nil: nothing.
+func (ws watches) seek(x *exchange, renewals bool) (gap *wire.Event, err error) {
+	if x.query.since.IsZero() || x.query.watch.from != 0 {
+		return nil, nil
+	}
+	node, ok := ws.node.(interface {
+		EventsSince(time.Time, bool) (uint64, time.Time, bool)
+	})
+	if !ok {
+		return nil, problem.Invalid("since", "is not supported by this node")
+	}
+	from, kept, complete := node.EventsSince(x.query.since, renewals)
+	if x.query.watch.from = from; complete {
+		return nil, nil
+	}
+	gap = &wire.Event{Kind: wire.EventGap, Index: from - 1}
+	if !kept.IsZero() {
+		gap.Time = kept.UTC().Format(wire.TimeFormat)
+	}
+	return gap, nil
 }
 
 // beginWatch writes the header of a stream of events.
@@ -188,7 +217,7 @@ func (s *stream) entry(e *feed.Entry) error {
 	}
 	at := ""
 	if last >= 0 && !e.Time.IsZero() {
-		at = e.Time.UTC().Format(eventTime)
+		at = e.Time.UTC().Format(wire.TimeFormat)
 	}
 	for i := range last + 1 {
 		if !s.x.query.selects(&events[i]) {
@@ -207,7 +236,11 @@ func (s *stream) entry(e *feed.Entry) error {
 func (q *query) selects(e *fsm.Event) bool {
 	kinds := kindsOf(e.Kind)
 	all := leaseEvents | keyEvents | refusals
-	return (q.watch.kinds == 0 || q.watch.kinds&kinds != 0) && (kinds == all || strings.HasPrefix(e.Name, q.prefix))
+	named := kinds == all || strings.HasPrefix(e.Name, q.prefix)
+	if kinds == refusals && !named {
+		named = strings.HasPrefix(e.Lease, q.prefix) || e.Writer != nil && strings.HasPrefix(e.Writer.Lease, q.prefix)
+	}
+	return named && (q.watch.kinds == 0 || q.watch.kinds&kinds != 0)
 }
 
 // end says why the stream ends, if the reader can still be told.
@@ -275,7 +308,9 @@ func kindsOf(k fsm.EventKind) eventKinds {
 // the id, so that a resume repeats an entry whole or not at all.
 func (s *stream) appendEvent(e *fsm.Event, at string, last bool) {
 	s.event = eventDocument(e)
-	s.event.Time = at
+	if s.event.Time = at; e.Kind == fsm.EventRefused {
+		s.x.caller.Redact(&s.event)
+	}
 	s.appendMessage(string(e.Kind), &s.event)
 	if last {
 		s.b = append(strconv.AppendUint(append(s.b, "id: "...), e.Index, 10), '\n')
@@ -308,6 +343,9 @@ func eventDocument(e *fsm.Event) wire.Event {
 		d.Key = e.Name
 	case refusals:
 		d.Key, d.Reason = e.Name, cmp.Or(d.Reason, string(wire.CodeTokenNotIssued))
+		if w := e.Writer; w != nil {
+			d.WriterLease, d.CurrentHolder, d.CurrentToken = w.Lease, w.CurrentHolder, w.CurrentToken
+		}
 	}
 	if e.Kind == fsm.EventPut { // by definition
 		d.Version = e.Index

@@ -345,7 +345,7 @@ func TestWatchIsNarrowedToKindsAndPrefix(t *testing.T) {
 			"kind=refused&kind=lease": "granted released granted refused refused granted expired",
 			"kind=kv,refused":         "put put put put deleted fenced refused refused",
 			"prefix=k/1":              "put put refused refused",
-			"prefix=jobs/":            "granted released granted expired",
+			"prefix=jobs/":            "granted released granted refused refused expired", // of its keys
 			"prefix=k/2&kind=kv":      "put deleted",
 			"prefix=nothing":          "",
 		} {

@@ -39,6 +39,7 @@ var layers = map[string][]string{
 	"httpapi/internal/forward":    {"httpapi/internal/connection", "httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
 	"httpapi/internal/service":    {"httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
 	"httpapi/internal/terraform":  {"httpapi/internal/service", "httpapi/internal/document", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
+	"httpapi/internal/past":       {"httpapi/internal/service", "httpapi/internal/problem", "httpapi/wire", "cluster", "fsm"},
 	"httpapi":                     {"httpapi", "cluster", "fsm"},
 
 	"client":  {"httpapi/wire"},
@@ -51,7 +52,7 @@ var layers = map[string][]string{
 var standardLibraryOnly = map[string]bool{"client": true, "guard": true}
 
 // These serve any way in.
-var withoutHTTP = map[string]bool{"httpapi/internal/service": true, "httpapi/internal/admission": true, "httpapi/internal/terraform": true}
+var withoutHTTP = map[string]bool{"httpapi/internal/service": true, "httpapi/internal/admission": true, "httpapi/internal/terraform": true, "httpapi/internal/past": true}
 
 // Lower layers never import higher ones, and the product never imports the tools in scripts/.
 // Test files are free: they use the tools, and Go itself refuses a cycle.

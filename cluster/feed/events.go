@@ -80,6 +80,11 @@ func (f *Feed) Append(index uint64, at time.Time, events []fsm.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.index = index
+	for _, r := range [...]*ring{&f.history, &f.renewals} {
+		if r.oldest > 1 && r.goneUntil.IsZero() { // the first entry after a snapshot
+			r.goneUntil = at
+		}
+	}
 	if len(others.Events) > 0 {
 		f.history.push(others)
 		f.note(&f.few)
@@ -211,6 +216,29 @@ func (f *Feed) Watch(from uint64, renewals bool) (*Watcher, error) {
 	}
 	f.watchers.Add(1)
 	return w, nil
+}
+
+// Since returns the index from which a watch gets the events from a time on. If some of those may be gone,
+// complete is false, and kept is the time from which on it gets all; zero: unknown.
+func (f *Feed) Since(t time.Time, renewals bool) (from uint64, kept time.Time, complete bool) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	shorter := &f.history
+	from = f.history.since(t, f.index+1)
+	if renewals {
+		if from = min(from, f.renewals.since(t, from)); f.renewals.oldest > f.history.oldest {
+			shorter = &f.renewals
+		}
+	}
+	if shorter.oldest == 1 || !shorter.goneUntil.IsZero() && shorter.goneUntil.Before(t) {
+		return max(from, shorter.oldest), time.Time{}, true
+	}
+	// A full ring drops its oldest entry with each new one, so a watch that began there would be overtaken at once.
+	entries := shorter.from(shorter.oldest)
+	if spare := len(entries) / 16; spare > 0 && 2*shorter.events > shorter.maxEvents {
+		return entries[spare].Index, entries[spare-1].Time, false
+	}
+	return shorter.oldest, shorter.goneUntil, false
 }
 
 func (f *Feed) oldest(renewals bool) uint64 {

@@ -32,6 +32,8 @@ type ring struct {
 	events  int
 	bytes   int
 	oldest  uint64 // every entry from here on is kept, or had no events
+	// goneUntil is not before the time of any entry that is not kept. It is zero while that is unknown, or all are.
+	goneUntil time.Time
 }
 
 func newRing(maxEvents int) ring {
@@ -51,7 +53,7 @@ func (r *ring) drop() {
 	e := &r.entries[r.head]
 	r.events -= len(e.Events)
 	r.bytes -= weight(e.Events)
-	r.oldest = e.Index + 1
+	r.oldest, r.goneUntil = e.Index+1, e.Time
 	*e = Entry{} // for the garbage collector
 	r.head++
 	if kept := len(r.entries) - r.head; r.head > kept {
@@ -73,6 +75,16 @@ func (r *ring) from(index uint64) []Entry {
 	kept := r.entries[r.head:]
 	at, _ := slices.BinarySearchFunc(kept, index, func(e Entry, index uint64) int { return cmp.Compare(e.Index, index) })
 	return kept[at:]
+}
+
+// since is the index from which on entries are from this time or later; next if none is.
+func (r *ring) since(t time.Time, next uint64) uint64 {
+	for _, e := range r.entries[r.head:] { // clocks of leaders differ, so times are not sorted
+		if !e.Time.Before(t) {
+			return e.Index
+		}
+	}
+	return next
 }
 
 // weight is how many bytes of text events hold on to.

@@ -61,7 +61,7 @@ func addCompletions(env *environment, root *cobra.Command) {
 		return c
 	}
 	for path, list := range map[string]lister{
-		"lock": listLeases, "acquire": listLeases, "renew": listLeases, "release": listLeases, "leases": listLeases, "unblock": listLeases,
+		"lock": listLeases, "acquire": listLeases, "renew": listLeases, "release": listLeases, "leases": listLeases, "unblock": listLeases, "history": listLeases,
 		"kv get": listKeys, "kv put": listKeys, "kv delete": listKeys, "kv fence": listKeys, "kv move": listKeys, "kv list": listKeys,
 		"cluster remove": listNodes, "cluster transfer": listNodes,
 	} {

@@ -69,6 +69,7 @@ changes who is a member.`,
 	options.Number(f, &limits.ClientOpen, "max-client-open", 1, options.MaxCount, "watches and waiting requests at a time of one client (a principal, or else an address), and as many streams")
 	options.Number(f, &limits.ClientRate, "max-client-rate", 0, options.MaxCount, "requests a second of one client; 0: any number")
 	options.Number(f, &cfg.WatchHistory, "watch-history", 1, options.MaxCount, "events that are kept to resume a watch, and as many renewals; fewer if they average more than 1 KiB")
+	options.Number(f, &cfg.MaxHistoryBytes, "max-history-bytes", 0, cluster.MaxHistoryBytes, "disk space for past holders and refused writes, in bytes: at least 16 MiB, or 0 to keep none")
 	f.StringVar(&s.MemoryLimit, "memory-limit", "", "try to use no more memory than this, such as 512MiB: values are refused at 60 % of it, leases at 75 %; without it, 90 % of the control group's limit")
 	f.StringVar(&s.HTTPTLS.ClientCA, "tls-client-ca", "", "PEM file with CA certificates; every client of the API, other nodes too, then needs a certificate signed by one of these CAs")
 	f.StringVar(&s.RaftTLS.Cert, "raft-tls-cert", "", "PEM file of this node's certificate for Raft")

@@ -27,6 +27,7 @@ const (
 	EventMoved    = "moved"    // a key was given to another lease, or opened to all
 	EventRefused  = "refused"  // a guarded write was refused, and changed nothing
 	EventRestored = "restored" // a backup took the place of all keys, and all leases are over: list again. Every watch gets it
+	EventGap      = "gap"      // only with `since`, and first: events up to `index` and `time` are not kept any more
 	// EventCompacted is not of an entry: it ends a watch that was too slow. Its data is a Compacted.
 	EventCompacted = "compacted"
 )
@@ -71,6 +72,11 @@ type Event struct {
 	Reason string `json:"reason,omitzero"`
 	// refused, and deleted by prefix: who asked.
 	Principal string `json:"principal,omitzero"`
+	// refused: the lease that the token is of, if the node still knows that, or else the one that the write named.
+	WriterLease string `json:"writer_lease,omitzero"`
+	// refused: who held that lease then, or the key's lease if there is no writer_lease.
+	CurrentHolder string `json:"current_holder,omitzero"`
+	CurrentToken  uint64 `json:"current_token,omitzero"`
 }
 
 // Compacted is what a watch ends with that was too slow: list again, and watch from there.

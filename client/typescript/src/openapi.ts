@@ -274,6 +274,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/history/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read who held a lease, and its refused writes
+         * @description The newest holders and refusals, up to limit of each; present holders always. A name that was never used has empty lists. The node asked answers once it has caught up with the leader, and fills its gaps from the other nodes. With Fencepost-Route: local it doesn't ask them. It needs the permission to read or watch the name. Keys and leases in a refusal that you may not see are left out.
+         */
+        get: operations["getHistory"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/kv": {
         parameters: {
             query?: never;
@@ -456,6 +476,26 @@ export interface paths {
         };
         /** This document */
         get: operations["openAPI"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/refusals": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the newest refused writes
+         * @description Those whose key, the key's lease or the writer's lease begins with prefix. It is answered like the history of a lease.
+         */
+        get: operations["listRefusals"];
         put?: never;
         post?: never;
         delete?: never;
@@ -917,10 +957,10 @@ export interface components {
              */
             index: number;
             /**
-             * @description granted: a lease was granted. renewed: a lease was extended; only with `renewals=true`. queued: somebody waits for a lease. dequeued: a waiter left the queue without a grant; `reason` is `timeout`, `cancelled` or `restored`. released: a holder gave its lease back, or its acquisition was cancelled. expired: the time of a lease ran out. put: a value was written. deleted: a value was deleted; without a `token` if an admin did it by prefix. fenced: the watermark of a key was raised, and its value left alone. moved: a key was given to another lease, or opened to all. refused: a guarded write was refused, and changed nothing. restored: a backup took the place of all keys, and all leases are over: list again. Every watch gets it.
+             * @description granted: a lease was granted. renewed: a lease was extended; only with `renewals=true`. queued: somebody waits for a lease. dequeued: a waiter left the queue without a grant; `reason` is `timeout`, `cancelled` or `restored`. released: a holder gave its lease back, or its acquisition was cancelled. expired: the time of a lease ran out. put: a value was written. deleted: a value was deleted; without a `token` if an admin did it by prefix. fenced: the watermark of a key was raised, and its value left alone. moved: a key was given to another lease, or opened to all. refused: a guarded write was refused, and changed nothing. restored: a backup took the place of all keys, and all leases are over: list again. Every watch gets it. gap: only with `since`, and first: events up to `index` and `time` are not kept any more.
              * @enum {string}
              */
-            kind: "granted" | "renewed" | "queued" | "dequeued" | "released" | "expired" | "put" | "deleted" | "fenced" | "moved" | "refused" | "restored";
+            kind: "granted" | "renewed" | "queued" | "dequeued" | "released" | "expired" | "put" | "deleted" | "fenced" | "moved" | "refused" | "restored" | "gap";
             /**
              * Format: date-time
              * @description When it happened, for people: by the wall clock of the node that led then, which may be wrong.
@@ -980,6 +1020,12 @@ export interface components {
             reason?: string;
             /** @description refused, and deleted by prefix: who asked. */
             principal?: string;
+            /** @description refused: the lease that the token is of, if the node still knows that, or else the one that the write named. */
+            writer_lease?: string;
+            /** @description refused: who held that lease then, or the key's lease if there is no writer_lease. */
+            current_holder?: string;
+            /** Format: int64 */
+            current_token?: number;
         };
         /** @description Fenced is the answer to POST /v1/kv/{key}/fence. */
         Fenced: {
@@ -1004,6 +1050,43 @@ export interface components {
             detail?: string;
             /** @enum {string} */
             code: "forbidden";
+        };
+        /** @description Gap is a range of entries of which something may be missing. */
+        Gap: {
+            /** @enum {string} */
+            missing: "holders" | "refusals" | "both";
+            /**
+             * @description not_recorded: no node that answered has recorded it. dropped: it has given way to newer records. limit: it is kept, but beyond the limit of the request.
+             * @enum {string}
+             */
+            reason: "not_recorded" | "dropped" | "limit";
+            /**
+             * Format: int64
+             * @description The last entry before the gap, and its time; absent: it reaches back to the beginning.
+             */
+            after_index?: number;
+            /** Format: date-time */
+            from?: string;
+            /**
+             * Format: int64
+             * @description The last entry in the gap.
+             */
+            through_index: number;
+            /**
+             * Format: date-time
+             * @description Absent if it is not known.
+             */
+            until?: string;
+        };
+        /** @description History is who held a lease, and which writes were refused. Its times are by the wall clock of the node that led then. */
+        History: {
+            name: string;
+            /** @description By token, the oldest first. */
+            holders: components["schemas"]["Tenure"][];
+            /** @description Events of the kind refused, the oldest first: writes with the lease's tokens, to its keys, or to a key of this name. */
+            refusals: components["schemas"]["Event"][];
+            /** @description Empty if nothing is missing. */
+            gaps: components["schemas"]["Gap"][];
         };
         /** @description Holder is one holder of a lease. */
         Holder: {
@@ -1505,6 +1588,13 @@ export interface components {
             /** @enum {string} */
             code: "quota_reached";
         };
+        /** @description Refusals are the newest refused writes. */
+        Refusals: {
+            /** @description Events of the kind refused, the oldest first. */
+            refusals: components["schemas"]["Event"][];
+            /** @description Empty if nothing is missing. */
+            gaps: components["schemas"]["Gap"][];
+        };
         /** @description RejectedFile is a file that a node cannot reload. The node keeps the last good version. */
         RejectedFile: {
             node: string;
@@ -1746,6 +1836,29 @@ export interface components {
             content_type?: string;
             /** @description put: the value, in standard base64 with padding. */
             value_base64?: string;
+        };
+        /** @description Tenure is the time that one token held a lease. */
+        Tenure: {
+            holder: string;
+            /** Format: int64 */
+            token: number;
+            /**
+             * @description held: it goes on. released: the lease was given back, or released by somebody else. expired: its time ran out. restored: a restore or recovery ended it. unknown: it ended in a gap.
+             * @enum {string}
+             */
+            state: "held" | "released" | "expired" | "restored" | "unknown";
+            /**
+             * Format: date-time
+             * @description Absent if it was in a gap.
+             */
+            granted?: string;
+            /** Format: date-time */
+            ended?: string;
+            /**
+             * Format: int64
+             * @description Of the entry that ended it.
+             */
+            ended_index?: number;
         };
         /** @description TerraformLock is what Terraform and OpenTofu say of a lock. They send more, which is ignored. */
         TerraformLock: {
@@ -2464,6 +2577,8 @@ export interface components {
         prefix: string;
         /** @description With renewals, which are many. */
         renewals: boolean;
+        /** @description Only what happened since then: a duration before now, such as 12h, or a time in RFC 3339. For a watch, from and Last-Event-ID go first. */
+        since: string;
         /** @description Of a lock, such as 90m or 1d. Each upload of the state starts it anew. */
         ttl: string;
         /** @description With the values. A page then ends early when they get large. */
@@ -3285,6 +3400,86 @@ export interface operations {
             500: components["responses"]["Internal"];
             503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
             504: components["responses"]["OutcomeUnknown"];
+        };
+    };
+    getHistory: {
+        parameters: {
+            query?: {
+                /** @description stale: answered by the node asked. Fencepost-Lag-Ms then says how old it may be. */
+                consistency?: components["parameters"]["consistency"];
+                /** @description At most so many. */
+                limit?: components["parameters"]["limit"];
+                /** @description Only what happened since then: a duration before now, such as 12h, or a time in RFC 3339. For a watch, from and Last-Event-ID go first. */
+                since?: components["parameters"]["since"];
+            };
+            header?: never;
+            path: {
+                /** @description Of the lease, the node or the state. */
+                name: components["parameters"]["name"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Done. */
+            200: {
+                headers: {
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    /**
+                     * @example {
+                     *       "name": "jobs/nightly",
+                     *       "holders": [
+                     *         {
+                     *           "holder": "worker-2",
+                     *           "token": 17,
+                     *           "state": "expired",
+                     *           "granted": "2026-01-02T03:00:00.120Z",
+                     *           "ended": "2026-01-02T03:04:00.250Z",
+                     *           "ended_index": 40
+                     *         },
+                     *         {
+                     *           "holder": "worker-1",
+                     *           "token": 41,
+                     *           "state": "held",
+                     *           "granted": "2026-01-02T03:04:00.252Z"
+                     *         }
+                     *       ],
+                     *       "refusals": [
+                     *         {
+                     *           "index": 58,
+                     *           "kind": "refused",
+                     *           "time": "2026-01-02T03:04:05.678Z",
+                     *           "key": "reports/today",
+                     *           "holder": "worker-2",
+                     *           "token": 17,
+                     *           "lease": "jobs/nightly",
+                     *           "watermark": 41,
+                     *           "reason": "not_on_record",
+                     *           "writer_lease": "jobs/nightly",
+                     *           "current_holder": "worker-1",
+                     *           "current_token": 41
+                     *         }
+                     *       ],
+                     *       "gaps": []
+                     *     }
+                     */
+                    "application/json": components["schemas"]["History"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthenticated"];
+            403: components["responses"]["Forbidden"];
+            429: components["responses"]["TooManyRequests"];
+            500: components["responses"]["Internal"];
+            503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
         };
     };
     listKeys: {
@@ -4182,6 +4377,68 @@ export interface operations {
             503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
         };
     };
+    listRefusals: {
+        parameters: {
+            query?: {
+                /** @description stale: answered by the node asked. Fencepost-Lag-Ms then says how old it may be. */
+                consistency?: components["parameters"]["consistency"];
+                /** @description Only leases and keys whose name begins so. */
+                prefix?: components["parameters"]["prefix"];
+                /** @description At most so many. */
+                limit?: components["parameters"]["limit"];
+                /** @description Only what happened since then: a duration before now, such as 12h, or a time in RFC 3339. For a watch, from and Last-Event-ID go first. */
+                since?: components["parameters"]["since"];
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Done. */
+            200: {
+                headers: {
+                    "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                    "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                    "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
+                    "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                    "X-Request-Id": components["headers"]["X-Request-Id"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    /**
+                     * @example {
+                     *       "refusals": [
+                     *         {
+                     *           "index": 58,
+                     *           "kind": "refused",
+                     *           "time": "2026-01-02T03:04:05.678Z",
+                     *           "key": "reports/today",
+                     *           "holder": "worker-2",
+                     *           "token": 17,
+                     *           "lease": "jobs/nightly",
+                     *           "watermark": 41,
+                     *           "reason": "not_on_record",
+                     *           "writer_lease": "jobs/nightly",
+                     *           "current_holder": "worker-1",
+                     *           "current_token": 41
+                     *         }
+                     *       ],
+                     *       "gaps": []
+                     *     }
+                     */
+                    "application/json": components["schemas"]["Refusals"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthenticated"];
+            403: components["responses"]["Forbidden"];
+            429: components["responses"]["TooManyRequests"];
+            500: components["responses"]["Internal"];
+            503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
+        };
+    };
     renewMany: {
         parameters: {
             query?: never;
@@ -4673,6 +4930,8 @@ export interface operations {
                 kind?: components["parameters"]["kind"];
                 /** @description First index wanted; one that has not been reached is waited for. Without it and without Last-Event-ID: from now on. */
                 from?: components["parameters"]["from"];
+                /** @description Only what happened since then: a duration before now, such as 12h, or a time in RFC 3339. For a watch, from and Last-Event-ID go first. */
+                since?: components["parameters"]["since"];
                 /** @description With renewals, which are many. */
                 renewals?: components["parameters"]["renewals"];
                 /** @description false: the stream ends once you have had everything that was acknowledged before the request. A node that cannot catch up with the leader in 3 s answers 503. */

@@ -13,6 +13,7 @@ import (
 
 	"fencepost/cluster/feed"
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/history"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -44,7 +45,8 @@ type Machine struct {
 
 	Restored atomic.Uint64 // snapshots, since the node started
 
-	Feed *feed.Feed // the events, for watchers
+	Feed    *feed.Feed // the events, for watchers
+	History *history.Store
 
 	// What every request looks at, readable without the lock.
 	Index atomic.Uint64                 // public, of the last entry applied
@@ -59,9 +61,9 @@ type Applied struct {
 	Decided []fsm.Decision // of requests that had waited
 }
 
-func New(committed func(uint64, []fsm.Decision), broken func(error), feed *feed.Feed) *Machine {
+func New(committed func(uint64, []fsm.Decision), broken func(error), feed *feed.Feed, past *history.Store) *Machine {
 	return &Machine{
-		replica: fsm.NewReplica(fsm.New()), committed: committed, broken: broken, Feed: feed,
+		replica: fsm.NewReplica(fsm.New()), committed: committed, broken: broken, Feed: feed, History: past,
 		WaitWritten: func(uint64) error { return nil },
 		Wake:        make(chan struct{}, 1), nextExpiry: math.MaxUint64,
 	}
@@ -101,6 +103,8 @@ func (m *Machine) apply(l *raft.Log) (Applied, error) {
 	m.noteDeadlines()
 	m.Index.Store(index)
 	m.Clock.Store(m.replica.ClockMS())
+	m.History.Explain(m.replica.State, c, events)
+	m.History.Record(index, l.AppendedAt, events)
 	m.Feed.Append(index, l.AppendedAt, events)
 	if c.GetSetNode() != nil || c.GetRemoveNode() != nil {
 		m.nodes.Store(new(m.replica.Nodes()))
@@ -181,7 +185,7 @@ func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return persisted{m.replica.Snapshot(), &m.LastSnapshot}, nil
+	return persisted{m.replica.Snapshot(), &m.LastSnapshot, m.History}, nil
 }
 
 func (m *Machine) Restore(r io.ReadCloser) error {
@@ -203,6 +207,7 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 	m.Index.Store(s.Index())
 	m.Clock.Store(s.ClockMS())
 	m.Feed.Reset(s.Index())
+	m.History.Skip(s.Index())
 	m.nodes.Store(new(m.replica.Nodes()))
 	m.Restored.Add(1)
 	m.LastSnapshot.Store(in.n)
@@ -224,6 +229,7 @@ func (r *countingReader) Read(b []byte) (int, error) {
 type persisted struct {
 	snapshot *fsm.Snapshot
 	size     *atomic.Uint64
+	history  *history.Store
 }
 
 func (p persisted) Persist(sink raft.SnapshotSink) error {
@@ -233,6 +239,7 @@ func (p persisted) Persist(sink raft.SnapshotSink) error {
 		return err
 	}
 	p.size.Store(uint64(size))
+	p.history.Sync() // after a restart, entries up to the snapshot are not applied again
 	return sink.Close()
 }
 

@@ -105,17 +105,3 @@ export async function* events(query, signal) {
 		stop.abort()
 	}
 }
-
-// past is all events that the node still has, and the index from which on that is all.
-export async function past(query) {
-	for (let from = 1, attempt = 1; ; attempt++) {
-		const all = []
-		try {
-			for await (const { found } of events({ ...query, from, follow: false })) all.push(...found)
-			return { events: all, from }
-		} catch (e) {
-			if (e.code !== 'compacted' || attempt === 10) throw e
-			from = e.oldest // a busy node may have dropped more in the meantime
-		}
-	}
-}

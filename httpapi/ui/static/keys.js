@@ -2,8 +2,9 @@
 
 import { html, useState } from './preact/htm-preact.js'
 import { readValue } from './api.js'
-import { Detail, Facts, Rows, Search, Time, count, link, plural, whyEmpty } from './parts.js'
-import { sorted, store, writerOf } from './store.js'
+import { Detail, Facts, Gaps, Rows, Search, Time, count, link, plural, whyEmpty } from './parts.js'
+import { useHistory } from './lease.js'
+import { mayLookBack, sorted, store } from './store.js'
 
 const shownBytes = 4096 // of a value
 
@@ -29,7 +30,8 @@ export function Keys({ name }) {
 
 function Key({ name }) {
 	const k = store.keys.get(name)
-	const refusals = store.refusals.filter(r => r.key === name)
+	const history = useHistory(name)
+	const refusals = history.refusals.filter(r => r.key === name).reverse()
 	return html`
 		<${Detail} view="keys" kind="Key" name=${name}>
 			${k ? html`
@@ -40,7 +42,8 @@ function Key({ name }) {
 				<p class="muted">A write with a token below the watermark is refused.</p>
 				<${Value} name=${name} key=${k.version} />` : html`<p class="empty">${store.loaded ? 'This key has no value.' : 'Loading…'}</p>`}
 			<h2>Refused writes</h2>
-			${refusals.length === 0 ? html`<p class="muted">None that is still on record.</p>` : html`<ul class="plain">${refusals.map(r => html`<li key=${r.index}><a href=${link('refusals', r.index)}>Token ${r.token}${writerOf(r) && ' of ' + writerOf(r)}</a> <span class="muted"><${Time} at=${r.time} /></span></li>`)}</ul>`}
+			${refusals.length === 0 ? html`<p class="muted">${history.loaded || !mayLookBack(name) ? 'None that is still on record.' : 'Loading…'}</p>` : html`<ul class="plain">${refusals.map(r => html`<li key=${r.index}><a href=${link('refusals', r.index)}>Token ${r.token}${r.holder && ' of ' + r.holder}</a> <span class="muted"><${Time} at=${r.time} /></span></li>`)}</ul>`}
+			<${Gaps} of=${history.gaps.filter(g => g.missing !== 'holders')} />
 		<//>`
 }
 

@@ -1,18 +1,19 @@
 // One lease: who has it, who waits, and who had it before.
 
 import { html, useEffect, useRef, useState } from './preact/htm-preact.js'
-import { Refusal, change, past, path, read } from './api.js'
-import { Action, Detail, Facts, KeptSince, Left, Time, count, link, plural, reasons, span } from './parts.js'
-import { away, may, store } from './store.js'
+import { Refusal, change, path, read } from './api.js'
+import { Action, Detail, Facts, Gaps, Left, Time, count, keyOf, link, plural, reasons, span } from './parts.js'
+import { away, may, mayLookBack, store } from './store.js'
 
 const bandTenures = 12 // that the band shows
-const shownItems = 100 // of the history
+const shownItems = 100 // holders, and refused writes
 const newsEveryMS = 1000 // a busy lease is not asked about more often
 
 // useAnswer asks for something about a lease until there is an answer, and again when there is news of the lease.
 function useAnswer(name, ask) {
 	const [answer, setAnswer] = useState(null)
-	const index = store.leases.get(name)?.index
+	const l = store.leases.get(name)
+	const index = [l?.index, l?.last_token, l?.held, store.refusals[0]?.index].join()
 	const last = useRef({ at: -Infinity })
 	if (index !== last.current.index && performance.now() - last.current.at > newsEveryMS) last.current = { index, at: performance.now() }
 	useEffect(() => {
@@ -24,28 +25,31 @@ function useAnswer(name, ask) {
 	return answer
 }
 
-// useTenures are the times that somebody held a lease, the newest first.
-export function useTenures(name) {
-	const events = useAnswer(name, async () => (name && may('watch', name) ? (await past({ kind: 'lease', prefix: name })).events.filter(e => e.name === name) : null))
-	return { tenures: tenuresOf(events ?? [], store.leases.get(name)?.holders ?? []), loaded: events !== null }
+// useHistory is the times that somebody held a lease, the newest first, its refused writes, and what may be missing.
+export function useHistory(name) {
+	const h = useAnswer(name, async () => (name && mayLookBack(name) ? (await read(`/v1/history/${path(name)}?limit=${shownItems}&consistency=stale`)).body : null))
+	if (!h || h.name !== name) return { tenures: [], refusals: [], gaps: [], loaded: false }
+	const tenures = h.holders.map(t => ({ token: t.token, index: t.token, holder: t.holder, since: t.granted, until: t.ended, endedIndex: t.ended_index, how: endings[t.state] })).reverse()
+	return { tenures, refusals: h.refusals, gaps: h.gaps, loaded: true }
 }
+
+const endings = { released: 'released', expired: 'expired', restored: 'ended by a restore', unknown: 'ended at an unknown time' }
 
 const forgotten = { held: false, holders: [], queue_length: 0, graceUntil: 0 } // a lease that is not on record any more
 
 export function Lease({ name }) {
 	const l = store.leases.get(name) ?? forgotten
-	const { tenures, loaded } = useTenures(name)
+	const history = useHistory(name)
 	const waiters = useAnswer(name, async () => (await read('/v1/leases/' + path(name) + '?consistency=stale')).body.waiters) ?? []
-	const refusals = store.refusals.filter(r => r.lease === name || tenures.some(t => t.token === r.token))
 	return html`
 		<${Detail} view="leases" kind="Lease" name=${name}>
-			${l.holders.map(h => html`<${Holder} key=${h.token} l=${l} h=${h} since=${tenures.find(t => t.token === h.token)?.since} />`)}
+			${l.holders.map(h => html`<${Holder} key=${h.token} l=${l} h=${h} since=${history.tenures.find(t => t.token === h.token)?.since} />`)}
 			${l.held || html`<p class="free">${l.graceUntil > performance.now() ? html`Nobody gets it for another ${span(l.graceUntil - performance.now())}: its last holder may still be at work.` : 'Nobody holds it.'}</p>`}
 			<h2>Waiting ${l.queue_length > 0 && html`<span class="pill">${count(l.queue_length)}</span>`}</h2>
 			${l.queue_length === 0 ? html`<p class="muted">Nobody waits.</p>` : html`<ol class="queue">${waiters.map(w => html`<${Waiter} key=${w.ticket} name=${name} w=${w} />`)}</ol>`}
 			${waiters.length > 0 && l.queue_length > waiters.length && html`<p class="muted">…and ${count(l.queue_length - waiters.length)} more.</p>`}
 			<h2>History</h2>
-			${may('watch', name) ? html`<${History} tenures=${tenures} refusals=${refusals} loaded=${loaded} />` : html`<p class="muted">You may not watch this lease, so its history isn't shown.</p>`}
+			${mayLookBack(name) ? html`<${History} ...${history} />` : html`<p class="muted">You may not read this lease, so its history isn't shown.</p>`}
 		<//>`
 }
 
@@ -82,27 +86,12 @@ function Waiter({ name, w }) {
 		</li>`
 }
 
-function tenuresOf(events, holders) {
-	const all = []
-	for (const e of events) {
-		if (e.kind === 'granted') all.push({ token: e.token, holder: e.holder, since: e.time, index: e.index })
-		if (e.kind !== 'released' && e.kind !== 'expired') continue
-		let t = all.find(t => t.token === e.previous_token)
-		if (!t) all.push(t = { token: e.previous_token, holder: e.previous_holder, index: e.index }) // granted before the first event that is kept
-		Object.assign(t, { until: e.time, how: e.kind })
-	}
-	for (const h of holders) {
-		if (!all.some(t => t.token === h.token)) all.push({ token: h.token, holder: h.holder, since: h.since, index: h.token })
-	}
-	return all.sort((a, b) => b.token - a.token)
-}
-
-function History({ tenures, refusals, loaded }) {
+function History({ tenures, refusals, gaps, loaded }) {
 	const items = [...tenures, ...refusals].sort((a, b) => b.index - a.index)
 	return html`
-		<${Band} tenures=${tenures.slice(0, bandTenures).reverse()} refusals=${refusals} />
+		<${Band} tenures=${tenures.filter(t => !t.how || t.until).slice(0, bandTenures).reverse()} refusals=${refusals} />
 		<ol class="history">
-			${items.slice(0, shownItems).map(i => (i.kind === 'refused' ? html`
+			${items.map(i => (i.kind === 'refused' ? html`
 				<li class="refused" key=${'r' + i.index + i.key}>
 					<p><strong>Late write refused</strong> <${Time} at=${i.time} /></p>
 					<p class="muted"><${Late} r=${i} t=${tenures.find(t => t.token === i.token)} /></p>
@@ -112,14 +101,14 @@ function History({ tenures, refusals, loaded }) {
 					<p class="muted">${i.since ? html`<${Time} at=${i.since} />` : 'earlier'} – ${i.how ? html`<${Time} at=${i.until} />, ${i.how}` : 'now'}${i.since && i.until && ' after ' + span(new Date(i.until) - new Date(i.since))}</p>
 				</li>`))}
 		</ol>
-		${items.length > shownItems && html`<p class="muted">…and ${count(items.length - shownItems)} more before that.</p>`}
-		<p class="muted">${!loaded ? 'Loading…' : items.length === 0 && 'Nothing is known of a lease with this name. '}<${KeptSince} /></p>`
+		<p class="muted">${!loaded ? 'Loading…' : items.length === 0 && 'Nothing is known of a lease with this name.'}</p>
+		<${Gaps} of=${gaps} />`
 }
 
 // Late says who wrote too late, and by how much. If that is not known any more, it says what the event does.
 export function Late({ r, t }) {
-	const key = html`<a href=${link('refusals', r.index)}>${r.key}</a>`
-	if (!t?.until) return html`${key} with token ${r.token}: ${reasons[r.reason] ?? r.reason}`
+	const key = html`<a href=${link('refusals', r.index)}>${keyOf(r)}</a>`
+	if (!t?.until || !['expired', 'released'].includes(t.how) || r.index < t.endedIndex || r.reason === 'wrong_lease') return html`${r.holder ?? 'Somebody'} wanted to write ${key} with token ${r.token}: ${reasons[r.reason] ?? r.reason}`
 	return html`${t.holder} wanted to write ${key} with token ${t.token}, ${span(new Date(r.time) - new Date(t.until))} after its lease had ${t.how === 'expired' ? 'expired' : 'been released'}`
 }
 

@@ -43,8 +43,15 @@ export function Left({ until, of }) {
 	return html`<span class="left"><span class="number">${span(ms)}</span><span class="bar" aria-hidden="true"><span style=${{ transform: `scaleX(${part.toFixed(3)})` }}></span></span></span>`
 }
 
-// KeptSince says how far back the page can see.
-export const KeptSince = () => store.keptSince !== '' && html`<span class="muted">Events are kept since <${Time} at=${store.keptSince} />. What was before is not known any more.</span>`
+const missing = { holders: 'Holders', refusals: 'Refused writes', both: 'Holders and refused writes' }
+const whyMissing = { not_recorded: 'no node that answered has recorded them', dropped: 'they have given way to newer ones', limit: 'only the newest are shown' }
+
+// Gaps says what may be missing in a history.
+export const Gaps = ({ of }) => of.map(g => html`
+	<p class="muted gap">${missing[g.missing]} may be missing${g.from && html` from <${Time} at=${g.from} />`}${g.until && html` until <${Time} at=${g.until} />`}: ${whyMissing[g.reason] ?? g.reason}.</p>`)
+
+// keyOf is the key of a refused write, as far as the viewer may see it.
+export const keyOf = r => r.key ?? 'a key that you may not see'
 
 export const reasons = {
 	below_watermark: 'the key has accepted a newer token',

@@ -1,12 +1,10 @@
 // What the page knows of the cluster: first from lists, then from the one stream of events.
 // All instants are of performance.now(), reckoned from the durations that the API gives.
 
-import { Refusal, askNode, askedNode, events, isReady, past, read } from './api.js'
+import { Refusal, askNode, askedNode, events, isReady, read } from './api.js'
 
 const mostItems = 20_000 // leases, and keys, that the page takes
 const mostRefusals = 1000
-const mostWriters = 20_000
-const leasesOfRefusals = 20 // whose history is looked at to tell who wrote too late
 const pageItems = 1000
 const keptMS = 10 * 60_000 // the cluster forgets a lease that ended so long ago
 const clusterEveryMS = 2000
@@ -23,8 +21,7 @@ export const store = {
 	keys: new Map(),
 	more: { leases: false, keys: false }, // than the page takes
 	refusals: [], // newest first
-	keptSince: '', // the time of the first event that is still kept; '': all are
-	writers: new Map(), // who was granted a token
+	refusalGaps: [], // what may be missing among them
 	loaded: false,
 }
 
@@ -32,6 +29,8 @@ let changed = () => {}
 export const onChange = f => { changed = f }
 
 export const may = (action, name) => store.me !== null && store.me[action].some(prefix => name.startsWith(prefix))
+
+export const mayLookBack = name => may('read', name) || may('watch', name)
 
 const origin = n => location.protocol + '//' + n.http_addr
 export const pageOf = n => origin(n) + '/ui/' + location.hash
@@ -100,34 +99,16 @@ async function load() {
 		from = await list('leases', l => leaseOf(l.name, l))
 		await list('keys', k => k)
 	}
-	if (may('watch', store.scope)) {
-		const old = await past({ kind: 'refused', prefix: store.scope })
-		store.refusals = old.events.reverse().slice(0, mostRefusals)
-		store.keptSince = old.from > 1 ? await firstTime(old.from) : ''
-		const theirs = new Set(store.refusals.map(r => r.lease).filter(l => l && may('watch', l)))
-		for (const lease of [...theirs].slice(0, leasesOfRefusals)) (await past({ kind: 'lease', prefix: lease })).events.forEach(noteWriter)
+	if (mayLookBack(store.scope)) {
+		const { body } = await read('/v1/refusals?' + new URLSearchParams({ prefix: store.scope, limit: mostRefusals, consistency: 'stale' }))
+		store.refusals = body.refusals.reverse()
+		store.refusalGaps = body.gaps
 	}
 	await nodes
 	store.loaded = true
 	changed()
 	return from + 1
 }
-
-async function firstTime(from) {
-	for await (const { found } of events({ from, follow: false, prefix: store.scope })) {
-		if (found.length > 0) return found[0].time
-	}
-	return ''
-}
-
-function noteWriter(e) {
-	if (e.kind !== 'granted') return
-	store.writers.set(e.token, e.holder)
-	if (store.writers.size > mostWriters) store.writers.delete(store.writers.keys().next().value)
-}
-
-// writerOf is whose token a refused write had; undefined: that is not known any more.
-export const writerOf = r => r.holder ?? store.writers.get(r.token)
 
 const eventHandlers = {
 	granted(e, l) {
@@ -150,7 +131,6 @@ const eventHandlers = {
 }
 
 function apply(e) {
-	noteWriter(e)
 	if (eventHandlers[e.kind]) {
 		const l = store.leases.get(e.name) ?? { name: e.name, holders: [], slots: 1, queue_length: 0, graceUntil: 0, last_token: 0 }
 		eventHandlers[e.kind](e, l)
@@ -177,7 +157,7 @@ function apply(e) {
 	case 'refused':
 		if (store.refusals[0]?.index >= e.index && store.refusals.some(r => r.index === e.index && r.key === e.key)) break
 		store.refusals.unshift(e)
-		store.refusals.length = Math.min(store.refusals.length, mostRefusals)
+		if (store.refusals.length > mostRefusals) store.refusalGaps = [{ missing: 'refusals', reason: 'limit', until: store.refusals.pop().time }, ...store.refusalGaps.filter(g => g.reason !== 'limit')]
 		break
 	}
 }

@@ -139,6 +139,11 @@ func eventDiffers(got check.StreamedEvent, want *model.Event, last bool) string 
 	}
 	event.Time = "" // of a wall clock, which promises nothing
 	expected := eventOf(want)
+	if want.Kind == model.Refused { // what a node adds from its own memory
+		if event.WriterLease, event.CurrentHolder, event.CurrentToken = "", "", 0; expected.Holder == "" {
+			event.Holder = ""
+		}
+	}
 	switch {
 	case got.Event != expected.Kind || !reflect.DeepEqual(event, expected):
 		return fmt.Sprintf("got %s %s, want %+v", got.Event, got.Data, expected)

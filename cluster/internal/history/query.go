@@ -1,0 +1,150 @@
+package history
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Why says why records are missing.
+type Why uint8
+
+// These numbers are stored.
+const (
+	NotRecorded Why = 1 // by this node; another one may have them
+	Dropped     Why = 2 // for newer ones
+	Limited     Why = 3 // the query asked for fewer
+)
+
+// A Gap is a range of entries whose records may be missing. Its times are as in a Record.
+type Gap struct {
+	Why     Why    `json:"why"`
+	After   uint64 `json:"after"`
+	Through uint64 `json:"through"`
+	FromMS  int64  `json:"from_ms"`
+	UntilMS int64  `json:"until_ms"`
+}
+
+// A Query asks for the history of a name, or without one for the refusals of all names with a prefix.
+type Query struct {
+	Name, Prefix string
+	SinceMS      int64 // leaves out what ended before
+	Limit        int   // of tenures, and of refusals
+}
+
+// A List is records by their last entry, the oldest first, and what may be missing among them.
+type List struct {
+	Records []Record
+	Gaps    []Gap
+}
+
+// An Answer is what a node knows.
+type Answer struct{ Tenures, Refusals List }
+
+// Read answers a query. Its only error is that of ctx, if the disk is busy for too long.
+func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
+	holders := map[uint64]string{} // of the lease, by token
+	if q.Name != "" {
+		ours := func(r *Record) bool {
+			if r.Lease == q.Name && r.kind == kindTenure {
+				holders[r.Token] = r.Holder
+			}
+			return r.Lease == q.Name
+		}
+		if err := s.scan(ctx, tenureFile(q.Name), q, &a.Tenures, ours); err != nil {
+			return a, err
+		}
+	}
+	concerns := func(r *Record) bool {
+		if q.Name == "" {
+			unnamed := r.marker() && r.Lease == "" && r.KeyLease == "" // its keys are not known
+			return unnamed || strings.HasPrefix(r.Key, q.Prefix) || strings.HasPrefix(r.Lease, q.Prefix) || strings.HasPrefix(r.KeyLease, q.Prefix)
+		}
+		if holder, ok := holders[r.Token]; ok && r.Token < r.Index { // else it had not been issued yet
+			r.Lease, r.Holder = q.Name, holder
+		}
+		return r.Lease == q.Name || r.KeyLease == q.Name || r.Key == q.Name
+	}
+	for i := tenureFiles; i < allFiles; i++ {
+		if err := s.scan(ctx, i, q, &a.Refusals, concerns); err != nil {
+			return a, err
+		}
+	}
+	s.mu.Lock()
+	missed := slices.Clone(s.missed)
+	if !s.open {
+		missed = []Gap{{Why: NotRecorded, Through: math.MaxUint64}}
+	}
+	s.mu.Unlock()
+	if a.Refusals.finish(q, missed); q.Name != "" {
+		a.Tenures.finish(q, missed)
+	}
+	return a, nil
+}
+
+// scan adds the wanted records of a file to a list.
+func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted func(*Record) bool) error {
+	select {
+	case s.turn <- struct{}{}: // also while decoding, so that queries take the memory of one
+		defer func() { <-s.turn }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	s.mu.Lock()
+	open, buffer, seenMS := s.open, s.buffers[file], s.seenMS
+	s.mu.Unlock()
+	if !open {
+		return nil
+	}
+	data, err := s.files[file].read(time.Now().UnixMilli())
+	if written := s.files[file].through; err != nil && written > 0 {
+		l.Gaps = append(l.Gaps, Gap{Why: NotRecorded, Through: written, UntilMS: seenMS})
+	}
+	found, trimmed := l.Records, map[group]Gap{}
+	touched := map[group]bool{} // a marker doesn't know the keys of its group
+	decode(append(data, buffer...), func(r *Record) {
+		g, gap := r.group(), Gap{Why: Dropped, Through: r.Index, UntilMS: r.AtMS}
+		switch {
+		case r.kind == kindLost:
+			gap.Why = NotRecorded
+			fallthrough
+		case r.kind == kindEvicted:
+			l.Gaps = append(l.Gaps, gap)
+		case r.kind == kindTrimmed:
+			trimmed[g], touched[g] = gap, wanted(r) || touched[g]
+		case wanted(r):
+			found, touched[g] = append(found, *r), true
+		}
+	})
+	for g, gap := range trimmed {
+		if touched[g] {
+			l.Gaps = append(l.Gaps, gap)
+		}
+	}
+	found = slices.DeleteFunc(merge(found), func(r Record) bool { return r.AtMS != 0 && r.AtMS < q.SinceMS })
+	if extra := len(found) - q.Limit; extra > 0 {
+		last := &found[extra-1]
+		found, l.Gaps = found[extra:], append(l.Gaps, Gap{Why: Limited, Through: last.position(), UntilMS: cmp.Or(last.AtMS, last.GrantedMS)})
+	}
+	l.Records = nil
+	decode(encode(found), func(r *Record) { l.Records = append(l.Records, *r) }) // a copy, which doesn't keep the file in memory
+	return nil
+}
+
+// finish adds the gaps of all files, and leaves out those before the time that was asked for, or within another.
+func (l *List) finish(q Query, missed []Gap) {
+	all := append(l.Gaps, missed...)
+	slices.SortFunc(all, func(a, b Gap) int {
+		return cmp.Or(cmp.Compare(a.After, b.After), cmp.Compare(b.Through, a.Through), cmp.Compare(b.Why, a.Why))
+	})
+	l.Gaps = nil
+	for _, g := range all {
+		within := len(l.Gaps) > 0 && g.Through <= l.Gaps[len(l.Gaps)-1].Through
+		if !within && (g.UntilMS == 0 || g.UntilMS >= q.SinceMS) {
+			l.Gaps = append(l.Gaps, g)
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package display
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"fencepost/httpapi/wire"
+)
+
+// Time is the time of a document in the local zone, or a dash.
+func Time(stamp string) string {
+	t, err := time.Parse(time.RFC3339, stamp)
+	if err != nil {
+		return "-"
+	}
+	return t.Local().Format(time.DateTime)
+}
+
+// refusals says why a write was refused.
+var refusals = map[string]string{
+	wire.ReasonBelowWatermark: "the key has accepted a newer token",
+	wire.ReasonNewerIssued:    "somebody else has acquired the lease since",
+	wire.ReasonNotOnRecord:    "the lease ended some time ago",
+	wire.ReasonNotHeld:        "the lease is not held any more",
+	wire.ReasonWrongLease:     "the key belongs to another lease",
+
+	string(wire.CodeTokenNotIssued): "the token was never issued",
+}
+
+func whyRefused(e *wire.Event) string {
+	why := cmp.Or(refusals[e.Reason], e.Reason)
+	if e.CurrentToken != 0 && e.CurrentToken != e.Token {
+		why += fmt.Sprintf("; %q held it, with token %d", e.CurrentHolder, e.CurrentToken)
+	}
+	return why
+}
+
+// Describe is what a person wants to know of an event beside what it was about.
+func Describe(e *wire.Event) string {
+	var parts []string
+	say := func(when bool, format string, args ...any) {
+		if when {
+			parts = append(parts, fmt.Sprintf(format, args...))
+		}
+	}
+	switch e.Kind {
+	case wire.EventGranted, wire.EventRenewed:
+		say(true, "to %q, token %d", e.Holder, e.Token)
+		say(e.TTLMS > 0, "for %s", Millis(e.TTLMS))
+		say(e.Slots > 1, "%d of %d slots", e.Take, e.Slots)
+		say(e.PreviousToken > 0, "before: %q, token %d", e.PreviousHolder, e.PreviousToken)
+	case wire.EventReleased, wire.EventExpired:
+		say(true, "by %q, token %d", e.PreviousHolder, e.PreviousToken)
+		say(e.GraceMS > 0, "nobody is granted it for %s", Millis(e.GraceMS))
+	case wire.EventQueued, wire.EventDequeued:
+		say(true, "%q, ticket %d", e.Holder, e.Ticket)
+	case wire.EventRefused:
+		say(true, "a write with token %d", e.Token)
+		say(e.Holder != "", "of %q", e.Holder)
+		say(e.WriterLease != "", "of lease %s", e.WriterLease)
+		say(e.Principal != "", "by %s", e.Principal)
+		say(true, "%s", whyRefused(e))
+	case wire.EventMoved:
+		say(e.Lease != "", "to lease %s", e.Lease)
+		say(e.Lease == "", "open to all leases")
+		say(true, "token %d", e.Token)
+	case wire.EventPut, wire.EventDeleted, wire.EventFenced:
+		say(e.Token > 0, "token %d", e.Token)
+		say(e.Token == 0, "by prefix")
+		say(e.Principal != "", "by %s", e.Principal)
+		say(e.Version > 0, "version %d", e.Version)
+	}
+	say(e.QueueLength > 0, "%d waiting", e.QueueLength)
+	if len(parts) == 0 {
+		return ""
+	}
+	return "  " + strings.Join(parts, ", ")
+}

@@ -1,0 +1,36 @@
+package service
+
+import (
+	"fencepost/httpapi/access"
+	"fencepost/httpapi/wire"
+)
+
+// MayLookBack checks that the caller may see the history of a name, or of all that begin with it.
+func (c *Caller) MayLookBack(name string) error {
+	if c.allowed(access.Watch, name) {
+		return nil
+	}
+	return c.May(access.Read, name)
+}
+
+// Redact takes from a refusal what the caller may not see. It is found under a key and under leases, and a
+// permission for one of those names is none for the others.
+func (c *Caller) Redact(e *wire.Event) {
+	sees := func(name string) bool {
+		return c.unrestricted() || c.allowed(access.Read, name) || c.allowed(access.Watch, name)
+	}
+	if e.WriterLease == "" && !sees(e.Lease) || e.WriterLease != "" && !sees(e.WriterLease) {
+		e.CurrentHolder, e.CurrentToken = "", 0
+	}
+	if !sees(e.WriterLease) && e.WriterLease != e.Lease {
+		// Anybody can write with a dead token, and must not learn by that whose it was.
+		if e.WriterLease = ""; e.Reason == wire.ReasonNotOnRecord || e.Reason == wire.ReasonNewerIssued {
+			e.Holder = ""
+		}
+	}
+	if !sees(e.Key) && !c.allowed(access.Write, e.Key) {
+		if e.Key, e.Watermark = "", 0; !sees(e.Lease) {
+			e.Lease = ""
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package wire
+
+// How a tenure stands.
+const (
+	TenureHeld     = "held"     // it goes on
+	TenureReleased = "released" // the lease was given back, or released by somebody else
+	TenureExpired  = "expired"  // its time ran out
+	TenureRestored = "restored" // a restore or recovery ended it
+	TenureUnknown  = "unknown"  // it ended in a gap
+)
+
+// Why a history has a gap.
+const (
+	GapNotRecorded = "not_recorded" // no node that answered has recorded it
+	GapDropped     = "dropped"      // it has given way to newer records
+	GapLimit       = "limit"        // it is kept, but beyond the limit of the request
+)
+
+// What is missing in a gap.
+const (
+	MissingHolders  = "holders"
+	MissingRefusals = "refusals"
+	MissingBoth     = "both"
+)
+
+// History is who held a lease, and which writes were refused. Its times are by the wall clock of the node that led then.
+type History struct {
+	Name string `json:"name"`
+	// By token, the oldest first.
+	Holders []Tenure `json:"holders"`
+	// Events of the kind refused, the oldest first: writes with the lease's tokens, to its keys, or to a key of this name.
+	Refusals []Event `json:"refusals"`
+	// Empty if nothing is missing.
+	Gaps []Gap `json:"gaps"`
+}
+
+// Refusals are the newest refused writes.
+type Refusals struct {
+	// Events of the kind refused, the oldest first.
+	Refusals []Event `json:"refusals"`
+	// Empty if nothing is missing.
+	Gaps []Gap `json:"gaps"`
+}
+
+// Tenure is the time that one token held a lease.
+type Tenure struct {
+	Holder string `json:"holder"`
+	Token  uint64 `json:"token"`
+	State  string `json:"state" enum:"Tenure"`
+	// Absent if it was in a gap.
+	Granted string `json:"granted,omitzero" jsonschema:"format=date-time"`
+	Ended   string `json:"ended,omitzero" jsonschema:"format=date-time"`
+	// Of the entry that ended it.
+	EndedIndex uint64 `json:"ended_index,omitzero"`
+}
+
+// Gap is a range of entries of which something may be missing.
+type Gap struct {
+	Missing string `json:"missing" enum:"Missing"`
+	Reason  string `json:"reason" enum:"Gap"`
+	// The last entry before the gap, and its time; absent: it reaches back to the beginning.
+	AfterIndex uint64 `json:"after_index,omitzero"`
+	From       string `json:"from,omitzero" jsonschema:"format=date-time"`
+	// The last entry in the gap.
+	ThroughIndex uint64 `json:"through_index"`
+	// Absent if it is not known.
+	Until string `json:"until,omitzero" jsonschema:"format=date-time"`
+}
