@@ -6,10 +6,10 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # Tests that drive Terraform, git or Debian's tools: `make integrations` runs them.
 TOOL_TESTS := ^Test(Terraform|TerraformSavesALargeStateWhileLeadersAreKilled|TerraformReportsAStateAboveTheLimit|TerraformStateEncryptedByOpenTofu|P4_TerraformWhileLeadersAreKilled|DebianPackage|ReleaseIsReproducible|ModulesInstallOutsideTheCheckout)$$
 # Build tags of the suites that have their own target.
-TAGS := compat,conformance,edges,partitions,python,typescript
+TAGS := compat,conformance,deployments,edges,partitions,python,typescript
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 
-.PHONY: help build run cluster kill-leaders test test-long race lint lint-all fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations edges compat conformance partitions cross
+.PHONY: help build run cluster kill-leaders test test-long race lint lint-all fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations edges compat conformance partitions deployments cross
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -41,7 +41,7 @@ integrations: build ## the Python and TypeScript packages, Kubernetes controller
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags python,typescript -vet=off -count 1 -timeout 20m ./scripts/python ./scripts/typescript
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
 	FENCEPOST_TEST_TOOLS=all $(GO) test -count 1 -timeout 20m -run '$(TOOL_TESTS)' ./cmd/fencepost ./scripts
-	cd scripts/browser && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 -timeout 20m
+	cd scripts/browser && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_OPERATIONS=$${OPERATIONS:-1000000} $(GO) test -vet=off -count 1 -timeout 20m
 
 # These tests mostly wait for timeouts of other programs, so many run at once.
 edges: ## clients and recipes with nginx, DNS and a packet filter, in network namespaces (needs root)
@@ -53,6 +53,9 @@ conformance: ## the Go, Python and TypeScript clients against three nodes behind
 partitions: build ## 256 partitions with PostgreSQL through 100 joins, kills and pauses; 10,000 on one worker
 	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags partitions -vet=off -count 1 -timeout 20m -run Partitions
 	$(GO) test -tags partitions -vet=off -count 1 -run TenThousand ./client/partition
+
+deployments: ## deploy/compose.yaml and kubernetes.yaml with the real Compose, API server and scheduler
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags deployments -vet=off -count 1 ./scripts/deployments
 
 cross: ## compile and vet the product for macOS and Windows
 	GO=$(GO) scripts/cross.sh
