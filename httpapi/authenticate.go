@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"fencepost/cluster/certs"
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/forward"
+	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
 )
@@ -17,6 +19,16 @@ import (
 type authenticator struct {
 	access  *access.Source // nil: nobody has to say
 	address string         // of this node
+	tls     *certs.Source  // nil: plain HTTP
+}
+
+// checkConnection refuses a client whose CA has been dropped since its handshake. It may have a new
+// certificate by now, so it is told to try again.
+func (a authenticator) checkConnection(r *http.Request) error {
+	if a.tls == nil || r.TLS == nil || !a.tls.Dropped(r.TLS.VerifiedChains) {
+		return nil
+	}
+	return problem.New(wire.CodeNotReady, "the CA of this connection's certificate is no longer trusted: connect again")
 }
 
 // identify fills in the caller. Headers that only nodes may set are ignored from everybody else.

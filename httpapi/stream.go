@@ -92,6 +92,9 @@ func (s *operationStream) Accept(line []byte) (multiplex.Operation, error) {
 	if err := document.DecodeLine(line, &o.StreamRequest); err != nil {
 		return nil, err
 	}
+	if err := s.h.auth.checkConnection(s.r); err != nil {
+		return nil, err
+	}
 	if source := s.h.auth.access; source != nil && (source.Policy() != s.policy || access.Expired(s.caller.Token.Expires)) {
 		s.policy = source.Policy()
 		now := s.caller

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/client"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/nodes"
 )
@@ -37,6 +37,16 @@ func (c historyCluster) expect(got string, patterns ...string) {
 			c.t.Errorf("want %s in\n%s", p, got)
 		}
 	}
+}
+
+// whole is the output of a command once it has no gap: other nodes, which fill gaps, may be slow to answer.
+func (c historyCluster) whole(token string, at *nodes.Node, args ...string) (out string) {
+	c.t.Helper()
+	eventually(c.t, fmt.Sprint(args, " has no gap at ", at.Name), func() bool {
+		out = c.run(token, at, 0, args...)
+		return !strings.Contains(out, "no node that answered")
+	})
+	return out
 }
 
 // compact writes until the nodes have cut everything before from their logs.
@@ -98,19 +108,27 @@ func TestHistoryLastsThroughSnapshotsAndRestarts(t *testing.T) {
 		a + ` +batch-1 +nightly 100%/ü\? +jobs +report +the lease ended`, "!Gap",
 	}
 	for _, n := range c.Nodes {
-		c.expect(c.run(jobs, n, 0, "history", lease, "--since", "12h"), whole...)
+		c.expect(c.whole(jobs, n, "history", lease, "--since", "12h"), whole...)
 	}
 	c.expect(c.run(jobs, n1, 0, "watch", "--prefix", "nightly", "--since", "12h", "--no-follow"), "warning: events up to index .* are not kept", "!granted")
-	c.expect(c.run(jobs, away, 0, "history", lease, "--limit", "1"), "batch-3", "!batch-2 +2", "Gap: holders may be missing until .* --limit")
-	c.expect(c.run(jobs, away, 0, "history", "never-used"), "No holder", "No refused write", "!Gap")
-	c.expect(c.run(leaseOnly, away, 0, "history", lease), "batch-1.*not permitted", "!report")
-	c.expect(c.run(keyOnly, away, 0, "history", "report"), "jobs +report", "!nightly|batch")
+	c.expect(c.whole(jobs, away, "history", lease, "--limit", "1"), "batch-3", "!batch-2 +2", "Gap: holders may be missing until .* --limit")
+	c.expect(c.whole(jobs, away, "history", "never-used"), "No holder", "No refused write", "!Gap")
+	c.expect(c.whole(leaseOnly, away, "history", lease), "batch-1.*not permitted", "!report")
+	c.expect(c.whole(keyOnly, away, "history", "report"), "jobs +report", "!nightly|batch")
 	c.expect(c.run(keyOnly, away, exitRefused, "history", lease), "forbidden")
 
-	body, err := away.Get(t.Context(), "/v1/refusals")
-	var listed wire.Refusals
-	if err != nil || json.Unmarshal(body, &listed) != nil || len(listed.Refusals) != 1 || listed.Refusals[0].WriterLease != lease || len(listed.Gaps) != 0 {
-		t.Errorf("the list of refusals is %s, %v", body, err)
+	var listed *wire.Refusals
+	fp, err := client.New([]string{away.URL()}, client.WithBearerToken(jobs))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer fp.Close()
+	eventually(t, "the list of refusals has no gap", func() bool {
+		listed, err = fp.Refusals(t.Context(), "", client.Past{})
+		return err == nil && len(listed.Gaps) == 0
+	})
+	if len(listed.Refusals) != 1 || listed.Refusals[0].WriterLease != lease {
+		t.Errorf("the list of refusals is %+v", listed)
 	}
 
 	// The node that was away has only a snapshot of that time.
@@ -127,7 +145,7 @@ func TestHistoryLastsThroughSnapshotsAndRestarts(t *testing.T) {
 	}
 	c.StartAll()
 	c.run(jobs, n1, 0, "acquire", "afterwards")
-	c.expect(c.run(jobs, n1, 0, "history", lease), whole...)
+	c.expect(c.whole(jobs, n1, "history", lease), whole...)
 	eventually(t, "the node says that it can't write its history", func() bool { return strings.Contains(n1.Logs(), "the history can't be written") })
 }
 

@@ -140,6 +140,23 @@ func TestABusyLeaseDoesNotPushOutAQuietOne(t *testing.T) {
 	}
 }
 
+func TestAKeyWhoseRefusalsWereDroppedHasAGap(t *testing.T) {
+	n := newNode(t)
+	token := n.hold("db", "A")
+	n.refuse("reports/rare", "db", token)
+	for range 600 {
+		n.refuse("reports/"+strings.Repeat("x", 500), "db", token)
+	}
+	n.write(false)
+	n.expect("reports/rare", 0, 0, 1)
+	n.expect("elsewhere", 0, 0, 0)
+	for prefix, gaps := range map[string]int{"rep": 1, "reports/r": 1, "other": 0} {
+		if got := n.read(Query{Prefix: prefix}).Refusals.Gaps; len(got) != gaps {
+			t.Errorf("prefix %s has the gaps %v", prefix, got)
+		}
+	}
+}
+
 func TestOldRecordsGiveWayFirstAndLeaveAGap(t *testing.T) {
 	n := newNode(t)
 	names, today := neighbours("recent", 1500, 200), n.now
@@ -193,10 +210,13 @@ func TestALateWriterIsFoundByItsTokenAlone(t *testing.T) {
 	token := n.hold("db", "A")
 	n.write(true)
 	n.restart(n.index) // forgets whose token it was
-	n.refuse("new-key", "", token)
+	n.index++
+	n.Record(n.index, n.now, []fsm.Event{{
+		Kind: fsm.EventRefused, Index: n.index, Name: "new-key", Lease: "secret", Token: token, Writer: &fsm.Writer{CurrentHolder: "of secret", CurrentToken: 1},
+	}})
 	n.refuse("other-key", "", n.index+1)
 	n.grant("db", "gets a token that was refused before it was issued")
-	if r := n.expect("db", 2, 1, 0).Refusals.Records[0]; r.Holder != "A" || r.Lease != "db" || r.Key != "new-key" {
+	if r := n.expect("db", 2, 1, 0).Refusals.Records[0]; r.Holder != "A" || r.Lease != "db" || r.Key != "new-key" || r.CurrentHolder != "" {
 		t.Errorf("the refusal is %+v", r)
 	}
 	n.expect("new-key", 0, 1, 0)

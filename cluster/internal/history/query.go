@@ -60,11 +60,17 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 	}
 	concerns := func(r *Record) bool {
 		if q.Name == "" {
-			unnamed := r.marker() && r.Lease == "" && r.KeyLease == "" // its keys are not known
-			return unnamed || strings.HasPrefix(r.Key, q.Prefix) || strings.HasPrefix(r.Lease, q.Prefix) || strings.HasPrefix(r.KeyLease, q.Prefix)
+			return r.marker() && strings.HasPrefix(q.Prefix, r.Key) ||
+				strings.HasPrefix(r.Key, q.Prefix) || strings.HasPrefix(r.Lease, q.Prefix) || strings.HasPrefix(r.KeyLease, q.Prefix)
 		}
 		if holder, ok := holders[r.Token]; ok && r.Token < r.Index { // else it had not been issued yet
+			if cmp.Or(r.Lease, r.KeyLease) != q.Name {
+				r.CurrentHolder, r.CurrentToken = "", 0 // of another lease
+			}
 			r.Lease, r.Holder = q.Name, holder
+		}
+		if r.marker() && len(holders) == 0 && strings.HasPrefix(q.Name, r.Key) { // the name may be one of its keys
+			return true
 		}
 		return r.Lease == q.Name || r.KeyLease == q.Name || r.Key == q.Name
 	}
@@ -103,27 +109,22 @@ func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted fun
 	if written := s.files[file].through; err != nil && written > 0 {
 		l.Gaps = append(l.Gaps, Gap{Why: NotRecorded, Through: written, UntilMS: seenMS})
 	}
-	found, trimmed := l.Records, map[group]Gap{}
-	touched := map[group]bool{} // a marker doesn't know the keys of its group
+	found := l.Records
 	decode(append(data, buffer...), func(r *Record) {
-		g, gap := r.group(), Gap{Why: Dropped, Through: r.Index, UntilMS: r.AtMS}
+		gap := Gap{Why: Dropped, Through: r.Index, UntilMS: r.AtMS}
 		switch {
 		case r.kind == kindLost:
 			gap.Why = NotRecorded
 			fallthrough
 		case r.kind == kindEvicted:
 			l.Gaps = append(l.Gaps, gap)
+		case !wanted(r):
 		case r.kind == kindTrimmed:
-			trimmed[g], touched[g] = gap, wanted(r) || touched[g]
-		case wanted(r):
-			found, touched[g] = append(found, *r), true
+			l.Gaps = append(l.Gaps, gap)
+		default:
+			found = append(found, *r)
 		}
 	})
-	for g, gap := range trimmed {
-		if touched[g] {
-			l.Gaps = append(l.Gaps, gap)
-		}
-	}
 	found = slices.DeleteFunc(merge(found), func(r Record) bool { return r.AtMS != 0 && r.AtMS < q.SinceMS })
 	if extra := len(found) - q.Limit; extra > 0 {
 		last := &found[extra-1]

@@ -22,7 +22,7 @@ const (
 	kindTenure  kind = 1 // a grant, its end, or both
 	kindRefusal kind = 2
 	// The others say that records are missing, up to and including Index.
-	kindTrimmed kind = 3 // of one group
+	kindTrimmed kind = 3 // of one group; its Key is what their keys begin with
 	kindEvicted kind = 4 // of the whole file, for lack of room
 	kindLost    kind = 5 // of the whole file, by damage
 )

@@ -3,6 +3,7 @@ package history
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -76,7 +77,7 @@ func sizeOf(records []Record) (bytes int) {
 func keepLast(records []Record, n int) []Record {
 	type count struct {
 		kept   int
-		marked bool
+		marker *Record
 	}
 	counts := map[group]count{}
 	first := len(records)
@@ -86,11 +87,14 @@ func keepLast(records []Record, n int) []Record {
 			switch {
 			case r.kind != kindTrimmed && c.kept < n:
 				c.kept++
-			case c.marked:
+			case c.marker != nil:
+				for !strings.HasPrefix(r.Key, c.marker.Key) {
+					c.marker.Key = c.marker.Key[:len(c.marker.Key)-1]
+				}
 				continue
 			default:
-				c.marked = true
-				r = Record{kind: kindTrimmed, Reason: r.Reason, Token: r.Token, Index: r.Index, AtMS: r.AtMS, Lease: r.Lease, KeyLease: r.KeyLease}
+				c.marker = &records[first-1]
+				r = Record{kind: kindTrimmed, Reason: r.Reason, Token: r.Token, Index: r.Index, AtMS: r.AtMS, Lease: r.Lease, Key: r.Key, KeyLease: r.KeyLease}
 			}
 			counts[r.group()] = c
 		}

@@ -28,9 +28,13 @@ func (c *Caller) Redact(e *wire.Event) {
 			e.Holder = ""
 		}
 	}
-	if !sees(e.Key) && !c.allowed(access.Write, e.Key) {
-		if e.Key, e.Watermark = "", 0; !sees(e.Lease) {
-			e.Lease = ""
-		}
+	if sees(e.Key) {
+		return
+	}
+	if !sees(e.Lease) {
+		e.Lease = ""
+	}
+	if !c.allowed(access.Write, e.Key) {
+		e.Key, e.Watermark = "", 0
 	}
 }

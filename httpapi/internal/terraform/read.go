@@ -67,6 +67,14 @@ func find(s *fsm.State, name string, back int) (*State, error) {
 		}
 		back--
 	}
+	if last == nil && len(runs) > 0 {
+		// An interrupted deletion by prefix takes lastKey first, and perhaps the newest states.
+		if _, compressed := headerOf(runs[0]); compressed {
+			if back--; back < 0 {
+				return nil, fmt.Errorf("its part %q was deleted", name+lastKey)
+			}
+		}
+	}
 	if back >= len(runs) {
 		return nil, nil
 	}

@@ -190,6 +190,20 @@ func TestDamageIsAnError(t *testing.T) {
 	})
 }
 
+func TestAnEarlierStateNeverPassesForTheNewest(t *testing.T) {
+	l := newLeader(t, nil)
+	l.run("A", []byte("{}"))
+	l.run("B", []byte("{ }"))
+	l.byHand(remove(name+lastKey, nil))
+	l.byHand(remove(headKey(name, 1), nil))
+	if got, err := l.get(0); codeOf(err) != wire.CodeInternal {
+		t.Errorf("got %q, %v", got, err)
+	}
+	if got, err := l.get(1); string(got) != "{}" {
+		t.Errorf("the earlier state is %q, %v", got, err)
+	}
+}
+
 func TestAHeaderBoundsDecompression(t *testing.T) {
 	var packed bytes.Buffer
 	z := gzip.NewWriter(&packed)

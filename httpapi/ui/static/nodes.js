@@ -2,7 +2,7 @@
 
 import { html } from './preact/htm-preact.js'
 import { change } from './api.js'
-import { Action, Detail, Facts, count, link, plural, span } from './parts.js'
+import { Action, Detail, Facts, count, limitName, link, plural, span } from './parts.js'
 import { away, pageOf, store } from './store.js'
 
 // spare is how many more nodes may fail; below 0: there is no majority.
@@ -60,7 +60,7 @@ function Node({ name }) {
 				['State', html`<span class=${'state ' + (n.healthy ? 'good' : 'bad')}>${stateOf(n)}</span>`], ['Role', n.role],
 				['Behind the leader', n.healthy && plural(behind(c, n), 'entry', 'entries')], ['Heard from the leader', n.healthy && !n.leader && span(n.last_contact_ms) + ' ago'],
 				['API', html`<a href=${pageOf(n)}>${n.http_addr}</a>`], ['Raft', n.raft_addr], ['Version', n.version], ['Permissions', n.permissions],
-				...(c.limits ?? []).filter(l => l.node === name).map(l => ['--' + l.name, `${count(l.used)} of ${count(l.max)} ${l.unit}`]),
+				...(c.limits ?? []).filter(l => l.node === name).map(l => [limitName(l), `${count(l.used)} of ${count(l.max)} ${l.unit}`]),
 			].map(([name, value]) => [name, value || null])} />
 			<${Action} label="Make it the leader" title=${`Hand leadership to ${name}?`} why=${why} act=${() => change('/v1/cluster/transfer', { to: name })}>
 				<p>Leases and waiting clients stay. For a moment, requests take longer.</p>

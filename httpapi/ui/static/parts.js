@@ -152,3 +152,6 @@ export function Action({ label, title, why, act, children }) {
 				</dialog>`}
 		</span>`
 }
+
+// limitName is the flag of a limit, if it has one.
+export const limitName = l => (l.name === 'terraform-state' ? 'Terraform state size' : '--' + l.name)

@@ -1,6 +1,7 @@
 // Limits that are reached and files that nodes have rejected. Every view shows them.
 
 import { html } from './preact/htm-preact.js'
+import { limitName } from './parts.js'
 import { store } from './store.js'
 
 const files = {
@@ -22,6 +23,6 @@ export function Warnings() {
 	return html`
 		${byText(rejected, f => `${files[f.use] ?? f.use}: ${f.reason ?? 'the log says why.'}`).map(([text, nodes]) => html`
 			<div key=${text} class="trouble" role="alert"><strong>Rejected file.</strong> ${nodes} cannot reload ${text}</div>`)}
-		${byText(limits.filter(l => l.full), l => `--${l.name} is reached${l.by ? ' by ' + l.by : ''}. ${l.remedy}.`).map(([text, nodes]) => html`
+		${byText(limits.filter(l => l.full), l => `${limitName(l)} is reached${l.by ? ' by ' + l.by : ''}. ${l.remedy}.`).map(([text, nodes]) => html`
 			<div key=${text} class="trouble calm" role="alert"><strong>Full.</strong> On ${nodes}, ${text}</div>`)}`
 }
