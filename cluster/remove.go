@@ -119,7 +119,7 @@ func (ms *membership) mayRemove(ctx context.Context, mb *member, id string, forc
 				up++
 			}
 		}
-		return force || up >= voters/2+1
+		return force || voters == 0 || up >= voters/2+1
 	})
 	switch {
 	case voters == 0:

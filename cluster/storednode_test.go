@@ -366,7 +366,7 @@ func TestP9_StartingEndsARecovery(t *testing.T) {
 	if err := os.CopyFS(pending, os.DirFS(recovered)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(filepath.Join(pending, "lock")); err != nil {
+	if err := errors.Join(os.Remove(filepath.Join(pending, "lock")), os.RemoveAll(filepath.Join(pending, "history"))); err != nil {
 		t.Fatal(err)
 	}
 	n = startAlone(t, dir, "n1")

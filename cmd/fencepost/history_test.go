@@ -105,7 +105,7 @@ func TestHistoryLastsThroughSnapshotsAndRestarts(t *testing.T) {
 	c.StartAll()
 	whole := []string{
 		`(?m)^` + a + ` +batch-1 +\d.* expired$`, `(?m)^` + b + ` +batch-2 +\d.* released$`, `batch-3 +\d.* held`,
-		a + ` +batch-1 +nightly 100%/ü\? +jobs +report +the lease ended`, "!Gap",
+		a + ` +batch-1 +nightly 100%/ü\? +jobs +report +the lease had ended`, "!Gap",
 	}
 	for _, n := range c.Nodes {
 		c.expect(c.whole(jobs, n, "history", lease, "--since", "12h"), whole...)

@@ -78,7 +78,7 @@ func TestLastNightsHolderIsShown(t *testing.T) {
 	p.Await("the holders and their ends are shown", `/batch-2[^]*released[^]*<b>batch-1<.b>[^]*expired/.test(document.querySelector('.history')?.innerText)`)
 	p.Await("the refusal names the writer", `/<b>batch-1<.b> wanted to write reports.today/.test(document.querySelector('.history .refused')?.innerText)`)
 	p.Must(`location.hash = '#/refusals'`, nil)
-	p.Await("the list has writer, lease and reason", `/batch-1[^]*nightly[^]*the lease ended/.test(`+row+`('reports/today'))`)
+	p.Await("the list has writer, lease and reason", `/batch-1[^]*nightly[^]*the lease had ended/.test(`+row+`('reports/today'))`)
 	p.Must(`document.querySelector('a.row').click()`, nil)
 	p.Await("it says who held the lease then", `document.querySelector('.detail')?.innerText.includes('batch-2, token')`)
 }

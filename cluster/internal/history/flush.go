@@ -27,10 +27,12 @@ var errNoRoom = errors.New("the disk is nearly full, and the log comes first")
 // A checkpoint says what is durable. Files are flushed only for one, which comes before each snapshot:
 // after a crash, the replay of the log brings everything since.
 type checkpoint struct {
-	Seen    uint64           `json:"seen"`
-	SeenMS  int64            `json:"seen_ms"`
-	Through [allFiles]uint64 `json:"through"`
-	Missed  []Gap            `json:"missed"`
+	Seen     uint64           `json:"seen"`
+	SeenMS   int64            `json:"seen_ms"`
+	Through  [allFiles]uint64 `json:"through"`
+	Missed   []Gap            `json:"missed"`
+	FirstMS  int64            `json:"first_ms"`
+	Restores []restore        `json:"restores"`
 }
 
 // Open continues the history that is in the directory, or discards it if the node has no log yet.
@@ -64,6 +66,7 @@ func (s *Store) Open(discard bool) (run func(ctx context.Context)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open, s.seen, s.seenMS, s.missed = true, c.Seen, c.SeenMS, c.Missed
+	s.firstMS, s.restores = c.FirstMS, c.Restores
 	return s.run
 }
 
@@ -138,7 +141,7 @@ func (s *Store) Sync() {
 // flush writes the buffers, and then a checkpoint if asked. What can't be written stays in its buffer.
 func (s *Store) flush(ctx context.Context, durably bool) (err error) {
 	s.mu.Lock()
-	c := checkpoint{Seen: s.seen, SeenMS: s.seenMS, Missed: slices.Clone(s.missed)}
+	c := checkpoint{Seen: s.seen, SeenMS: s.seenMS, Missed: slices.Clone(s.missed), FirstMS: s.firstMS, Restores: slices.Clone(s.restores)}
 	s.mu.Unlock()
 	var bytes int64
 	for i := range s.files {

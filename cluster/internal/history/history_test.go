@@ -250,6 +250,40 @@ func TestASnapshotFromTheLeaderLeavesALastingGap(t *testing.T) {
 	}
 }
 
+func TestARestoreEndsTenuresAtItsOwnTime(t *testing.T) {
+	n := newNode(t)
+	began := n.now.UnixMilli()
+	n.hold("other", "A")
+	freed := n.grant("db", "A")
+	n.grant("db", "B")
+	n.now = n.now.Add(time.Hour)
+	restored, at := n.apply(fsm.Event{Kind: fsm.EventRestored}), n.now.UnixMilli()
+	n.now = n.now.Add(time.Hour)
+	n.apply(fsm.Event{Kind: fsm.EventExpired, Name: "db", PreviousToken: freed, Reason: fsmpb.Reason_REASON_RESTORED})
+	n.write(true)
+	n.restart(n.index)
+	l := n.expect("db", 2, 0, 2).Tenures
+	for _, r := range l.Records {
+		if r.Index != restored || r.AtMS != at || r.Reason != fsmpb.Reason_REASON_RESTORED {
+			t.Errorf("a tenure is %+v", r)
+		}
+	}
+	if l.Gaps[0].UntilMS != began {
+		t.Errorf("the time before this cluster is the gap %+v", l.Gaps[0])
+	}
+}
+
+func TestALimitSparesPresentHolders(t *testing.T) {
+	n := newNode(t)
+	n.grant("db", "stays")
+	n.hold("db", "A")
+	n.hold("db", "B")
+	l := n.read(Query{Name: "db", Limit: 1}).Tenures
+	if len(l.Records) != 2 || l.Records[0].GrantedMS == 0 || l.Records[1].Holder != "B" || len(l.Gaps) != 1 || l.Gaps[0].Through != 3 {
+		t.Errorf("got %+v", l)
+	}
+}
+
 func TestDamageBecomesAGapAndRecordingGoesOn(t *testing.T) {
 	rewrite := func(change func([]byte) []byte) func(string) error {
 		return func(path string) error {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"fencepost/fsm/fsmpb"
 )
 
 // Why says why records are missing.
@@ -80,15 +82,30 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 		}
 	}
 	s.mu.Lock()
-	missed := slices.Clone(s.missed)
+	missed, restores := slices.Clone(s.missed), slices.Clone(s.restores)
 	if !s.open {
 		missed = []Gap{{Why: NotRecorded, Through: math.MaxUint64}}
 	}
 	s.mu.Unlock()
+	for i := range a.Tenures.Records {
+		a.Tenures.Records[i].endAtRestore(restores, missed)
+	}
 	if a.Refusals.finish(q, missed); q.Name != "" {
 		a.Tenures.finish(q, missed)
 	}
 	return a, nil
+}
+
+// endAtRestore gives a tenure that a restore has ended the time of that, or none if it is not known.
+func (r *Record) endAtRestore(restores []restore, missed []Gap) {
+	if !r.open() && r.Reason != fsmpb.Reason_REASON_RESTORED {
+		return
+	}
+	r.AtMS = 0
+	i := slices.IndexFunc(restores, func(x restore) bool { return x.Index > r.Token })
+	if i >= 0 && !slices.ContainsFunc(missed, func(g Gap) bool { return g.Through > r.Token && g.After < restores[i].Index }) {
+		r.Reason, r.Index, r.AtMS = fsmpb.Reason_REASON_RESTORED, restores[i].Index, restores[i].AtMS
+	}
 }
 
 // scan adds the wanted records of a file to a list.
@@ -127,8 +144,17 @@ func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted fun
 	})
 	found = slices.DeleteFunc(merge(found), func(r Record) bool { return r.AtMS != 0 && r.AtMS < q.SinceMS })
 	if extra := len(found) - q.Limit; extra > 0 {
-		last := &found[extra-1]
-		found, l.Gaps = found[extra:], append(l.Gaps, Gap{Why: Limited, Through: last.position(), UntilMS: cmp.Or(last.AtMS, last.GrantedMS)})
+		cut := Gap{Why: Limited}
+		found = slices.DeleteFunc(found, func(r Record) bool {
+			if extra--; extra < 0 || r.open() {
+				return false
+			}
+			cut.Through, cut.UntilMS = r.Index, r.AtMS
+			return true
+		})
+		if cut.Through > 0 {
+			l.Gaps = append(l.Gaps, cut)
+		}
 	}
 	l.Records = nil
 	decode(encode(found), func(r *Record) { l.Records = append(l.Records, *r) }) // a copy, which doesn't keep the file in memory

@@ -3,6 +3,7 @@ package history
 import (
 	"cmp"
 	"hash/crc32"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,7 +28,7 @@ const (
 	// At flushBytes the buffer is written early. At mostBuffered, new records are dropped.
 	flushBytes   = 512 << 10
 	mostBuffered = 8 << 20
-	mostMissed   = 32 // gaps that are told apart
+	mostMissed   = 32 // gaps that are told apart, and as many restores
 )
 
 // A Store is the history of one node. It records nothing before Open. All methods may be called from any goroutine,
@@ -47,6 +48,8 @@ type Store struct {
 	seenMS   int64
 	missed   []Gap // of all files, in order
 	dropping bool  // the last of them goes on
+	firstMS  int64 // of the first entry that was recorded
+	restores []restore
 
 	turn  chan struct{} // holds one while the files are used
 	files [allFiles]file
@@ -55,6 +58,12 @@ type Store struct {
 
 	Bytes   atomic.Int64  // on disk
 	Dropped atomic.Uint64 // records that found no room in the buffer
+}
+
+// A restore has ended all tenures before it. The state tells that only later, when it frees their names.
+type restore struct {
+	Index uint64 `json:"index"`
+	AtMS  int64  `json:"at_ms"`
 }
 
 // New makes a store that keeps at most so many bytes in a directory; 0: none.
@@ -92,9 +101,13 @@ func (s *Store) Record(index uint64, at time.Time, events []fsm.Event) {
 	if n := len(s.missed); n > 0 && s.missed[n-1].UntilMS == 0 {
 		s.missed[n-1].UntilMS = ms
 	}
+	s.firstMS = cmp.Or(s.firstMS, ms)
 	room := s.buffered < mostBuffered
 	s.dropping = s.dropping && !room
 	for i := range events {
+		if events[i].Kind == fsm.EventRestored {
+			s.noteRestore(index, ms)
+		}
 		r, ok := recordOf(&events[i], ms)
 		if !ok {
 			continue
@@ -132,6 +145,13 @@ func recordOf(e *fsm.Event, ms int64) (Record, bool) {
 	return Record{}, false
 }
 
+func (s *Store) noteRestore(index uint64, ms int64) {
+	s.restores = append(s.restores[max(0, len(s.restores)+1-mostMissed):], restore{index, ms})
+	if len(s.missed) == 0 || s.missed[0].After > 0 { // the backup may be of a cluster that was lost before this one began
+		s.missed = slices.Insert(s.missed, 0, Gap{Why: NotRecorded, Through: 1, UntilMS: s.firstMS})
+	}
+}
+
 // Skip says that the state is now that of a snapshot at this index. Entries up to it that were not recorded are a gap.
 func (s *Store) Skip(index uint64) {
 	s.mu.Lock()
@@ -149,7 +169,7 @@ func (s *Store) miss(through uint64, ms int64) {
 		s.missed[n-1].Through, s.missed[n-1].UntilMS = through, ms
 		return
 	}
-	if n == mostMissed {
+	if n >= mostMissed {
 		s.missed[1].After, s.missed[1].FromMS = s.missed[0].After, s.missed[0].FromMS
 		s.missed = s.missed[1:]
 	}

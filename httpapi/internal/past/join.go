@@ -22,7 +22,7 @@ func join(h, other *wire.History, index uint64) {
 			t.Granted = cmp.Or(h.Holders[i].Granted, t.Granted)
 			h.Holders[i] = t
 		default:
-			h.Holders[i].Granted = cmp.Or(h.Holders[i].Granted, t.Granted)
+			h.Holders[i].Granted, h.Holders[i].Ended = cmp.Or(h.Holders[i].Granted, t.Granted), cmp.Or(h.Holders[i].Ended, t.Ended)
 		}
 	}
 	h.Refusals = append(h.Refusals, other.Refusals...)

@@ -23,8 +23,9 @@ func (c *Caller) Redact(e *wire.Event) {
 		e.CurrentHolder, e.CurrentToken = "", 0
 	}
 	if !sees(e.WriterLease) && e.WriterLease != e.Lease {
-		// Anybody can write with a dead token, and must not learn by that whose it was.
-		if e.WriterLease = ""; e.Reason == wire.ReasonNotOnRecord || e.Reason == wire.ReasonNewerIssued {
+		// A watcher of the key is told who writes to it. But anybody can write with a dead token, and must not learn by that whose it was.
+		watches := c.allowed(access.Watch, e.Key)
+		if e.WriterLease = ""; !watches || e.Reason == wire.ReasonNotOnRecord || e.Reason == wire.ReasonNewerIssued {
 			e.Holder = ""
 		}
 	}

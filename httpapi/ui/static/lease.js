@@ -98,7 +98,7 @@ function History({ tenures, refusals, gaps, loaded }) {
 				</li>` : html`
 				<li class=${i.how ? '' : 'now'} key=${i.token}>
 					<p><span class="token">${i.token}</span> <strong>${i.holder}</strong></p>
-					<p class="muted">${i.since ? html`<${Time} at=${i.since} />` : 'earlier'} – ${i.how ? html`<${Time} at=${i.until} />, ${i.how}` : 'now'}${i.since && i.until && ' after ' + span(new Date(i.until) - new Date(i.since))}</p>
+					<p class="muted">${i.since ? html`<${Time} at=${i.since} />` : 'earlier'} – ${i.how ? html`<${Time} at=${i.until} />${i.until && ', '}${i.how}` : 'now'}${i.since && i.until && ' after ' + span(new Date(i.until) - new Date(i.since))}</p>
 				</li>`))}
 		</ol>
 		<p class="muted">${!loaded ? 'Loading…' : items.length === 0 && 'Nothing is known of a lease with this name.'}</p>

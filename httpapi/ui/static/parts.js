@@ -56,7 +56,7 @@ export const keyOf = r => r.key ?? 'a key that you may not see'
 export const reasons = {
 	below_watermark: 'the key has accepted a newer token',
 	newer_issued: 'somebody else has got the lease since',
-	not_on_record: 'the lease ended some time ago',
+	not_on_record: 'the lease had ended',
 	not_held: 'the lease is not held any more',
 	wrong_lease: 'the key belongs to another lease',
 	token_not_issued: 'the token was never issued',

@@ -22,7 +22,7 @@ import (
 type Config struct {
 	Leader  string          // its URL
 	Options []client.Option // the credentials
-	// AuthToken and TLS return them as they are now, for requests that bypass the Go client.
+	// AuthToken and TLS return them as they are now, for requests that bypass the Go client; nil: there are none.
 	AuthToken func() (string, error)
 	TLS       func() (*tls.Config, error)
 
@@ -53,6 +53,12 @@ type Cell struct {
 // Run measures all cells, and hands them to report before it cleans up. It writes notes for
 // people to log. It fails if no operation of some cell succeeded.
 func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) error) error {
+	if cfg.AuthToken == nil {
+		cfg.AuthToken = func() (string, error) { return "", nil }
+	}
+	if cfg.TLS == nil {
+		cfg.TLS = func() (*tls.Config, error) { return nil, nil }
+	}
 	run := "bench/" + rand.Text()[:8]
 	setup := benchSetup{
 		base: cfg.Leader, options: cfg.Options, tls: cfg.TLS, bearer: cfg.AuthToken, shared: cfg.SharedClients, rate: cfg.Rate, duration: cfg.Duration, names: run + "/held",

@@ -22,7 +22,7 @@ func Time(stamp string) string {
 var refusals = map[string]string{
 	wire.ReasonBelowWatermark: "the key has accepted a newer token",
 	wire.ReasonNewerIssued:    "somebody else has acquired the lease since",
-	wire.ReasonNotOnRecord:    "the lease ended some time ago",
+	wire.ReasonNotOnRecord:    "the lease had ended",
 	wire.ReasonNotHeld:        "the lease is not held any more",
 	wire.ReasonWrongLease:     "the key belongs to another lease",
 
@@ -52,7 +52,8 @@ func Describe(e *wire.Event) string {
 		say(e.Slots > 1, "%d of %d slots", e.Take, e.Slots)
 		say(e.PreviousToken > 0, "before: %q, token %d", e.PreviousHolder, e.PreviousToken)
 	case wire.EventReleased, wire.EventExpired:
-		say(true, "by %q, token %d", e.PreviousHolder, e.PreviousToken)
+		say(e.Reason != wire.ReasonRestored, "by %q, token %d", e.PreviousHolder, e.PreviousToken)
+		say(e.Reason == wire.ReasonRestored, "no longer blocked for %q, token %d, whose lease a restore had ended", e.PreviousHolder, e.PreviousToken)
 		say(e.GraceMS > 0, "nobody is granted it for %s", Millis(e.GraceMS))
 	case wire.EventQueued, wire.EventDequeued:
 		say(true, "%q, ticket %d", e.Holder, e.Ticket)

@@ -104,6 +104,7 @@ func adviceOn(cmd *cobra.Command, e *client.Error) string {
 		{errors.Is(e, client.ErrLost) && e.Reason == wire.ReasonWrongLease, "Nothing was changed. Check the name of the lease, and --token as well."},
 		{errors.Is(e, client.ErrLost), "Stop the work that this lease protects. To go on, acquire the lease again, and read before you write."},
 		{errors.Is(e, client.ErrWrongLease) && e.Key == "", "Nothing was written. Use a token of the lease that you name, or name the token's lease."},
+		{errors.Is(e, client.ErrWrongLease) && e.Lease == "", "Nothing was written. Only the holder of the key's lease can change it, or move it: 'fencepost kv move --help'."},
 		{errors.Is(e, client.ErrWrongLease), "Nothing was written. Acquire " + display.Quoted(e.Lease) + " to change this key, or have its holder move it: 'fencepost kv move --help'."},
 		{errors.Is(e, client.ErrStale), "Nothing was written. To go on, acquire the lease again, and read before you write."},
 		{errors.Is(e, client.ErrNotIssued), "Check the number, and that --endpoints is the right cluster."},

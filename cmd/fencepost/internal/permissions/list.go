@@ -13,13 +13,18 @@ import (
 func List(p *access.Policy) (documents []map[string]any, rows [][]string) {
 	documents = []map[string]any{} // never null
 	rows = [][]string{{"NAME", "WITH", "READ", "ACQUIRE", "WRITE", "WATCH", "ADMIN", "BACKUP"}}
+	backups := false
 	for _, name := range slices.Sorted(maps.Keys(p.Principals)) {
 		one := p.Principals[name]
+		backups = backups || one.Backup
 		documents = append(documents, Document(name, one))
 		rows = append(rows, []string{
 			name, credentials(one), prefixes(one.Read), prefixes(one.Acquire), prefixes(one.Write), prefixes(one.Watch),
 			yesOrDash(one.Admin), yesOrDash(p.Allows(name, access.Backup, "")),
 		})
+	}
+	for i := 0; i < len(rows) && !backups; i++ { // scripts that read the last column get ADMIN, unless the file uses this permission
+		rows[i] = rows[i][:len(rows[i])-1]
 	}
 	return documents, rows
 }

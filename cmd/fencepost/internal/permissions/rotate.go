@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/httpapi/access"
 )
 
@@ -50,7 +51,7 @@ func Rotated(name string, p *access.Principal) string {
 	if p.OldTokenHash == "" {
 		return text + "The old one no longer works."
 	}
-	return text + fmt.Sprintf("The old one %s; 'fencepost auth rotate --finish' drops it.", lifetime(p.OldTokenExpires))
+	return text + fmt.Sprintf("The old one %s; to drop it, run: fencepost auth rotate %s --finish", lifetime(p.OldTokenExpires), display.Quoted(name))
 }
 
 func lifetime(expires time.Time) string {
