@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,7 +28,8 @@ func (a *api) editPermissions(edit func(*access.Policy)) {
 func TestAnOldTokenExpiresEverywhereWithoutAReload(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var audit bytes.Buffer
-		a := newGuardedAPI(t, hclog.New(&hclog.LoggerOptions{Output: &audit}))
+		var writing sync.Mutex
+		a := newGuardedAPI(t, hclog.New(&hclog.LoggerOptions{Output: &audit, Mutex: &writing}))
 		go a.handler.auth.access.Run(t.Context())
 		old, until := bearer("all"), time.Now().Add(20*time.Second).UTC()
 		a.do("POST", "/v1/leases/jobs/a/acquire", `{"holder":"x","ttl_ms":600000}`, "Authorization", old).is(200, "")
@@ -42,8 +44,11 @@ func TestAnOldTokenExpiresEverywhereWithoutAReload(t *testing.T) {
 		})
 		stream.ask(getLine, "")
 		a.do("GET", "/v1/whoami", "", "Authorization", old).is(200, "").has("old_token", true).has("token_expires", until.Format(time.RFC3339))
-		if got := strings.Count(audit.String(), "old token used"); got != 1 || !watcher.StillWatches("") {
-			t.Errorf("still watches: %t; want one line about the old token in\n%s", watcher.StillWatches(""), &audit)
+		writing.Lock()
+		logged := audit.String()
+		writing.Unlock()
+		if got := strings.Count(logged, "old token used"); got != 1 || !watcher.StillWatches("") {
+			t.Errorf("still watches: %t; want one line about the old token in\n%s", watcher.StillWatches(""), logged)
 		}
 
 		if (<-waits).is(401, "unauthenticated"); !time.Now().Equal(until) {

@@ -30,13 +30,14 @@ func TestCallsOnABlockedNameSayHowToFreeIt(t *testing.T) {
 	token := a.holdForADay("job")
 	a.do("LOCK", "/tf/net", lock).is(200, "")
 	a.jump()
+	next := `{"ID":"y","Who":"me"}`
 
 	for what, got := range map[string]*answer{
 		"acquire":      a.do("POST", "/v1/leases/job/acquire", `{"holder":"h"}`).is(409, "lease_held"),
 		"release":      a.do("POST", "/v1/leases/job/release", fmt.Sprintf(`{"token":%d}`, token)).is(200, "").has("released", false),
 		"unlock":       a.do("UNLOCK", "/tf/net", lock).is(409, "lease_held"),
 		"force-unlock": a.do("UNLOCK", "/tf/net", "").is(409, "lease_held"),
-		"lock":         a.do("LOCK", "/tf/net", lock),
+		"lock":         a.do("LOCK", "/tf/net", next),
 	} {
 		if !bytes.Contains(got.raw, []byte("before a restore")) || !bytes.Contains(got.raw, []byte("fencepost unblock")) {
 			t.Errorf("%s: %d %s", what, got.status, got.raw)
@@ -46,9 +47,9 @@ func TestCallsOnABlockedNameSayHowToFreeIt(t *testing.T) {
 
 	a.do("POST", "/v1/unblock", `{"name":"tf/net"}`).is(200, "").has("count", 1)
 	a.do("UNLOCK", "/tf/net", "").is(200, "")
-	a.do("LOCK", "/tf/net", lock).is(200, "")
+	a.do("LOCK", "/tf/net", next).is(200, "")
 	a.do("POST", "/v1/unblock", `{"name":"tf/net"}`).is(200, "").has("count", 0)
-	a.do("UNLOCK", "/tf/net", lock).is(200, "").has("released", true)
+	a.do("UNLOCK", "/tf/net", next).is(200, "").has("released", true)
 	a.do("POST", "/v1/leases/job/acquire", `{"holder":"h"}`).is(409, "lease_held")
 }
 
