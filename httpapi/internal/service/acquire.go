@@ -182,7 +182,11 @@ func AcquiredUnder(s *fsm.State, c *Caller, name string, key Key) *fsmpb.Outcome
 // Held is the refusal that an acquire of an exclusive lease would get now; nil: only an acquire can tell.
 func Held(s *fsm.State, c *Caller, name string) *problem.Error {
 	if o := s.Taken(name); o != nil {
-		return asked{caller: c, name: name}.refusal(o, 0)
+		p := asked{caller: c, name: name}.refusal(o, 0)
+		if ms := s.BlockedMS(name); ms > 0 {
+			p.Detail = blockedDetail(name, ms)
+		}
+		return p
 	}
 	return nil
 }
