@@ -8,6 +8,7 @@ import (
 
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
+	"fencepost/scripts/testtools"
 )
 
 // addressed is a node's record as it would be with these addresses.
@@ -47,6 +48,7 @@ func TestP9_FalseAddressesOfMembersAreRefused(t *testing.T) {
 // A member that advertises an address at which its Raft can't be reached keeps the one that
 // works. With a true one it moves there.
 func TestP9_AMemberMovesOnlyToWhereItAnswers(t *testing.T) {
+	testtools.SkipRaftAddressRace(t)
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		n := s.followers(l)[0]
