@@ -272,6 +272,9 @@ func TestRenewalsDoNotFillTheLog(t *testing.T) {
 // expiries, deletes and waiters' grants go on, and with room again all does, without
 // anybody who clears an alarm.
 func TestAtTheQuota(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes about ten seconds")
+	}
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		g := l.mustAcquire("guard", time.Hour)
@@ -331,6 +334,9 @@ func TestAtTheQuota(t *testing.T) {
 // A follower that was away comes back under load, with a disk that is barely fast
 // enough, and more to catch up with than the log has: one snapshot, and it stays.
 func TestALaggingFollowerCatchesUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes about ten seconds")
+	}
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		behind := s.nodes[0]
@@ -456,6 +462,9 @@ func TestP9_NoSecondCluster(t *testing.T) {
 // More holders than there is room for, and a slow disk: new ones are refused, and
 // those that there are lose nothing for two minutes.
 func TestP7_OverTheCapacity(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes about ten seconds")
+	}
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		const room, ttl = 1000, 20 * time.Second

@@ -212,6 +212,9 @@ func (s *sim) keep(name string, token uint64) (stop func() (renewed int)) {
 // Certificates that live for 90 s are replaced after 60 s, again and again: no lease is
 // lost, nobody restarts, and no connection outlives its certificate.
 func TestP7_RotationLosesNoLease(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes about ten seconds")
+	}
 	c := &tlsSim{t: t}
 	inSimOn(t, func(s *sim) { c.setUp(s, 90*time.Second) }, func(t *testing.T, s *sim) {
 		l := s.leader()
