@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// MostKept and LeastKept are numbers of tenures, and of refusals, of one lease. It has fewer than
-	// LeastKept from the last Week only when no lease of its file has more, and that file is still too large.
+	// A lease keeps up to MostKept tenures, and as many refusals. Its last LeastKept stay for a Week,
+	// unless its file is still too large after all other leases have been cut to that many.
 	MostKept  = 1000
 	LeastKept = 20
 	Week      = 7 * 24 * time.Hour

@@ -22,7 +22,7 @@ export function setToken(t) {
 export class Refusal extends Error {
 	constructor(problem) {
 		super(problem.detail || problem.title)
-		Object.assign(this, { code: problem.code, status: problem.status, oldest: problem.oldest })
+		Object.assign(this, { code: problem.code, status: problem.status })
 	}
 }
 
