@@ -215,11 +215,13 @@ func (x *exchange) reply(a *answer) {
 	}
 	x.w.Header().Del("Connection")
 	x.w.Header().Set("Content-Length", fmt.Sprint(len(body)))
-	x.w.WriteHeader(a.status)
-	x.w.Write(body)
-	if http.NewResponseController(x.w).Flush() == nil && x.Context().Err() == nil {
+	// It is noted first: a client that has the answer may hang up, or tell the case of it, at once.
+	if x.Context().Err() == nil {
 		x.status.Store(int64(a.status))
 	}
+	x.w.WriteHeader(a.status)
+	x.w.Write(body)
+	http.NewResponseController(x.w).Flush()
 }
 
 // stream relays a watch, in pieces that split characters. It stops once until is true of what it
