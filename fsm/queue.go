@@ -3,9 +3,8 @@ package fsm
 import (
 	"cmp"
 
-	"github.com/tidwall/btree"
-
 	"fencepost/fsm/fsmpb"
+	"fencepost/fsm/internal/table"
 )
 
 // A Waiter has a place in the queue of a lease: its ticket, which is the index
@@ -27,11 +26,11 @@ type queue struct {
 	ready  uint64 // the ticket under which its head stands in State.ready; 0: it does not
 }
 
-func newWaiterTree() *btree.BTreeG[*Waiter] {
+func newWaiterTree() table.Tree[*Waiter] {
 	before := func(a, b *Waiter) bool {
 		return cmp.Or(cmp.Compare(a.Acquire.Name, b.Acquire.Name), cmp.Compare(a.Ticket, b.Ticket)) < 0
 	}
-	return btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})
+	return table.NewTree(before)
 }
 
 // Waiters lists those of a name in the order in which they will be granted, at

@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"github.com/tidwall/btree"
-
 	"fencepost/fsm/fsmpb"
 	"fencepost/fsm/internal/table"
 )
@@ -19,7 +17,7 @@ type staging struct {
 	deadlineMS  uint64 // cluster time at which it is dropped
 
 	keys       *table.Table[Key]
-	tombstones *btree.BTreeG[due]
+	tombstones table.Tree[due]
 	sum        uint64 // of the hashes of keys
 	dataBytes  uint64
 	owners     owners

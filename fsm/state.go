@@ -3,8 +3,6 @@ package fsm
 import (
 	"strings"
 
-	"github.com/tidwall/btree"
-
 	"fencepost/fsm/fsmpb"
 	"fencepost/fsm/internal/table"
 )
@@ -48,11 +46,7 @@ func dueBefore(a, b due) bool {
 	return a.token < b.token
 }
 
-func newTree[T any](before func(a, b T) bool) *btree.BTreeG[T] {
-	return btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})
-}
-
-func newDueTree() *btree.BTreeG[due] { return newTree(dueBefore) }
+func newDueTree() table.Tree[due] { return table.NewTree(dueBefore) }
 
 // State is everything that the replicas agree on.
 type State struct {
@@ -69,25 +63,25 @@ type State struct {
 
 	leases   *table.Table[Lease]
 	keys     *table.Table[Key]
-	waiters  *btree.BTreeG[*Waiter] // by name and ticket
-	requests *btree.Map[shortKey, request]
-	nodes    *btree.Map[string, *fsmpb.Node]
+	waiters  table.Tree[*Waiter] // by name and ticket
+	requests table.Map[shortKey, request]
+	nodes    table.Map[string, *fsmpb.Node]
 	staging  *staging // nil: no backup is being restored
 
 	// Derived from the above, and rebuilt when a snapshot is read.
-	tokens      tokens                     // on record
-	deadlines   deadlines                  // of live holders
-	expiries    *btree.BTreeG[due]         // of graces and waits
-	removals    *btree.BTreeG[due]         // when ended leases leave
-	leaving     *btree.BTreeG[request]     // those that leave, by when
-	tombstones  *btree.BTreeG[due]         // watermarks of keys without a value
-	tickets     *btree.Map[uint64, string] // of waiters, with the lease's name
-	queues      *btree.Map[string, queue]  // of the names that somebody waits for
-	ready       *btree.BTreeG[due]         // heads that can be granted, by ticket
+	tokens      tokens                    // on record
+	deadlines   deadlines                 // of live holders
+	expiries    table.Tree[due]           // of graces and waits
+	removals    table.Tree[due]           // when ended leases leave
+	leaving     table.Tree[request]       // those that leave, by when
+	tombstones  table.Tree[due]           // watermarks of keys without a value
+	tickets     table.Map[uint64, string] // of waiters, with the lease's name
+	queues      table.Map[string, queue]  // of the names that somebody waits for
+	ready       table.Tree[due]           // heads that can be granted, by ticket
 	held        int
-	besideLanes int                // requests with a record of their own whose keys may name a lane
-	uses        map[string]Use     // by principal
-	principals  *btree.Set[string] // the keys of uses, in order
+	besideLanes int                         // requests with a record of their own whose keys may name a lane
+	uses        map[string]Use              // by principal
+	principals  table.Map[string, struct{}] // the keys of uses, in order
 	owners      owners
 	dataBytes   uint64
 	sum         uint64 // of the hashes of all records but keys; see digest.go
@@ -106,19 +100,19 @@ func New() *State {
 		leases:     newLeases(),
 		keys:       newKeys(),
 		waiters:    newWaiterTree(),
-		requests:   btree.NewMap[shortKey, request](0),
-		nodes:      btree.NewMap[string, *fsmpb.Node](0),
+		requests:   table.NewMap[shortKey, request](),
+		nodes:      table.NewMap[string, *fsmpb.Node](),
 		tokens:     tokens{table.NewRows()},
 		deadlines:  deadlines{table.NewRows()},
 		expiries:   newDueTree(),
 		removals:   newDueTree(),
-		leaving:    newTree(goneBefore),
+		leaving:    table.NewTree(goneBefore),
 		tombstones: newDueTree(),
-		tickets:    btree.NewMap[uint64, string](0),
-		queues:     btree.NewMap[string, queue](0),
+		tickets:    table.NewMap[uint64, string](),
+		queues:     table.NewMap[string, queue](),
 		ready:      newDueTree(),
 		uses:       map[string]Use{},
-		principals: new(btree.Set[string]),
+		principals: table.NewMap[string, struct{}](),
 		owners:     owners{},
 		encoder:    new(requestEncoder),
 	}
@@ -157,7 +151,7 @@ func (s *State) use(principal string, leases, requests int) {
 	}
 	u, known := s.uses[principal]
 	if !known {
-		s.principals.Insert(principal)
+		s.principals.Set(principal, struct{}{})
 	}
 	u.Leases += leases
 	u.Requests += requests

@@ -61,7 +61,7 @@ func (s *State) LongestQueue() (lease string, waiters int) {
 
 // TopPrincipal is the principal with the highest count; of several, the first by name.
 func (s *State) TopPrincipal(count func(Use) int) (principal string, most int) {
-	s.principals.Scan(func(name string) bool {
+	s.principals.Scan(func(name string, _ struct{}) bool {
 		if n := count(s.uses[name]); n > most {
 			principal, most = name, n
 		}

@@ -2,11 +2,7 @@
 // It is a part of the state machine, and as deterministic.
 package table
 
-import (
-	"slices"
-
-	"github.com/tidwall/btree"
-)
+import "slices"
 
 // A Table keeps records in name order. Most are packed into rows, which take little memory.
 //
@@ -15,8 +11,8 @@ import (
 // the record leaves the cache. Reads change nothing, so they can run concurrently.
 type Table[T any] struct {
 	rows  Rows
-	whole *btree.Map[string, *T] // the few that can't be packed, whose rows are empty
-	pack  func(*Packed, *T)      // adds nothing if it can't
+	whole Map[string, *T]   // the few that can't be packed, whose rows are empty
+	pack  func(*Packed, *T) // adds nothing if it can't
 	read  func(name, row string) *T
 	next  Packed // a buffer: the next row is made in it
 
@@ -34,7 +30,7 @@ type cached[T any] struct {
 // New makes a table that caches that many records, at least one.
 func New[T any](cacheSize int, pack func(*Packed, *T), read func(name, row string) *T) *Table[T] {
 	return &Table[T]{
-		rows: NewRows(), whole: btree.NewMap[string, *T](0), pack: pack, read: read,
+		rows: NewRows(), whole: NewMap[string, *T](), pack: pack, read: read,
 		cache: make([]cached[T], cacheSize), slots: map[string]int{},
 	}
 }
