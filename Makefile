@@ -27,7 +27,7 @@ cluster: build ## start three processes on the same ports (NODES=5; stop: script
 kill-leaders: build ## kill one leader after the other for a minute, and see what clients notice
 	@$(GO) run ./scripts/killleaders
 
-test: ## the tests, except the long ones (about five minutes; TESTFLAGS=-shuffle=on)
+test: ## the tests, except the long ones (about four minutes; TESTFLAGS=-shuffle=on)
 	GO=$(GO) scripts/test.sh short -skip '$(TOOL_TESTS)' $(TESTFLAGS)
 
 test-long: ## the long tests, and the race detector on whole nodes and real servers

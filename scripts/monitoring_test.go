@@ -28,7 +28,9 @@ func TestAlerts(t *testing.T) {
 		}
 	}
 	promtool(t, "check", "config", "../deploy/prometheus.yaml")
-	promtool(t, "test", "rules", "../deploy/alerts_test.yaml")
+	if !testing.Short() { // it evaluates days of samples
+		promtool(t, "test", "rules", "../deploy/alerts_test.yaml")
+	}
 }
 
 // Prometheus understands every expression of the dashboard.

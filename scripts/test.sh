@@ -22,7 +22,8 @@ for package in $packages; do
   case $dir in
   ./fsm* | ./scripts/check* | ./docs | ./scripts | ./scripts/internal/longtests) sequential+=("$dir") ;;
   ./cmd/fencepost | ./cluster | ./cluster/storage | ./scripts/sim | ./scripts/killleaders | ./scripts/nodes) costly+=("$dir") ;;
-  ./cmd/fencepost/internal/server | ./httpapi) costly+=("$dir") ;;
+  ./cmd/fencepost/internal/server | ./cmd/fencepost/internal/bench | ./httpapi | ./httpapi/internal/terraform) costly+=("$dir") ;;
+  ./client | ./client/partition) costly+=("$dir") ;;
   ./cmd/*/debuglog | ./cmd/*/display | ./cmd/*/exit | ./cmd/*/options | ./cmd/*/status) sequential+=("$dir") ;;
   *) cheap+=("$dir") ;;
   esac

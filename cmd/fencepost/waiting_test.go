@@ -112,7 +112,11 @@ func (c *processes) metric(n *process, name string) int {
 func TestAbandonedRequestsLeaveNothing(t *testing.T) {
 	t.Parallel()
 	// They come in groups that admission control takes at once, so a slow node turns none away.
-	const abandoned, group = 2000, 50
+	const group = 50
+	abandoned := 2000
+	if testing.Short() {
+		abandoned = 400
+	}
 	// Nobody else is to lead meanwhile, on a busy machine either: that would end the waits.
 	c := startProcesses(t, 3, "--heartbeat-timeout", "5s", "--election-timeout", "5s", "--leader-lease", "5s")
 	c.mustAcquire("db", time.Hour)
