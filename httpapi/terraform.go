@@ -11,6 +11,7 @@ import (
 
 	"github.com/go-json-experiment/json"
 
+	"fencepost/cluster"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/internal/terraform"
 	"fencepost/httpapi/wire"
@@ -133,4 +134,26 @@ func decodeLock(body []byte) (*wire.TerraformLock, error) {
 		return nil, problem.Invalid("ID", "is required")
 	}
 	return lock, nil
+}
+
+// withStateUsage adds the size of the largest state, if there is one, to a node's limits. A state is
+// refused only after its resources exist, and one apply can add much. So the warning begins at half
+// the limit, and that of a quota of bytes begins two states earlier than usual.
+func withStateUsage(limits []cluster.Usage, all terraform.Sizes) []cluster.Usage {
+	if all.Bytes == 0 {
+		return limits
+	}
+	limits = slices.Clone(limits)
+	for i, u := range limits {
+		if usual := u.Max / 5 * 4; u.Unit == "bytes" {
+			limits[i].WarnFrom = max(1, usual-min(usual, 2*uint64(all.StoredBytes)))
+		}
+	}
+	limit := cluster.Limit{Name: wire.LimitTerraformState, Unit: "bytes", Remedy: "Split the configuration: a larger state cannot be saved"}
+	if all.Limit < terraform.StateBytes {
+		limit.Remedy = "Upgrade all members: until then, a larger state cannot be saved"
+	}
+	u := limit.Usage(uint64(all.Bytes), uint64(all.Limit), all.Largest)
+	u.WarnFrom = u.Max / 2
+	return append(limits, u)
 }

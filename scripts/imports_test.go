@@ -38,7 +38,7 @@ var layers = map[string][]string{
 	"httpapi/internal/document":   {"httpapi/internal/admission", "httpapi/internal/problem", "httpapi/wire"},
 	"httpapi/internal/forward":    {"httpapi/internal/connection", "httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
 	"httpapi/internal/service":    {"httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
-	"httpapi/internal/terraform":  {"httpapi/internal/service", "httpapi/internal/document", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
+	"httpapi/internal/terraform":  {"httpapi/internal/service", "httpapi/internal/document", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "fsm"}, // the cluster only through service
 	"httpapi/internal/past":       {"httpapi/internal/service", "httpapi/internal/problem", "httpapi/wire", "cluster", "fsm"},
 	"httpapi":                     {"httpapi", "cluster", "fsm"},
 

@@ -276,7 +276,7 @@ func TestOlderMembersGetPlainStates(t *testing.T) {
 	if err := l.put("A", make([]byte, PlainStateBytes+1)); codeOf(err) != wire.CodeTooLarge {
 		t.Errorf("got %v", err)
 	}
-	if u := l.backend.WithUsage(nil); len(u) != 1 || u[0].Max != PlainStateBytes || u[0].Used != 2 || u[0].By != name {
+	if u := l.backend.Sizes(); u != (Sizes{Largest: name, Bytes: 2, StoredBytes: 2, Limit: PlainStateBytes}) {
 		t.Errorf("got %+v", u)
 	}
 }
@@ -312,7 +312,7 @@ func TestTheLargestStates(t *testing.T) {
 	}
 }
 
-func TestStatesAreCompressedAndWarnEarly(t *testing.T) {
+func TestStatesAreCompressed(t *testing.T) {
 	l, state := newLeader(t, nil), bytes.Repeat([]byte(`{"type": "terraform_data"}`), 20_000)
 	l.run("A", state)
 	head := l.keys()[1]
@@ -321,8 +321,7 @@ func TestStatesAreCompressedAndWarnEarly(t *testing.T) {
 	if got, _ := io.ReadAll(z); !bytes.Equal(got, state) || len(head.Value) > len(state)/10 {
 		t.Errorf("%d bytes are stored in %d, and unpack to %d", len(state), len(head.Value), len(got))
 	}
-	got := l.backend.WithUsage([]cluster.Usage{{Limit: cluster.Limit{Unit: "bytes"}, Max: 100_000}, {Limit: cluster.Limit{Unit: "leases"}, Max: 10}})
-	if len(got) != 3 || got[0].WarnFrom != uint64(80_000-2*len(head.Value)) || got[1].WarnFrom != 0 || got[2].Used != uint64(len(state)) || got[2].WarnFrom != StateBytes/2 {
+	if got := l.backend.Sizes(); got != (Sizes{Largest: name, Bytes: len(state), StoredBytes: len(head.Value), Limit: StateBytes}) {
 		t.Errorf("got %+v", got)
 	}
 }
