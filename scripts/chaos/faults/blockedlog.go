@@ -13,7 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
-	"unsafe"
+
+	"golang.org/x/sys/unix"
 
 	"fencepost/scripts/chaos/judge"
 	"fencepost/scripts/chaos/testbed"
@@ -162,9 +163,8 @@ func newLogPipe(log string) (*logPipe, error) {
 	}
 	p := &logPipe{r: os.NewFile(uintptr(fds[0]), "pipe"), w: os.NewFile(uintptr(fds[1]), "pipe"), done: make(chan struct{})}
 	p.open = sync.NewCond(&p.mu)
-	const setPipeSize = 1031 // F_SETPIPE_SZ
-	if _, _, errno := syscall.Syscall(syscall.SYS_FCNTL, uintptr(fds[1]), setPipeSize, pipeBytes); errno != 0 {
-		return nil, errors.Join(errno, p.r.Close(), p.w.Close())
+	if _, err := unix.FcntlInt(uintptr(fds[1]), unix.F_SETPIPE_SZ, pipeBytes); err != nil {
+		return nil, errors.Join(err, p.r.Close(), p.w.Close())
 	}
 	var err error
 	if p.log, err = os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
@@ -230,9 +230,7 @@ func (p *logPipe) block(ctx context.Context) error {
 
 // waiting is how many bytes are in the pipe.
 func (p *logPipe) waiting() int {
-	var n int32
-	const fionread = 0x541b
-	syscall.Syscall(syscall.SYS_IOCTL, p.r.Fd(), fionread, uintptr(unsafe.Pointer(&n)))
+	n, _ := unix.IoctlGetUint32(int(p.r.Fd()), unix.TIOCINQ)
 	return int(n)
 }
 

@@ -14,7 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
-	"unsafe"
+
+	"golang.org/x/sys/unix"
 
 	"fencepost/client"
 	"fencepost/scripts/chaos/testbed"
@@ -43,9 +44,8 @@ type News struct {
 
 // Monotonic is the clock that all processes of a machine share.
 func Monotonic() int64 {
-	var t syscall.Timespec
-	const clockMonotonic = 1
-	syscall.Syscall(syscall.SYS_CLOCK_GETTIME, clockMonotonic, uintptr(unsafe.Pointer(&t)), 0)
+	var t unix.Timespec
+	unix.ClockGettime(unix.CLOCK_MONOTONIC, &t)
 	return t.Nano()
 }
 

@@ -10,7 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
-	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 // Attacks on disks give each node an ext4 of its own, in a file. It is mounted in our
@@ -143,9 +144,8 @@ func (d *Disk) Cut() error {
 
 // ShutDown shuts the file system down that a file is in.
 func ShutDown(f *os.File) error {
-	flag := uint32(withoutLog)
-	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, f.Fd(), goingDown, uintptr(unsafe.Pointer(&flag))); errno != 0 {
-		return fmt.Errorf("shut %s down: %w", f.Name(), errno)
+	if err := unix.IoctlSetPointerInt(int(f.Fd()), goingDown, withoutLog); err != nil {
+		return fmt.Errorf("shut %s down: %w", f.Name(), err)
 	}
 	return nil
 }
