@@ -1,3 +1,4 @@
+// Package feed keeps a node's recent events, and passes them on to its watchers.
 package feed
 
 import (
