@@ -1,6 +1,10 @@
 package fsm
 
-import "fencepost/fsm/fsmpb"
+import (
+	"strings"
+
+	"fencepost/fsm/fsmpb"
+)
 
 // Remembered is the outcome under a request's key, whatever its digest; nil: there is none.
 func (s *State) Remembered(principal string, id *fsmpb.Request) *fsmpb.Outcome {
@@ -8,6 +12,27 @@ func (s *State) Remembered(principal string, id *fsmpb.Request) *fsmpb.Outcome {
 		return nil
 	}
 	return s.request(principal, id).GetOutcome()
+}
+
+// RememberedByPrefix lists the outcomes of a principal's requests to the path of id, whose keys begin
+// like its key. It looks at no more than limit requests, whoever has sent them.
+func (s *State) RememberedByPrefix(principal string, id *fsmpb.Request, limit int) (outcomes []*fsmpb.Outcome) {
+	s.requests.Ascend(shorten(id.Key), func(key shortKey, r request) bool {
+		if limit--; limit < 0 || !strings.HasPrefix(key.long(), id.Key) {
+			return false
+		}
+		if all := r.record(); all.Principal == principal && all.Request.GetPath() == id.Path {
+			outcomes = append(outcomes, all.Outcome)
+		}
+		return true
+	})
+	return outcomes
+}
+
+// AcquireKey is the Idempotency-Key that the holder's client has chosen; "": none.
+func (h *Holder) AcquireKey() string {
+	key, _, _ := strings.Cut(h.requestKey.long(), "\x00")
+	return key
 }
 
 // Taken is the outcome lease_held that an acquire of one slot would get now. Nil: the lease is

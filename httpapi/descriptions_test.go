@@ -210,7 +210,7 @@ func descriptions() []described {
 		{
 			operation: route(methodLock, terraformPath+"{name}"),
 			id:        "lockState", tag: "Terraform", summary: "Lock a state",
-			description: "The lock is the lease tf/{name}. 423, with the lock of whoever has it: somebody else has. Repeated with the same ID it succeeds while the lock lasts, and gets 423 for ten minutes after its end.",
+			description: "The lock is the lease tf/{name}. 423, with the lock of whoever has it: somebody else has. Repeated with the same ID it succeeds while the lock lasts. For ten minutes after its end, the same body gets 423; another one, such as with a new time in Created, is a new lock.",
 			request:     lock, answer: lock, problems: []wire.Code{wire.CodeSlotsDiffer, wire.CodeQuotaReached},
 		},
 		{

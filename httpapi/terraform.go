@@ -106,7 +106,7 @@ func (s states) lock(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	r, err := s.backend.Lock(x.r.Context(), &x.caller, stateOf(x), lock, x.query.ttlMS)
+	r, err := s.backend.Lock(x.r.Context(), &x.caller, stateOf(x), lock, x.body, x.query.ttlMS)
 	if other, ok := errors.AsType[*terraform.LockedError](err); ok {
 		x.note(r.Meta)
 		return x.send(http.StatusLocked, contentTypeJSON, x.encoder.Append(nil, &other.Lock))
@@ -119,7 +119,7 @@ func (s states) unlock(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	r, err := s.backend.Unlock(x.r.Context(), &x.caller, stateOf(x), lock.ID)
+	r, err := s.backend.Unlock(x.r.Context(), &x.caller, stateOf(x), lock.ID, x.body)
 	return respond(x, r, err)
 }
 

@@ -47,8 +47,15 @@ func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
 			run(n1, size)
 		}
 
+		// A script uses one ID for all its locks.
+		script := func(n int) string { return fmt.Sprintf(`{"ID":"script","Who":"w","Created":"2026-01-02T03:04:0%dZ"}`, n) }
+		c.terraform(n1, "LOCK", "", script(0), 200)
+
 		upgrade(n1)
 		c.transfer(n1)
+		c.terraform(n1, "UNLOCK", "", script(0), 200)
+		c.terraform(n1, "LOCK", "", script(1), 200)
+		c.terraform(n1, "UNLOCK", "", script(1), 200)
 		c.terraform(n1, "POST", "?ID=run5", states[0], 200) // a repetition of what the release has saved
 		run(n2, 1<<20)
 		c.terraform(n1, "LOCK", "", `{"ID":"across","Who":"w"}`, 200)
@@ -60,10 +67,16 @@ func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
 		c.terraform(n1, "POST", "?ID=across", "small", 200)
 		c.terraform(n1, "UNLOCK", "", `{"ID":"across"}`, 200)
 		run(n1, 600_000)
+		c.terraform(n1, "LOCK", "", script(2), 200)
+		c.terraform(n1, "UNLOCK", "", script(2), 200)
 
 		upgrade(n2)
 		upgrade(n3)
 		check()
+		c.terraform(n2, "LOCK", "", script(0), 423)
+		c.terraform(n2, "LOCK", "", script(1), 423)
+		c.terraform(n2, "LOCK", "", script(3), 200)
+		c.terraform(n2, "UNLOCK", "", script(3), 200)
 		for _, size := range []int{100, 6 << 20, 300_000} {
 			run(n2, size)
 		}

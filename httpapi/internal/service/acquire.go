@@ -179,6 +179,11 @@ func AcquiredUnder(s *fsm.State, c *Caller, name string, key Key) *fsmpb.Outcome
 	return s.Remembered(c.Principal, acquireDigest(name).Request(key))
 }
 
+// AcquiredByPrefix is AcquiredUnder for up to limit keys that begin alike.
+func AcquiredByPrefix(s *fsm.State, c *Caller, name string, prefix Key, limit int) []*fsmpb.Outcome {
+	return s.RememberedByPrefix(c.Principal, acquireDigest(name).Request(prefix), limit)
+}
+
 // Held is the refusal that an acquire of an exclusive lease would get now; nil: only an acquire can tell.
 func Held(s *fsm.State, c *Caller, name string) *problem.Error {
 	if o := s.Taken(name); o != nil {

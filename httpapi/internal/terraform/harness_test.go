@@ -79,9 +79,9 @@ func (l *leader) must(err error) {
 // lock ends the last lock, and takes one.
 func (l *leader) lock(id string) {
 	l.t.Helper()
-	_, err := l.backend.Unlock(l.t.Context(), l.caller, l.q, "")
+	_, err := l.backend.Unlock(l.t.Context(), l.caller, l.q, "", nil)
 	l.must(err)
-	_, err = l.backend.Lock(l.t.Context(), l.caller, l.q, &wire.TerraformLock{ID: id, Who: "w"}, 3_600_000)
+	_, err = l.backend.Lock(l.t.Context(), l.caller, l.q, &wire.TerraformLock{ID: id, Who: "w"}, nil, 3_600_000)
 	l.must(err)
 }
 

@@ -16,9 +16,9 @@ type LockedError struct{ Lock wire.TerraformLock }
 
 func (e *LockedError) Error() string { return "locked by " + e.Lock.Who }
 
-// Lock locks a state. Terraform repeats a LOCK that was refused, and that is a new try. A duplicate
-// that arrives after the lock's end is refused: nobody would unlock it.
-func (b *Backend) Lock(ctx context.Context, c *service.Caller, q Request, lock *wire.TerraformLock, ttlMS uint64) (r service.Result[*wire.TerraformLock], err error) {
+// Lock locks a state. Terraform repeats a LOCK that was refused, and that is a new try. A duplicate,
+// which has the same body, is refused after the lock's end: nobody would unlock it.
+func (b *Backend) Lock(ctx context.Context, c *service.Caller, q Request, lock *wire.TerraformLock, body []byte, ttlMS uint64) (r service.Result[*wire.TerraformLock], err error) {
 	r.Value = lock
 	if lock.ID == "" {
 		return r, problem.Invalid("ID", "is required")
@@ -28,7 +28,7 @@ func (b *Backend) Lock(ctx context.Context, c *service.Caller, q Request, lock *
 		return r, err
 	}
 	for range tries {
-		r.Meta, err = b.tryLock(ctx, c, q, lock, ask)
+		r.Meta, err = b.tryLock(ctx, c, q, lock, body, ask)
 		if code := codeOf(err); code != wire.CodeLeaseHeld && code != wire.CodeLeaseLost && code != wire.CodeCancelled {
 			return r, err
 		}
@@ -37,27 +37,27 @@ func (b *Backend) Lock(ctx context.Context, c *service.Caller, q Request, lock *
 }
 
 // tryLock returns the refusal of an acquire if the lease has changed since it looked.
-func (b *Backend) tryLock(ctx context.Context, c *service.Caller, q Request, lock *wire.TerraformLock, ask wire.AcquireRequest) (service.Meta, error) {
+func (b *Backend) tryLock(ctx context.Context, c *service.Caller, q Request, lock *wire.TerraformLock, body []byte, ask wire.AcquireRequest) (service.Meta, error) {
 	var (
 		record lockRecord
 		last   *fsm.Holder
 		held   *problem.Error
-		live   bool
+		live   bool // the caller has the lock under this ID
 	)
 	meta, err := b.service.Read(ctx, q.Attempt, false, func(s *fsm.State) {
-		record, last, held = findLock(s, c, q.Name, lock.ID), s.LastHolder(q.Name), service.Held(s, c, q.Name)
-		live = s.TimeLeftMS(q.Name, record.token) > 0
+		record, last, held = findLock(s, c, q.Name, lock.ID, body), s.LastHolder(q.Name), service.Held(s, c, q.Name)
+		live = checkLock(last, lock.ID) == nil && last.Principal == c.Principal && s.TimeLeftMS(q.Name, last.Token) > 0
 	})
-	own := last != nil && metadataOf(last, lockID) == lock.ID && last.Principal == c.Principal
 	switch q.Key = record.unused; {
 	case err != nil:
 		return meta, err
+	case record.ended(last):
+		return meta, &LockedError{wire.TerraformLock{ID: lock.ID + " (this lock has ended: a new one needs another ID, or another time in Created)", Who: lock.Who}}
 	case live: // the first answer was lost. Without the repetition, the leader would cancel the grant
-		q.Key = record.granted
-	case own && held != nil && last.Token != record.token && last.Token == held.Token: // an older leader has granted it
-		return meta, nil
-	case !own && record.token != 0:
-		return meta, &LockedError{wire.TerraformLock{ID: lock.ID + " (this lock has ended, and its ID cannot lock again: run the command again)", Who: lock.Who}}
+		var ok bool
+		if q.Key, ok = grantKey(last, lock.ID); !ok {
+			return meta, nil
+		}
 	case held != nil:
 		return meta, lockedBy(last, held)
 	}
@@ -82,24 +82,41 @@ func lockedBy(last *fsm.Holder, held *problem.Error) error {
 
 // Unlock ends the lock with this ID. 'terraform force-unlock' sends none (OpenTofu's does), and then
 // the lock is released whoever has it. Its holder can't save its state any more, so that does no harm.
-func (b *Backend) Unlock(ctx context.Context, c *service.Caller, q Request, id string) (service.Result[*wire.Released], error) {
+func (b *Backend) Unlock(ctx context.Context, c *service.Caller, q Request, id string, body []byte) (service.Result[*wire.Released], error) {
 	none := service.Result[*wire.Released]{Value: &wire.Released{}}
 	if err := c.MayRelease(q.Name); err != nil {
 		return none, err
 	}
-	h, err := b.lastHolder(ctx, q)
-	if err == nil && h != nil && id != "" {
-		if err = checkLock(h, id); err != nil && b.wasUnlocked(ctx, c, q.Name, id) {
-			return none, nil // a repetition, and somebody else has locked since
+	var (
+		h        *fsm.Holder
+		record   lockRecord
+		repeated bool // the caller has ended this lock by an UNLOCK
+	)
+	if _, err := b.service.Read(ctx, q.Attempt, false, func(s *fsm.State) {
+		h, record = s.LastHolder(q.Name), findLock(s, c, q.Name, id, body)
+		token := record.token
+		if token == 0 && checkLock(h, id) != nil { // the body may have only the ID
+			token = newestToken(s, c, q.Name, id)
 		}
-	}
-	if err != nil {
+		repeated = token != 0 && service.ReleasedUnder(s, c, q.Name, unlockKey(token))
+	}); err != nil {
 		return none, err
 	}
 	if h == nil {
 		return none, b.service.CheckNotBlocked(ctx, q.Name)
 	}
-	q.Key = unlockKey(h.Token)
+	if q.Key = unlockKey(h.Token); id != "" {
+		_, keyed := grantKey(h, id)
+		superseded := checkLock(h, id) != nil || keyed && record.token != 0 && record.token != h.Token
+		switch {
+		case superseded && (repeated || record.unlocked):
+			return none, nil
+		case superseded:
+			return none, lockEnded(h, id)
+		case !keyed && !record.unlocked:
+			q.Key = record.firstUnlock
+		}
+	}
 	return b.service.Release(ctx, c, service.Release{Attempt: q.Attempt, Name: q.Name, ReleaseRequest: wire.ReleaseRequest{Token: h.Token}})
 }
 
@@ -114,6 +131,11 @@ func checkLock(h *fsm.Holder, id string) error {
 	if h != nil && metadataOf(h, lockID) == id {
 		return nil
 	}
+	return lockEnded(h, id)
+}
+
+// lockEnded is the refusal of a lock that is not that of the last holder, which may be nil.
+func lockEnded(h *fsm.Holder, id string) error {
 	p := &problem.Error{Code: wire.CodeLeaseLost, Reason: wire.ReasonEnded, LastToken: new(uint64), Detail: "lock " + id + " has ended"}
 	if h != nil {
 		p.Reason, *p.LastToken, p.Detail = wire.ReasonSuperseded, h.Token, p.Detail+"; "+h.Holder+" has locked the state since"

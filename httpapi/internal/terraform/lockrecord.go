@@ -1,53 +1,91 @@
 package terraform
 
 import (
-	"context"
 	"crypto/sha256"
 	"fmt"
+	"strings"
 
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/internal/service"
 )
 
-// lockKeys is how many Idempotency-Keys a lock has.
-const lockKeys = 8
-
-// A lockRecord is what the cluster remembers of a lock's ID.
+// A lock is acquired under an Idempotency-Key made from its ID and the body of its LOCK. So the state
+// machine grants it once, and knows its token until ten minutes after its end. A script may use an ID
+// again: with another body, such as a new time in Created, that is another lock.
 //
-// A lock is acquired under an Idempotency-Key made from its ID. So the state machine grants it once,
-// and knows its token until ten minutes after its end. But a refusal is remembered too, and Terraform
-// tries again with the same ID. That is why a lock has several keys, and only uses one if the lease is free.
-type lockRecord struct {
-	token   uint64      // of its newest grant; 0: none is on record
-	granted service.Key // the key of that grant
-	unused  service.Key
+// But a refusal is remembered too, and Terraform tries again with the same body. That is why a lock
+// has several keys, and only uses one if the lease is free.
+const (
+	// lockKeys is how many Idempotency-Keys a lock has.
+	lockKeys = 8
+	// locksSearched bounds the search for the locks of an ID.
+	locksSearched = 256
+)
+
+// idPrefix begins the keys of all locks with an ID.
+func idPrefix(name, id string) string {
+	sum := sha256.Sum256([]byte(name + "\x00" + id))
+	return fmt.Sprintf("terraform-%x-", sum[:16])
 }
 
-func findLock(s *fsm.State, c *service.Caller, name, id string) lockRecord {
-	r, sum := lockRecord{unused: service.Unremembered()}, sha256.Sum256([]byte(id))
+// lockPrefix begins the keys of one lock.
+func lockPrefix(name, id string, body []byte) string {
+	sum := sha256.Sum256(body)
+	return fmt.Sprintf("%s%x-", idPrefix(name, id), sum[:16])
+}
+
+func keyOf(prefix string, suffix any) service.Key {
+	key, _ := service.ParseKey(fmt.Sprint(prefix, suffix)) // which is valid
+	return key
+}
+
+// unlockKey is the Idempotency-Key of an UNLOCK.
+func unlockKey(token uint64) service.Key { return keyOf("terraform-", token) }
+
+// A lockRecord is what the cluster remembers of a lock.
+type lockRecord struct {
+	token  uint64 // of its newest grant; 0: none is on record
+	unused service.Key
+
+	// An older leader grants without a key. Terraform's UNLOCK has the body of its LOCK, so the
+	// UNLOCK of such a lock takes firstUnlock as its key, and that record stands in.
+	firstUnlock service.Key
+	unlocked    bool // firstUnlock has been used
+}
+
+func findLock(s *fsm.State, c *service.Caller, name, id string, body []byte) lockRecord {
+	prefix := lockPrefix(name, id, body)
+	r := lockRecord{unused: service.Unremembered(), firstUnlock: keyOf(prefix, "unlock")}
+	r.unlocked = service.ReleasedUnder(s, c, name, r.firstUnlock)
 	for i := lockKeys - 1; i >= 0; i-- {
-		key, _ := service.ParseKey(fmt.Sprintf("terraform-%x-%d", sum[:16], i)) // which is valid
-		switch o := service.AcquiredUnder(s, c, name, key); {
+		switch o := service.AcquiredUnder(s, c, name, keyOf(prefix, i)); {
 		case o == nil:
-			r.unused = key
-		case o.Code == fsmpb.Code_CODE_OK && o.Token > r.token:
-			r.token, r.granted = o.Token, key
+			r.unused = keyOf(prefix, i)
+		case o.Code == fsmpb.Code_CODE_OK:
+			r.token = max(r.token, o.Token)
 		}
 	}
 	return r
 }
 
-// unlockKey is the Idempotency-Key of an UNLOCK.
-func unlockKey(token uint64) service.Key {
-	key, _ := service.ParseKey(fmt.Sprint("terraform-", token)) // which is valid
-	return key
+// ended says that the lock was granted, and can no longer save a state. last may be nil.
+func (r lockRecord) ended(last *fsm.Holder) bool {
+	return r.unlocked || r.token != 0 && (last == nil || last.Token != r.token)
 }
 
-// wasUnlocked says that the caller has ended this lock by an UNLOCK. It follows a linearizable read.
-func (b *Backend) wasUnlocked(ctx context.Context, c *service.Caller, name, id string) (unlocked bool) {
-	_, _ = b.node.Read(ctx, true, func(s *fsm.State) { // if it fails, the UNLOCK is refused
-		unlocked = service.ReleasedUnder(s, c, name, unlockKey(findLock(s, c, name, id).token))
-	})
-	return unlocked
+// grantKey is the key under which the holder has got a lock with this ID. False: an older leader has granted it.
+func grantKey(h *fsm.Holder, id string) (service.Key, bool) {
+	return keyOf(h.AcquireKey(), ""), strings.HasPrefix(h.AcquireKey(), idPrefix(h.Lease, id))
+}
+
+// newestToken is that of the last lock with this ID; 0: none is on record. Beyond locksSearched, it may
+// be that of an earlier one.
+func newestToken(s *fsm.State, c *service.Caller, name, id string) (token uint64) {
+	for _, o := range service.AcquiredByPrefix(s, c, name, keyOf(idPrefix(name, id), ""), locksSearched) {
+		if o.Code == fsmpb.Code_CODE_OK {
+			token = max(token, o.Token)
+		}
+	}
+	return token
 }

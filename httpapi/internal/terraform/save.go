@@ -54,7 +54,7 @@ func (b *Backend) Put(ctx context.Context, c *service.Caller, q Request, lock st
 		}
 		s.counted = s.counted || codeOf(err) == wire.CodeStaleToken
 	}
-	if err == nil && s.token != 0 { // if this fails, the lock ends when it would have ended anyway
+	if err == nil && s.live { // if this fails, the lock ends when it would have ended anyway
 		_, _ = b.service.Renew(ctx, c, service.Renew{Attempt: q.Attempt, Name: q.Name, Renew: document.Renew{RenewRequest: wire.RenewRequest{Token: s.token}}})
 	}
 	return r, retryable(err)
@@ -66,6 +66,7 @@ type saving struct {
 	lock    string
 	state   []byte
 	digest  service.Digest
+	live    bool // the lock can still save. If not, token is that of the last one with its ID, or 0
 	counted bool // the log has refused it for its token
 	// id is that of the write that puts the head. An older leader uses it too, and fails on an outcome
 	// with other operations than its own. So while there is one, this leader uses plainID.
@@ -77,23 +78,22 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 		holder                *fsm.Holder
 		have                  *inventory
 		decided, plainDecided *fsmpb.Outcome
-		record                lockRecord
 	)
 	if r.Meta, err = s.backend.service.Read(ctx, s.Attempt, false, func(state *fsm.State) {
 		holder, have, decided = state.LastHolder(s.Name), takeInventory(state, s.Name), state.Decided(s.caller.Principal, s.id)
-		record, plainDecided = findLock(state, s.caller, s.Name, s.lock), state.Decided(s.caller.Principal, s.plainID)
+		s.token, plainDecided = newestToken(state, s.caller, s.Name, s.lock), state.Decided(s.caller.Principal, s.plainID)
 	}); err != nil {
 		return r, err
 	}
 	ended := checkLock(holder, s.lock)
-	if s.token = 0; ended == nil {
+	if s.live = ended == nil; s.live {
 		s.token = holder.Token
 	}
 	if r.Value = s.savedBefore(have, decided, plainDecided); r.Value != nil {
 		return r, nil
 	}
 	if ended != nil {
-		s.reportLate(ctx, have, record.token)
+		s.reportLate(ctx, have)
 		return r, ended
 	}
 	u, err := newUpload(s.writer, have, len(s.state))
@@ -122,15 +122,16 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 // savedBefore is the answer to an earlier attempt that succeeded; nil if there is none. It does not
 // count if a newer lock has the same ID, or if the state was deleted or restored since.
 func (s *saving) savedBefore(have *inventory, decided ...*fsmpb.Outcome) *wire.Put {
-	counts := func(token uint64) bool { return s.token == 0 || s.token == token }
 	for _, t := range have.runs {
-		if h, ok := headerOf(t.head); ok && h.upload == s.id.Key && counts(t.head.Token) {
+		if h, ok := headerOf(t.head); ok && h.upload == s.id.Key && t.head.Token >= s.token {
 			return &wire.Put{Key: t.key, Version: t.head.Version, Watermark: t.head.Watermark}
 		}
 	}
 	// A plain state has no header, and a later state of the same run may have replaced this one.
+	// It counts under a newer lock, too, once that has saved: a late copy would replace that state for good.
 	for _, o := range decided {
-		if ops := o.GetOps(); len(ops) > 0 && len(have.runs) > 0 && have.runs[0].head.Version >= ops[0].Version && counts(ops[0].Watermark) {
+		if ops := o.GetOps(); len(ops) > 0 && len(have.runs) > 0 && have.runs[0].head.Version >= ops[0].Version &&
+			(ops[0].Watermark >= s.token || s.live && have.runs[0].head.Token == s.token) {
 			return &wire.Put{Key: ops[0].Key, Version: ops[0].Version, Watermark: ops[0].Watermark}
 		}
 	}
@@ -139,13 +140,13 @@ func (s *saving) savedBefore(have *inventory, decided ...*fsmpb.Outcome) *wire.P
 
 // reportLate has the log refuse a write with the token of the ended lock. So a late state is in the
 // metrics and events of all nodes, like any other late write.
-func (s *saving) reportLate(ctx context.Context, have *inventory, token uint64) {
+func (s *saving) reportLate(ctx context.Context, have *inventory) {
 	s.backend.log.Warn("a late Terraform state was refused", "name", s.Name, "lock", s.lock, "principal", s.caller.Principal, "from", s.caller.From)
 	if s.counted {
 		return
 	}
 	late, key := s.writer, headKey(s.Name, 0)
-	if late.token = cmp.Or(token, forgottenToken); len(have.runs) > 0 {
+	if late.token = cmp.Or(s.token, forgottenToken); len(have.runs) > 0 {
 		key = have.runs[0].key
 	}
 	_, _ = late.write(ctx, expect(key, new(uint64(fsm.MaxToken)))) // no key has that version
