@@ -90,7 +90,7 @@ var parameters = []struct{ name, in, users, schema, description string }{
 	{"If-Match", "header", "GET /v1/kv/ PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", anyText, "The key must have this version, in double quotes; *: any value. A read can list several."},
 	{"If-None-Match", "header", "GET /v1/kv/ PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", `{"type":"string","anyOf":[{"enum":["*"]},{"pattern":"\"[^\"]*\""}]}`, "*: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them."},
 	{"Last-Event-ID", "header", "GET /v1/watch", anyNumber, "Resumes after this index, whatever from says."},
-	{"Idempotency-Key", "header", "POST /v1/ PUT /v1/ DELETE /v1/", `{"type":"string","minLength":1,"maxLength":128,"pattern":"^[!-~]+$"}`,
+	{"Idempotency-Key", "header", "POST /v1/ PUT /v1/ DELETE /v1/ DELETE /tf/", `{"type":"string","minLength":1,"maxLength":128,"pattern":"^[!-~]+$"}`,
 		"Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. " +
 			"Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own."},
 	{"Fencepost-Route", "header", "POST /v1/ PUT /v1/ DELETE /v1/ GET /v1/leases GET /v1/kv GET /v1/cluster", `{"type":"string","enum":["local"]}`, "local: a follower redirects to the leader instead of forwarding."},

@@ -57,7 +57,7 @@ func listRequestLimits(p *testdocs.Page, l Limits) {
 	p.Row("renewals in a batch", showCount(l.BatchRenewals), "")
 	p.Row("keys in one step of a deletion by prefix", showCount(fsm.MaxDeletionLimit), "clients take as many steps as they need")
 	p.Row("items in a page", showCount(l.PageItems), "the default is "+showCount(l.DefaultItems)+"; a page ends early at "+showBytes(l.PageBytes)+" of values")
-	p.Row("Terraform state", showBytes(terraform.StateBytes), "as uploaded, which fits an encrypted state of 32 MiB; "+showBytes(terraform.PlainStateBytes)+" until all members are upgraded")
+	p.Row("Terraform state", showBytes(terraform.StateBytes), "as uploaded, which fits an encrypted state of 32 MiB; "+showBytes(terraform.PlainStateBytes)+" until all members are upgraded; without a Content-Length, a larger one is buffered up to the limit before it is refused")
 	p.Row("earlier Terraform states of a name", showCount(terraform.StateRuns-1), "and "+showBytes(terraform.EarlierBytes)+" together, compressed; the oldest are dropped")
 	p.Row("token, version or index", showCount(uint64(wire.MaxNumber)), "exact in every JSON parser")
 }

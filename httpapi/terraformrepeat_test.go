@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"fencepost/cluster"
+	"fencepost/fsm/fsmpb"
 )
 
 // scriptLock is the body of the n-th lock of a script that always uses the ID "script".
@@ -90,4 +93,44 @@ func TestP11_ALateCopyOfALockThatAnOlderLeaderGranted(t *testing.T) {
 	a.do("UNLOCK", "/tf/net", `{"ID":"script"}`).is(200, "").has("released", true)
 	a.do("LOCK", "/tf/net", lock("B", "bob@b")).is(200, "")
 	a.do("UNLOCK", "/tf/net", scriptLock(0)).is(200, "").has("released", false)
+}
+
+// The answer to a DELETE is lost, and its repetition arrives after the next run.
+func TestP11_ARepeatedDeleteSparesANewerState(t *testing.T) {
+	a := newAPI(t)
+	run := func(id string) {
+		a.do("LOCK", "/tf/net", lock(id, "alice@a")).is(200, "")
+		a.do("POST", "/tf/net?ID="+id, from(id)).is(200, "")
+	}
+	run("A")
+	a.do("UNLOCK", "/tf/net", "").is(200, "")
+	first := a.do("DELETE", "/tf/net", "", "Idempotency-Key", "k").is(200, "").has("deleted", true)
+	run("B")
+	for range 2 { // while B has the lock, and afterwards
+		if got := a.do("DELETE", "/tf/net", "", "Idempotency-Key", "k"); string(got.raw) != string(first.raw) {
+			t.Errorf("got %d %s, want %s", got.status, got.raw, first.raw)
+		}
+		a.do("UNLOCK", "/tf/net", "").is(200, "")
+	}
+	a.do("DELETE", "/tf/net?earlier=true", "", "Idempotency-Key", "k").is(422, "key_reused")
+	if got := a.state("net"); got != "B" {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestP11_ADeleteIsSettledByTheKeyOfA504(t *testing.T) {
+	p := newPair(t)
+	p.do("LOCK", "/tf/net", lock("A", "alice@a")).is(200, "")
+	p.do("POST", "/tf/net?ID=A", from("old")).is(200, "")
+	p.leader.onWrite = func(c *fsmpb.Write) (cluster.Reply[*fsmpb.Outcome], error) {
+		p.leader.Apply(&fsmpb.Command{Op: &fsmpb.Command_Write{Write: c}})
+		return cluster.Reply[*fsmpb.Outcome]{}, cluster.ErrOutcomeUnknown
+	}
+	key := p.do("DELETE", "/tf/net?ID=A", "").is(504, "outcome_unknown").header.Get("Idempotency-Key")
+	p.leader.onWrite = nil
+	p.do("POST", "/tf/net?ID=A", from("new")).is(200, "")
+	p.do("DELETE", "/tf/net?ID=A", "", "Idempotency-Key", key).is(200, "").has("deleted", true)
+	p.leader.pass(61_000)
+	p.do("DELETE", "/tf/net?ID=A", "", "Idempotency-Key", key).is(410, "key_expired")
+	p.do("GET", "/tf/net", "").is(200, "").has("from", "new")
 }

@@ -48,7 +48,9 @@ func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
 		}
 
 		// A script uses one ID for all its locks.
-		script := func(n int) string { return fmt.Sprintf(`{"ID":"script","Who":"w","Created":"2026-01-02T03:04:0%dZ"}`, n) }
+		script := func(n int) string {
+			return fmt.Sprintf(`{"ID":"script","Who":"w","Created":"2026-01-02T03:04:0%dZ"}`, n)
+		}
 		c.terraform(n1, "LOCK", "", script(0), 200)
 
 		upgrade(n1)

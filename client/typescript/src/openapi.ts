@@ -2855,7 +2855,10 @@ export interface operations {
                 /** @description Only the earlier states: the newest stays. */
                 earlier?: components["parameters"]["earlier"];
             };
-            header?: never;
+            header?: {
+                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
+            };
             path: {
                 /** @description Of the lease, the node or the state. */
                 name: components["parameters"]["name"];

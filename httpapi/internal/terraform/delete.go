@@ -3,6 +3,7 @@ package terraform
 import (
 	"context"
 	"slices"
+	"strconv"
 	"time"
 
 	"fencepost/fsm"
@@ -25,46 +26,73 @@ func (b *Backend) Delete(ctx context.Context, c *service.Caller, q Request, lock
 	if err := c.May(access.Write, q.Name); err != nil {
 		return r, err
 	}
-	w := writer{Request: q, backend: b, caller: c}
-	if lock == "" {
-		if err := w.acquire(ctx, "deleting the state"); err != nil {
-			return r, err
-		}
-		defer w.release(ctx)
-	} else {
-		h, err := b.lastHolder(ctx, q)
-		if err == nil {
-			err = checkLock(h, lock)
-		}
-		if err != nil {
-			return r, err
-		}
-		w.token = h.Token
+	if _, err := b.service.KeyAtLeader(q.Attempt, 0); err != nil { // a follower makes a key, too
+		return r, err
 	}
 	unlock, err := b.names.lock(ctx, q.Name)
 	if err != nil {
 		return r, err
 	}
 	defer unlock()
+	var (
+		w       = writer{Request: q, backend: b, caller: c}
+		digest  = service.NewDigest("DELETE " + q.Name).Text(lock).Text(strconv.FormatBool(onlyEarlier))
+		holder  *fsm.Holder
+		decided *fsmpb.Outcome
+	)
+	r.Meta, err = b.service.Read(ctx, q.Attempt, false, func(s *fsm.State) {
+		holder, decided = s.LastHolder(q.Name), s.Decided(c.Principal, digest.Request(q.Key))
+	})
+	switch {
+	case err != nil:
+		return r, err
+	case len(decided.GetOps()) > 0: // a repetition must not delete what was saved since
+		r.Value = deleted(q.Name, decided)
+		return r, nil
+	case lock == "":
+		if err := w.acquire(ctx, "deleting the state"); err != nil {
+			return r, err
+		}
+		defer w.release(ctx)
+	case checkLock(holder, lock) != nil:
+		return r, lockEnded(holder, lock)
+	default:
+		w.token = holder.Token
+	}
+	done, err := w.deleteStates(ctx, digest, onlyEarlier)
+	if r.Meta = done.Meta; err != nil {
+		return r, err
+	}
+	if r.Value = deleted(q.Name, done.Value); r.Value.Deleted {
+		b.log.Info("deleted a Terraform state", "name", q.Name, "only_earlier", onlyEarlier, "principal", c.Principal, "from", c.From)
+	}
+	return r, nil
+}
+
+// deleteStates is remembered under the request's Idempotency-Key.
+func (w writer) deleteStates(ctx context.Context, d service.Digest, onlyEarlier bool) (r service.Result[*fsmpb.Outcome], err error) {
 	have, err := w.inventory(ctx)
 	if err != nil {
 		return r, err
 	}
-	last := remove(q.Name+lastKey, versionOf(have.last))
+	last := remove(w.Name+lastKey, versionOf(have.last))
 	if onlyEarlier {
+		// If the newest state is damaged, the earlier ones are all that is left.
+		if _, err := w.backend.read(ctx, w.Request, 0); err != nil && codeOf(err) != wire.CodeNotFound {
+			return r, err
+		}
 		last.Kind = fsmpb.WriteOp_KIND_FENCE
 	}
-	// If the newest state is damaged, the one before it stays in its place.
 	states := have.clear(func(t *slot) bool { return !onlyEarlier || slices.Index(have.runs, t) != 0 })
-	done, err := w.write(ctx, append(states, last, remove(q.Name+nextKey, versionOf(have.next)))...)
-	if r.Index = done.Index; err != nil {
-		return r, retryable(err)
+	return w.writeOnce(ctx, w.Attempt, d, append(states, last, remove(w.Name+nextKey, versionOf(have.next))))
+}
+
+func deleted(name string, o *fsmpb.Outcome) *wire.Deleted {
+	d := &wire.Deleted{Key: name}
+	for _, op := range o.Ops {
+		d.Deleted, d.Watermark = d.Deleted || op.Deleted, max(d.Watermark, op.Watermark)
 	}
-	r.Value = &wire.Deleted{Key: q.Name, Deleted: slices.ContainsFunc(done.Value.Ops, (*fsmpb.OpOutcome).GetDeleted), Watermark: w.token}
-	if r.Value.Deleted {
-		b.log.Info("deleted a Terraform state", "name", q.Name, "only_earlier", onlyEarlier, "principal", c.Principal, "from", c.From)
-	}
-	return r, nil
+	return d
 }
 
 // dropUnfinished deletes the parts of an upload that has no head. It is safe even if that head is

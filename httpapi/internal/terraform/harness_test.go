@@ -140,12 +140,15 @@ func (l *leader) leftovers() int {
 	return n
 }
 
+func (l *leader) holder() (h *fsm.Holder) {
+	l.See(func(s *fsm.State) { h = s.LastHolder(name) })
+	return h
+}
+
 // byHand writes as the holder of the lock could with the API for keys.
 func (l *leader) byHand(ops ...*fsmpb.WriteOp) {
 	l.t.Helper()
-	h, err := l.backend.lastHolder(l.t.Context(), l.q)
-	l.must(err)
-	_, err = writer{l.q, l.backend, l.caller, h.Token}.write(l.t.Context(), ops...)
+	_, err := writer{l.q, l.backend, l.caller, l.holder().Token}.write(l.t.Context(), ops...)
 	l.must(err)
 }
 

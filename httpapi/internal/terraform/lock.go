@@ -120,12 +120,6 @@ func (b *Backend) Unlock(ctx context.Context, c *service.Caller, q Request, id s
 	return b.service.Release(ctx, c, service.Release{Attempt: q.Attempt, Name: q.Name, ReleaseRequest: wire.ReleaseRequest{Token: h.Token}})
 }
 
-// lastHolder is whoever had the lock last, if that one can still save a state; nil: nobody.
-func (b *Backend) lastHolder(ctx context.Context, q Request) (h *fsm.Holder, err error) {
-	_, err = b.service.Read(ctx, q.Attempt, false, func(s *fsm.State) { h = s.LastHolder(q.Name) })
-	return h, err
-}
-
 // checkLock is nil if the lock with this ID is the last one.
 func checkLock(h *fsm.Holder, id string) error {
 	if h != nil && metadataOf(h, lockID) == id {

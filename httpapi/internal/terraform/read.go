@@ -41,6 +41,10 @@ func (b *Backend) Get(ctx context.Context, c *service.Caller, q Request, back in
 	if err := c.May(access.Read, q.Name); err != nil {
 		return r, err
 	}
+	return b.read(ctx, q, back)
+}
+
+func (b *Backend) read(ctx context.Context, q Request, back int) (r service.Result[*State], err error) {
 	var damage error
 	if r.Meta, err = b.service.Read(ctx, q.Attempt, false, func(s *fsm.State) { r.Value, damage = find(s, q.Name, back) }); err != nil {
 		return r, err

@@ -144,7 +144,7 @@ func TestAbandonedPartsAreSwept(t *testing.T) {
 			l.Apply(&fsmpb.Command{Op: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{}}}) // which moves the cluster clock
 		}
 		pass(LockTTL + fsm.KeepEndedMS*time.Millisecond - time.Second)
-		if h, _ := l.backend.lastHolder(t.Context(), l.q); h == nil || metadataOf(h, lockID) != "A" || l.leftovers() != 3 {
+		if h := l.holder(); h == nil || metadataOf(h, lockID) != "A" || l.leftovers() != 3 {
 			t.Fatalf("while its holder could still save: the lock is %v, and %d keys are left over", h, l.leftovers())
 		}
 		pass(2 * time.Second)
@@ -175,6 +175,9 @@ func TestDamageIsAnError(t *testing.T) {
 					}
 					if got, err := l.get(0); codeOf(err) != wire.CodeInternal {
 						t.Errorf("part %d as %q: got %.12q, %v", part, value, got, err)
+					}
+					if _, err := l.backend.Delete(t.Context(), l.caller, l.q, "B", true); codeOf(err) != wire.CodeInternal {
+						t.Errorf("part %d as %q: deleting the earlier states: got %v", part, value, err)
 					}
 					if got, err := l.get(1); earlier && string(got) != "{}" {
 						t.Errorf("part %d as %q: the earlier state is %.12q, %v", part, value, got, err)
