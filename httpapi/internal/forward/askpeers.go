@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	askPeersBound = 2 * time.Second
+	// askPeersBound must end well before a client's attempt does, or one silent peer fails them all.
+	askPeersBound = time.Second
 	askPeersBytes = 32 << 20
 )
 
