@@ -24,7 +24,7 @@ func (c *Client) Transfer(ctx context.Context, to string) (leader string, err er
 }
 
 // RemoveMember ends the membership of a node. ErrQuorum: the rest could not go on
-// without it, which force overrides; ErrNotFound: no member has this name.
+// without it, which force overrides for all but the last voter; ErrNotFound: no member has this name.
 func (c *Client) RemoveMember(ctx context.Context, name string, force bool) error {
 	query := url.Values{}
 	if force {

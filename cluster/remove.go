@@ -123,9 +123,9 @@ func (ms *membership) mayRemove(ctx context.Context, mb *member, id string, forc
 	})
 	switch {
 	case voters == 0:
-		return fmt.Errorf("%w: it is the last voter", ErrLosesQuorum)
+		return fmt.Errorf("%w: it is the last voter, which not even --force removes. Let another node join first, or stop this one to end the cluster", ErrLosesQuorum)
 	case up < voters/2+1 && !force:
-		return fmt.Errorf("%w: of the %d other voters %d are up", ErrLosesQuorum, voters, up)
+		return fmt.Errorf("%w: of the %d other voters %d are up. Bring the others back first; --force removes it anyway, which may stop the cluster", ErrLosesQuorum, voters, up)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -87,6 +88,21 @@ func (e *environment) stillMembers(ctx context.Context, removed *wire.Cluster) (
 	return s, "REMOVED: " + cmp.Or(strings.Join(urls, ", "), "a node") + " was removed from its cluster. Stop it, or wipe its data directory, and it joins again as a new member."
 }
 
+// needMember fails if all endpoints that answer were removed. They answer like nodes in an election,
+// so a call would be retried until it times out. Other failures are left to that call.
+func (e *environment) needMember(ctx context.Context, c *client.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, e.timeout/4)
+	defer cancel()
+	s, err := c.Cluster(ctx)
+	if err != nil || !s.Removed {
+		return nil
+	}
+	if s, _ = e.stillMembers(ctx, s); !s.Removed || ctx.Err() != nil {
+		return nil
+	}
+	return exit.With(exit.Unavailable, errors.New("nothing was changed: the nodes that answer were removed from the cluster. Put a running member into --endpoints"))
+}
+
 func newTransferCommand(env *environment) *cobra.Command {
 	var to string
 	c := &cobra.Command{
@@ -134,6 +150,9 @@ cluster any more. Stop it, or delete its data directory to let it join as a new 
 To replace a node, let the new one join first and remove the old one then. One that
 comes back with an empty data directory, under its old name, takes its own place.`,
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
+			if err := env.needMember(ctx, c); err != nil {
+				return fmt.Errorf("remove member %s: %w", args[0], err)
+			}
 			if err := c.RemoveMember(ctx, args[0], force); err != nil {
 				return err
 			}

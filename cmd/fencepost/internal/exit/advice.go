@@ -85,7 +85,7 @@ func adviceOnSilence(last error) string {
 	}
 	var e *client.Error
 	if errors.As(last, &e) && e.Code == wire.CodeNoLeader {
-		return "The nodes have no leader: it takes a majority of them. 'fencepost cluster status' shows which are down."
+		return "The nodes that answer have no leader: that takes a majority of the members. 'fencepost cluster status' shows which are down or removed."
 	}
 	if errors.As(last, &e) && e.Code != "" {
 		return "The nodes answer, but cannot do it now. Try again later; 'fencepost cluster status' shows their state."
@@ -109,7 +109,7 @@ func adviceOn(cmd *cobra.Command, e *client.Error) string {
 		{errors.Is(e, client.ErrStale), "Nothing was written. To go on, acquire the lease again, and read before you write."},
 		{errors.Is(e, client.ErrNotIssued), "Check the number, and that --endpoints is the right cluster."},
 		{errors.Is(e, client.ErrMismatch), "Nothing was written. Read the key again before you write."},
-		{errors.Is(e, client.ErrQuorum), "Bring the others back, or let a new node join first; --force removes it all the same. See 'fencepost cluster status'."},
+		{errors.Is(e, client.ErrQuorum), "Nothing was changed. 'fencepost cluster status' shows the members."},
 		{errors.Is(e, client.ErrCompacted), fmt.Sprintf("Look at what there is now ('fencepost leases', 'fencepost kv list'), and watch on from there; --from %d is the earliest.", e.Oldest)},
 		{e.Code == wire.CodeKeyReused, "That --idempotency-key belongs to another request: use a new one, or repeat exactly what was sent with it."},
 		{e.Code == wire.CodeKeyExpired, "Check whether it has happened ('fencepost leases', 'fencepost kv list'), and only then send it again, without that key."},
