@@ -123,7 +123,7 @@ func (p *plan) move(args []string) error {
 		n.Name = p.Nodes[i].Name
 		p.Nodes[i] = n
 	}
-	p.report.Next = "Copy the folders to their machines, and restart each node that has moved, with its data."
+	p.report.Next = "Stop the nodes that move, copy the folders to their machines, and start those nodes again.\nEach needs its data directory, and that must never be started twice."
 	return nil
 }
 
