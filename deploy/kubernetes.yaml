@@ -8,7 +8,7 @@
 # Each node needs a machine of its own: with fewer machines, a pod stays Pending.
 # For five nodes, change replicas, --peers and --expect before the first start.
 # Programs in the same namespace reach it at http://fencepost:7001. Traffic is not encrypted: see docs/operations/tls.md.
-# Nothing here takes backups: see docs/operations/backups.md.
+# Then set up backups with kubernetes-backup.yaml. Until there is one, the alert FencepostNoBackup fires.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

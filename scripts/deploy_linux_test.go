@@ -123,10 +123,11 @@ func TestComposeCluster(t *testing.T) {
 			health: instruction(t, image, "HEALTHCHECK .* CMD "),
 		})
 	}
-	runContainers(t, "", nodes)
+	runContainers(t, "", nodes, "")
 }
 
 // So do the pods of kubernetes.yaml, on volumes as Kubernetes makes them, and their probes succeed.
+// The command of kubernetes-backup.yaml saves a backup of them.
 func TestKubernetesCluster(t *testing.T) {
 	t.Parallel()
 	type probe struct {
@@ -184,8 +185,24 @@ func TestKubernetesCluster(t *testing.T) {
 			command: command + ` --auth-file "$PWD/auth.yaml"`, health: health,
 		})
 	}
-	runContainers(t, `for i in 0 1 2; do mkdir -p data-fencepost-$i/lost+found; done
-bin/fencepost auth add ops --admin --read '' > token; chmod `+mode+` auth.yaml`, nodes)
+	var args []string
+	job := file(t, "../deploy/kubernetes-backup.yaml")
+	if err := yaml.Unmarshal([]byte(regexp.MustCompile(`args: (.*)`).FindStringSubmatch(job)[1]), &args); err != nil {
+		t.Fatal(err)
+	}
+	backup := strings.NewReplacer("/backups", "backups", "/run/fencepost/token", "backup.token").Replace(strings.Join(args, " "))
+	out := runContainers(t, `for i in 0 1 2; do mkdir -p data-fencepost-$i/lost+found; done
+bin/`+regexp.MustCompile(`fencepost auth add .*`).FindString(job)+`
+bin/fencepost auth add ops --admin --read '' > token; chmod `+mode+` auth.yaml`, nodes, `
+mkdir -p backups/lost+found; echo 10.99.0.2 fencepost >> hosts
+ip netns exec fencepost-0 bin/fencepost `+backup+`
+for try in $(seq 300); do
+  ip netns exec fencepost-0 curl -fsS -H "Authorization: Bearer $(cat token)" http://127.0.0.1:7001/metrics | grep '^fencepost_last_backup_timestamp_seconds [1-9]' && break; sleep 0.2
+done
+`)
+	if !strings.Contains(out, "fencepost_last_backup_timestamp_seconds") {
+		t.Errorf("the CronJob's command has saved no backup:\n%s", out)
+	}
 }
 
 // A container is how a node is started, and how it is asked whether it is healthy. The commands are
@@ -193,8 +210,8 @@ bin/fencepost auth add ops --admin --read '' > token; chmod `+mode+` auth.yaml`,
 type container struct{ name, host, env, command, health string }
 
 // runContainers starts nodes, each with a network of its own in which the others have their names, and waits
-// until the health check of each counts all of them.
-func runContainers(t *testing.T, prepare string, nodes []container) {
+// until the health check of each counts all of them. Then it runs a script, and returns all output.
+func runContainers(t *testing.T, prepare string, nodes []container, then string) string {
 	t.Helper()
 	script := prepare + `
 mount -t tmpfs none /run
@@ -213,12 +230,13 @@ mkdir -p data-%[1]s; ip netns exec %[1]s env %[4]s %[5]s --data-dir "$PWD/data-%
 		health += fmt.Sprintf("until ip netns exec %[1]s env %[2]s %[3]s > %[1]s.health && grep 'OK: %[4]d of %[4]d voters' %[1]s.health; do sleep 0.2; done; echo @%[1]s is healthy\n",
 			c.name, c.env, c.health, len(nodes))
 	}
-	out := inNamespace(t, builtClone(t), strings.ReplaceAll(script+health, "'/fencepost'", "bin/fencepost"))
+	out := inNamespace(t, builtClone(t), strings.ReplaceAll(script+health+then, "'/fencepost'", "bin/fencepost"))
 	for _, c := range nodes {
 		if !strings.Contains(out, "@"+c.name+" is healthy") {
 			t.Errorf("%s is not healthy:\n%s", c.name, out)
 		}
 	}
+	return out
 }
 
 // instruction is the command of one in a Containerfile, quoted for a shell.

@@ -60,8 +60,9 @@ func TestReleaseIsReproducible(t *testing.T) {
 func TestVersionIsThatOfTheChangelog(t *testing.T) {
 	v := newestVersion(t)
 	for path, want := range map[string]string{
-		"../cmd/fencepost/version.go": `const version = "` + v + `"`,
-		"../deploy/kubernetes.yaml":   "image: fencepost:" + v + "\n",
+		"../cmd/fencepost/version.go":      `const version = "` + v + `"`,
+		"../deploy/kubernetes.yaml":        "image: fencepost:" + v + "\n",
+		"../deploy/kubernetes-backup.yaml": "image: fencepost:" + v + "\n",
 	} {
 		if !strings.Contains(file(t, path), want) {
 			t.Errorf("%s does not say %s", path, want)

@@ -10,6 +10,7 @@ import (
 	"github.com/grafana/grafana-foundation-sdk/go/cog/plugins"
 	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
 	apps "k8s.io/api/apps/v1"
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
 	policy "k8s.io/api/policy/v1"
 	"sigs.k8s.io/yaml"
@@ -29,10 +30,12 @@ func TestGrafanaDashboard(t *testing.T) {
 func TestKubernetes(t *testing.T) {
 	kinds := map[string]func() any{
 		"apps/v1 StatefulSet":           func() any { return new(apps.StatefulSet) },
+		"batch/v1 CronJob":              func() any { return new(batch.CronJob) },
+		"v1 PersistentVolumeClaim":      func() any { return new(core.PersistentVolumeClaim) },
 		"v1 Service":                    func() any { return new(core.Service) },
 		"policy/v1 PodDisruptionBudget": func() any { return new(policy.PodDisruptionBudget) },
 	}
-	for _, document := range strings.Split(file(t, "../kubernetes.yaml"), "\n---\n") {
+	for _, document := range strings.Split(file(t, "../kubernetes.yaml")+"---\n"+file(t, "../kubernetes-backup.yaml"), "\n---\n") {
 		var head struct{ APIVersion, Kind string }
 		if err := yaml.Unmarshal([]byte(document), &head); err != nil {
 			t.Fatal(err)

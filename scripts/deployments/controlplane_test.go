@@ -52,7 +52,7 @@ users: [{name: test, user: {token: %s}}]
 	})
 	shared := []string{"--kubeconfig=" + k.config, "--leader-elect=false", "--secure-port=0"}
 	k.start("kube-scheduler", shared...)
-	k.start("kube-controller-manager", append(shared, "--controllers=statefulset,serviceaccount,persistentvolume-binder,disruption",
+	k.start("kube-controller-manager", append(shared, "--controllers=statefulset,job,serviceaccount,persistentvolume-binder,disruption",
 		"--flex-volume-plugin-dir="+filepath.Join(k.dir, "plugins"))...)
 	return k
 }

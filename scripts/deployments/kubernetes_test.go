@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -32,6 +33,38 @@ func TestKubernetes(t *testing.T) {
 	})
 	if got := k.must("", "get", "pod/fencepost-0", "-o", `jsonpath={.spec.hostname}.{.spec.subdomain} {.spec.volumes[?(@.name=="auth")].secret.defaultMode}`); got != fmt.Sprint("fencepost-0.fencepost-nodes ", 0o440) {
 		t.Errorf("got the host name and the mode of the permissions file %q", got)
+	}
+	k.checkBackups()
+}
+
+// checkBackups follows the heading of kubernetes-backup.yaml. The job's pod gets a machine and its
+// volume, and is not taken for a node.
+func (k *controlPlane) checkBackups() {
+	manifest, err := os.ReadFile("../../deploy/kubernetes-backup.yaml")
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	k.write("auth.yaml", "old")
+	k.must("", "create", "secret", "generic", "fencepost", "--from-file=auth.yaml")
+	k.must(volume("d"), "create", "-f", "-")
+	k.write("auth.yaml", "new")
+	k.write("backup.token", "token")
+	k.write("kubernetes-backup.yaml", string(manifest))
+	for _, m := range regexp.MustCompile(`(?m)^#   (kubectl .*)`).FindAllStringSubmatch(string(manifest), -1) {
+		out := ""
+		for command := range strings.SplitSeq(strings.ReplaceAll(m[1], "deploy/", ""), "|") {
+			out = k.must(out, strings.Fields(command)[1:]...)
+		}
+	}
+	k.await("the backup's pod is placed", func() bool {
+		return k.must("", "get", "pods", "-l", "job-name=first-backup", "-o", "jsonpath={.items[*].spec.nodeName}") != ""
+	})
+	k.must("", "get", "secret/"+k.must("", "get", "job/first-backup", "-o", "jsonpath={..secretName}"))
+	if got := k.must("", "get", "secret/fencepost", "-o", `go-template={{index .data "auth.yaml" | base64decode}}`); got != "new" {
+		k.t.Errorf("the nodes have the permissions %q", got)
+	}
+	if got := k.must("", "get", "pods", "-l", "app=fencepost", "-o", "name"); strings.Contains(got, "backup") {
+		k.t.Errorf("the Services select %s", got)
 	}
 }
 

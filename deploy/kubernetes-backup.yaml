@@ -1,0 +1,60 @@
+# A nightly backup of the cluster in kubernetes.yaml. Put your image's name below. Then, where auth.yaml is:
+#
+#   fencepost auth add backup --backup > backup.token
+#   kubectl create secret generic fencepost --from-file=auth.yaml --dry-run=client -o yaml | kubectl replace -f -
+#   kubectl create secret generic fencepost-backup --from-file=token=backup.token
+#   kubectl apply -f deploy/kubernetes-backup.yaml
+#   kubectl create job first-backup --from=cronjob/fencepost-backup
+#
+# That job retries until the nodes have the new permissions, which may take a minute or two.
+# The last seven backups stay on the volume fencepost-backups. Copy them elsewhere, with a pod that mounts it as
+# user 65532: 'kubectl delete -f' on this file deletes them, and so may the loss of the Kubernetes cluster.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: fencepost-backup
+spec:
+  schedule: "17 0 * * *" # if you change it, change FencepostBackupOld in alerts.yaml, too
+  concurrencyPolicy: Replace # a job that hangs must not stop the next ones
+  jobTemplate:
+    spec:
+      backoffLimit: 10
+      template:
+        metadata:
+          labels: {app: fencepost-backup} # not the nodes' label: the Services would send requests here
+        spec:
+          restartPolicy: Never # so a failed pod's log stays
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 65532
+            runAsGroup: 65532
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: {type: RuntimeDefault}
+          containers:
+            - name: backup
+              image: fencepost:0.1.0
+              args: [snapshot, save, /backups, --keep=7, "--endpoints=http://fencepost:7001", --auth-token-file=/run/fencepost/token, --timeout=1m]
+              resources:
+                requests: {cpu: 100m, memory: 128Mi}
+                limits: {memory: 1Gi}
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
+              volumeMounts:
+                - {name: backups, mountPath: /backups}
+                - {name: token, mountPath: /run/fencepost, readOnly: true}
+          volumes:
+            - {name: backups, persistentVolumeClaim: {claimName: fencepost-backups}}
+            - {name: token, secret: {secretName: fencepost-backup, defaultMode: 0440}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: fencepost-backups
+spec: # choose a storageClassName that outlives a machine
+  accessModes: [ReadWriteOnce]
+  resources: {requests: {storage: 10Gi}}
