@@ -20,6 +20,10 @@ import (
 // reloadEvery is how often a changed file is looked for.
 const reloadEvery = 2 * time.Second
 
+// settleTime is how long a changed file must stay the same to be used. Half of a copy can be valid, and would
+// revoke the principals of the other half.
+const settleTime = 100 * time.Millisecond
+
 // hungAfter is how long reading the file may take before it counts as unreadable.
 const hungAfter = 10 * time.Second
 
@@ -75,6 +79,7 @@ type Source struct {
 	replaced atomic.Pointer[chan struct{}] // closed when the policy is
 	version  string                        // of the file that is in use
 	told     string                        // the last error
+	settle   time.Duration                 // settleTime, once Run reloads
 }
 
 // Open reads the file. Run keeps up with its changes.
@@ -109,6 +114,7 @@ func (s *Source) Changed() <-chan struct{} { return *s.replaced.Load() }
 // Run reloads the file when it changes, until ctx ends. An invalid one is logged, and changes
 // nothing.
 func (s *Source) Run(ctx context.Context) {
+	s.settle = settleTime
 	for ticks := time.Tick(reloadEvery); ; {
 		select {
 		case <-ctx.Done():
@@ -141,6 +147,11 @@ func (s *Source) reload() {
 		return
 	}
 	p, err := Load(s.path)
+	if err == nil {
+		if <-time.After(s.settle); versionOf(s.path) != version {
+			return
+		}
+	}
 	defer s.rejected.Store(&err) // last: the warning must not clear while the old policy is in use
 	if err != nil {
 		if s.told != err.Error() {
