@@ -59,6 +59,8 @@ func waitingFor(ctx context.Context, c *client.Client, name string) (who string,
 	ctx, cancel := context.WithTimeout(ctx, tellAfter)
 	defer cancel()
 	switch l, err := c.GetLease(ctx, name); {
+	case isForbidden(err):
+		return "whose holder this principal may not read", nil
 	case err != nil && !errors.Is(err, client.ErrNotFound):
 		return "", err
 	case err == nil && l.Held:
@@ -69,6 +71,11 @@ func waitingFor(ctx context.Context, c *client.Client, name string) (who string,
 		return "whose last holder may still be at work", nil
 	}
 	return "which nobody holds right now", nil
+}
+
+func isForbidden(err error) bool {
+	refusal, ok := errors.AsType[*client.Error](err)
+	return ok && refusal.Code == wire.CodeForbidden
 }
 
 // WaitBound is a context that ends after a wait, and a timeout for the rest.
