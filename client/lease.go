@@ -30,6 +30,7 @@ type Lease struct {
 	failures int   // attempts to renew in a row
 	last     error // of them
 	hooks    hookQueue
+	denied   bool // its permission is missing, so it is renewed apart from the others
 	gone     bool // the cluster has answered that the token holds nothing
 }
 

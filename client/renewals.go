@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"math/bits"
 	mathrand "math/rand/v2"
+	"net/http"
 	"runtime/debug"
+	"slices"
+	"strings"
 	"time"
 
 	"fencepost/httpapi/wire"
@@ -29,12 +32,18 @@ func (l *Lease) granted(sent instant, left time.Duration) {
 		l.deadline = end
 	}
 	l.due = sent.mono.Add(max(left-l.ttl+l.ttl/renewParts, l.ttl/pauseParts))
-	l.failures, l.last = 0, nil
+	l.failures, l.last, l.denied = 0, nil, false
 }
 
 // band is which leases are renewed together: those with TTLs of the same order, so
-// that one with a short TTL does not set the pace of all.
-func (l *Lease) band() int { return bits.Len64(uint64(l.ttl)) }
+// that one with a short TTL does not set the pace of all. A node refuses a whole
+// request for one lease without permission, so those have bands of their own.
+func (l *Lease) band() int {
+	if l.denied {
+		return -bits.Len64(uint64(l.ttl))
+	}
+	return bits.Len64(uint64(l.ttl))
+}
 
 // round is one attempt to renew some leases.
 type round struct {
@@ -186,7 +195,11 @@ func (k *keeper) ask(r *round) (results []wire.RenewResult, sent instant, err er
 		return results, sent, err
 	}
 	// Without a key: a renewal only ever counts from its own sending.
-	a, _, _, err := k.c.try(k.life, r.limit, k.c.pick(), q, q.body, "")
+	n := k.c.pick()
+	a, _, _, err := k.c.try(k.life, r.limit, n, q, q.body, "")
+	if e, ok := errors.AsType[*Error](err); ok && e.Code == wire.CodeForbidden && len(r.leases) > 1 {
+		k.findDenied(r, n)
+	}
 	if err != nil {
 		return results, sent, err
 	}
@@ -196,4 +209,18 @@ func (k *keeper) ask(r *round) (results []wire.RenewResult, sent instant, err er
 	}
 	copy(results, got.Results)
 	return results, a.sent, nil
+}
+
+// findDenied asks a node that has refused a round which of its leases lack the permission.
+func (k *keeper) findDenied(r *round, n *endpoint) {
+	var caller wire.Caller
+	q := &call{what: "whoami", method: http.MethodGet, path: "/v1/whoami", read: true}
+	if a, _, _, err := k.c.try(k.life, r.limit, n, q, nil, ""); err != nil || json.Unmarshal(a.body, &caller) != nil {
+		return // it is asked again after the next refusal
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, l := range r.leases {
+		l.denied = !slices.ContainsFunc(caller.Acquire, func(prefix string) bool { return strings.HasPrefix(l.Name(), prefix) })
+	}
 }
