@@ -127,6 +127,9 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 		case refused:
 			return nil, fmt.Errorf("%s: %w", q.what, err)
 		case hopeless:
+			if withdrawn(err) {
+				o.Unknown, o.earlier = false, false
+			}
 			if q.turnedAway(err) || c.awaitsToken(err) && !q.overdue(ctx, began, c.patient) {
 				break
 			}

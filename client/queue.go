@@ -114,3 +114,9 @@ func (q *call) turnedAway(err error) bool {
 	var e *Error
 	return q.queued && errors.As(err, &e) && e.Status == http.StatusTooManyRequests
 }
+
+// withdrawn says that a node has taken a revoked waiter out of its queue. That settles all earlier attempts.
+func withdrawn(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Reason == wire.ReasonCancelled
+}

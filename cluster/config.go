@@ -166,12 +166,12 @@ func (c *Config) advertiseRaft() string { return cmp.Or(c.AdvertiseRaft, c.RaftA
 func (c *Config) httpURL() string { return c.url(c.HTTPAddr) }
 
 // peerTransport is the way to the other nodes' APIs; never by a proxy.
-func (c *Config) peerTransport() *http.Transport {
+func (c *Config) peerTransport() http.RoundTripper {
 	t := &http.Transport{IdleConnTimeout: time.Minute, DialContext: (&net.Dialer{Timeout: c.RPC}).DialContext}
 	if c.HTTPTLS != nil {
 		t.DialTLSContext = c.HTTPTLS.DialTLS(c.RPC)
 	}
-	return t
+	return c.HTTPTLS.Following(t)
 }
 
 // url is where a node's API is that others reach at this host:port: all nodes of a

@@ -10,7 +10,6 @@ import (
 	"fencepost/cluster/certs"
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/forward"
-	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
 )
@@ -22,13 +21,12 @@ type authenticator struct {
 	tls     *certs.Source  // nil: plain HTTP
 }
 
-// checkConnection refuses a client whose CA has been dropped since its handshake. It may have a new
-// certificate by now, so it is told to try again.
-func (a authenticator) checkConnection(r *http.Request) error {
-	if a.tls == nil || r.TLS == nil || !a.tls.Dropped(r.TLS.VerifiedChains) {
-		return nil
+// handshake is what the client of a request has proved by TLS.
+func (a authenticator) handshake(r *http.Request) service.Handshake {
+	if a.tls == nil {
+		return service.Handshake{}
 	}
-	return problem.New(wire.CodeNotReady, "the CA of this connection's certificate is no longer trusted: connect again")
+	return service.Handshake{Trust: a.tls, State: r.TLS}
 }
 
 // identify fills in the caller. Headers that only nodes may set are ignored from everybody else.
@@ -37,6 +35,7 @@ func (a authenticator) identify(r *http.Request, c *service.Caller) error {
 		return nil
 	}
 	p := a.access.Policy()
+	c.Policy = p
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	switch {
 	case scheme == forward.SchemeOfNodes:

@@ -96,7 +96,7 @@ func (p apiPage) errorCodes() {
 	for _, row := range rows {
 		p.Row(row...)
 	}
-	p.Text("`lease_lost`, `stale_token` and some events have a `reason`:")
+	p.Text("`lease_lost`, `stale_token`, the refusal of a revoked waiter and some events have a `reason`:")
 	p.constantTable("reason", "Reason")
 }
 

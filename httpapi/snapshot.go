@@ -91,6 +91,12 @@ func (bs backups) restore(x *exchange) error {
 			bs.log.Warn("remove an uploaded backup", "error", err)
 		}
 	}()
+	if err := x.caller.Recheck(); err != nil { // the upload may have taken hours
+		return err
+	}
+	if err := x.caller.Admin(); err != nil {
+		return err
+	}
 	digest = digest.Number(spool.Backup.Checksum).Number(spool.Backup.Header.Index).Number(x.query.above) // tokens afterwards are above the index (P1)
 	done, err := bs.node.Restore(x.r.Context(), spool, cluster.RestoreOptions{
 		Force: x.query.force, Above: x.query.above, ConfirmJump: x.query.confirmJump, Request: digest.Request(key),

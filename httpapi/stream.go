@@ -82,7 +82,6 @@ type operationStream struct {
 	id     string
 	client string
 	caller service.Caller
-	policy *access.Policy // by which the caller was last identified
 }
 
 // Accept ends the stream if the line is malformed, the caller's credentials have been revoked, or
@@ -92,11 +91,10 @@ func (s *operationStream) Accept(line []byte) (multiplex.Operation, error) {
 	if err := document.DecodeLine(line, &o.StreamRequest); err != nil {
 		return nil, err
 	}
-	if err := s.h.auth.checkConnection(s.r); err != nil {
+	if err := s.h.auth.handshake(s.r).Check(); err != nil {
 		return nil, err
 	}
-	if source := s.h.auth.access; source != nil && (source.Policy() != s.policy || access.Expired(s.caller.Token.Expires)) {
-		s.policy = source.Policy()
+	if source := s.h.auth.access; source != nil && (source.Policy() != s.caller.Policy || access.Expired(s.caller.Token.Expires)) {
 		now := s.caller
 		if now.Principal = ""; s.h.auth.identify(s.r, &now) != nil || now.Principal != s.caller.Principal {
 			return nil, problem.New(wire.CodeUnauthenticated, "the credentials of this stream are no longer valid")

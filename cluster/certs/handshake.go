@@ -4,9 +4,9 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"net"
 	"net/http"
-	"slices"
 	"time"
 )
 
@@ -108,16 +108,27 @@ func (s *Source) Idle(c net.Conn, state http.ConnState) {
 	if !ok || state != http.StateIdle {
 		return
 	}
-	chains := secured.ConnectionState().VerifiedChains
-	if end := endOf(chains); !end.IsZero() && (s.Now().After(end) || s.Dropped(chains)) {
+	if _, err := s.CheckClient(secured.ConnectionState().VerifiedChains); err != nil {
 		c.Close()
 	}
+}
+
+// CheckClient says why a client that has shown these chains would not pass a handshake now, or else
+// when its certificate expires. Without chains, that is never: zero.
+func (s *Source) CheckClient(chains [][]*x509.Certificate) (expires time.Time, err error) {
+	switch expires = endOf(chains); {
+	case len(chains) == 0:
+	case s.Now().After(expires):
+		err = errors.New("the client certificate of this connection expired at " + stamp(expires))
+	case !s.current.Load().clientKeys.vouchFor(chains):
+		err = errors.New("the CA of this connection's certificate is no longer trusted")
+	}
+	return expires, err
 }
 
 // Dropped says that the files no longer have any CA by which a peer was verified. It is
 // for peers that were verified by a file, not by the system's CAs.
 func (s *Source) Dropped(chains [][]*x509.Certificate) bool {
-	keys := s.current.Load().keys
-	trusted := func(chain []*x509.Certificate) bool { return keys[string(chain[len(chain)-1].RawSubjectPublicKeyInfo)] }
-	return len(keys) > 0 && len(chains) > 0 && !slices.ContainsFunc(chains, trusted)
+	now := s.current.Load()
+	return len(now.rootKeys)+len(now.clientKeys) > 0 && len(chains) > 0 && !now.rootKeys.vouchFor(chains) && !now.clientKeys.vouchFor(chains)
 }

@@ -72,10 +72,12 @@ type set struct {
 	raw     [4][]byte
 	pair    *tls.Certificate // nil: none
 	begins  time.Time
-	ends    time.Time       // of what is shown, and of what vouches for it
-	roots   *x509.CertPool  // nil: the system's
-	clients *x509.CertPool  // nil: nobody has to show anything
-	keys    map[string]bool // the public keys of the CAs in both pools
+	ends    time.Time      // of what is shown, and of what vouches for it
+	roots   *x509.CertPool // nil: the system's
+	clients *x509.CertPool // nil: nobody has to show anything
+
+	rootKeys, clientKeys publicKeys    // of the CAs in the two pools
+	replaced             chan struct{} // closed when another set is in use
 }
 
 // Open reads the files. The error names the one that is wrong. A certificate that is
@@ -108,6 +110,9 @@ func Open(f Files, o Options) (*Source, error) {
 // become of that in the log. It is called at each handshake; who has none for long
 // calls it by itself.
 func (s *Source) Look() { s.look() }
+
+// Changed is closed when other files than the present ones are in use.
+func (s *Source) Changed() <-chan struct{} { return s.current.Load().replaced }
 
 // Rejected says why the files on disk are not the ones in use; nil: they are.
 func (s *Source) Rejected() error {
@@ -154,7 +159,7 @@ func (s *Source) update(have *set, now time.Time) {
 	case err != nil:
 		s.Logger.Error("certificate files were changed and cannot be used: what was read before stays", "use", s.Use, "error", err)
 	case next != nil:
-		s.current.Store(next)
+		close(s.current.Swap(next).replaced)
 		have = next
 		s.Logger.Info("certificate files were read anew", "use", s.Use, "file", s.files.Cert, "valid_until", stamp(next.ends))
 	}
@@ -211,15 +216,15 @@ func (f *Files) read() (raw [4][]byte, err error) {
 }
 
 func (s *Source) parse(raw [4][]byte) (*set, error) {
-	p := &set{raw: raw, keys: map[string]bool{}}
+	p := &set{raw: raw, rootKeys: publicKeys{}, clientKeys: publicKeys{}, replaced: make(chan struct{})}
 	var err error
 	if s.files.CA != "" {
-		if p.roots, err = authorities(s.files.CA, raw[2], p.keys); err != nil {
+		if p.roots, err = authorities(s.files.CA, raw[2], p.rootKeys); err != nil {
 			return nil, err
 		}
 	}
 	if s.files.ClientCA != "" {
-		if p.clients, err = authorities(s.files.ClientCA, raw[3], p.keys); err != nil {
+		if p.clients, err = authorities(s.files.ClientCA, raw[3], p.clientKeys); err != nil {
 			return nil, err
 		}
 	}
@@ -297,8 +302,16 @@ func endOf(chains [][]*x509.Certificate) (end time.Time) {
 	return end
 }
 
+// publicKeys identify CAs, also after their certificates were renewed.
+type publicKeys map[string]bool
+
+// vouchFor says whether one of the chains ends at one of the CAs.
+func (k publicKeys) vouchFor(chains [][]*x509.Certificate) bool {
+	return slices.ContainsFunc(chains, func(chain []*x509.Certificate) bool { return k[string(chain[len(chain)-1].RawSubjectPublicKeyInfo)] })
+}
+
 // authorities reads a file of CAs, and adds their public keys to keys.
-func authorities(file string, text []byte, keys map[string]bool) (*x509.CertPool, error) {
+func authorities(file string, text []byte, keys publicKeys) (*x509.CertPool, error) {
 	pool, found := x509.NewCertPool(), false
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {

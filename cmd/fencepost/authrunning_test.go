@@ -198,7 +198,7 @@ func TestARevokedWaiterLeavesTheQueue(t *testing.T) {
 		}
 		c.deliver(g.learns)
 		for _, w := range waiters[i] {
-			if got := <-w.answered; got.status != w.status || strings.Contains(queue(), w.name) {
+			if got := <-w.answered; got.status != w.status || !strings.Contains(string(got.raw), `"reason":"cancelled"`) || strings.Contains(queue(), w.name) {
 				t.Errorf("%s: got %v, want %d; the queue is %s", w.name, got, w.status, queue())
 			}
 		}

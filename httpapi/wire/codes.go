@@ -59,7 +59,7 @@ const (
 	ReasonNotHeld        = "not_held"        // the write needs a lease that is still held
 
 	ReasonTimeout   = "timeout"   // the wait was over
-	ReasonCancelled = "cancelled" // the acquire was cancelled, or its client was gone for too long
+	ReasonCancelled = "cancelled" // the acquire was cancelled, or its client was revoked or gone for too long
 )
 
 // OfOperation says that the problem is one operation's, which a transaction names.

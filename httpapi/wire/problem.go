@@ -16,8 +16,9 @@ type Problem struct {
 	Code   Code   `json:"code"`
 	// The field, header or parameter that is wrong.
 	Field string `json:"field,omitzero" codes:"invalid_request too_large token_required?"`
-	// Why the token was refused.
-	Reason string `json:"reason,omitzero" codes:"lease_lost stale_token" enum:"Reason"`
+	// Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and
+	// none of its attempts has a place or the lease.
+	Reason string `json:"reason,omitzero" codes:"lease_lost stale_token unauthenticated? forbidden?" enum:"Reason"`
 
 	// Who has the lease.
 	Holder *string `json:"holder,omitzero" codes:"lease_held? stale_token?"`

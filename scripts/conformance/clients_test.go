@@ -125,6 +125,7 @@ func cases() []testCase {
 		{"C15 TLS and bearer tokens", bearerTokens},
 		{"C15 client certificates", clientCertificates},
 		{"C15 a revoked waiter", revokedWaiter},
+		{"C15 a waiter is revoked after several attempts", revokedAfterSeveralAttempts},
 		{"C15 the name is verified", nameIsVerified},
 		{"C15 secrets stay secret", secretsStaySecret},
 		{"C16 the token file is reread", tokenFileIsReread},

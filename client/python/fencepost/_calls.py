@@ -175,6 +175,8 @@ class Call:
         if not 200 < response.status < 500:
             self.unknown = self.unknown or refused.code not in _NOT_APPLIED
             return
+        if refused.reason == "cancelled":  # a revoked waiter was taken out of its queue, which settles all earlier attempts
+            self.unknown = False
         if response.status == 401 and time.monotonic() < self._give_up and self._nodes.credentials.rotating(self._nodes.patience):
             return  # the token file may be replaced yet
         if of_proxy and (self._reached or self._attempts < len(self._nodes.all())):

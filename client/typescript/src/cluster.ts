@@ -86,6 +86,9 @@ export class Cluster {
       if ("document" in result) return result;
       const { verdict, error } = result;
       if (verdict === "refused") throw error;
+      // A revoked waiter was taken out of its queue, which settles all earlier attempts.
+      const problem = error instanceof RefusedError ? error.problem : undefined;
+      if (problem && "reason" in problem && problem.reason === "cancelled") unknown = false;
       // A waiter that has a place can meet a limit because its last request still counts.
       const limited = queued && error instanceof RefusedError && error.status === 429;
       if (verdict === "rejected" && !limited && !this.awaitsToken(error)) throw unknown ? giveUp(error) : error;

@@ -1050,6 +1050,11 @@ export interface components {
             detail?: string;
             /** @enum {string} */
             code: "forbidden";
+            /**
+             * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
+             * @enum {string}
+             */
+            reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
         };
         /** @description Gap is a range of entries of which something may be missing. */
         Gap: {
@@ -1298,7 +1303,7 @@ export interface components {
             /** @enum {string} */
             code: "lease_lost";
             /**
-             * @description Why the token was refused. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was gone for too long.
+             * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
              * @enum {string}
              */
             reason: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
@@ -1492,7 +1497,7 @@ export interface components {
             /** @description The field, header or parameter that is wrong. */
             field?: string;
             /**
-             * @description Why the token was refused. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was gone for too long.
+             * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
              * @enum {string}
              */
             reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
@@ -1649,7 +1654,7 @@ export interface components {
             /** @description The code that a single renewal would have been answered with. */
             code?: string;
             /**
-             * @description Why, for lease_lost. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was gone for too long.
+             * @description Why, for lease_lost. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
              * @enum {string}
              */
             reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
@@ -1753,7 +1758,7 @@ export interface components {
             /** @enum {string} */
             code: "stale_token";
             /**
-             * @description Why the token was refused. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was gone for too long.
+             * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
              * @enum {string}
              */
             reason: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
@@ -2015,6 +2020,11 @@ export interface components {
             detail?: string;
             /** @enum {string} */
             code: "unauthenticated";
+            /**
+             * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
+             * @enum {string}
+             */
+            reason?: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
         };
         /** @description UnblockRequest is the body of POST /v1/unblock. It has either name or all. */
         UnblockRequest: {

@@ -64,7 +64,7 @@ func (s *Service) Acquire(ctx context.Context, c *Caller, q Acquire) (r Result[*
 
 // acquireWhileAllowed takes a waiter out of the queue as soon as it is revoked.
 func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received time.Time, a *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
-	if a.WaitMs == 0 || c.Guard.access == nil {
+	if a.WaitMs == 0 || !c.revocable() {
 		return s.node.Acquire(ctx, received, a)
 	}
 	wait := c.Waiting(ctx, a.Name)

@@ -33,7 +33,9 @@ type Caller struct {
 
 	// What it has proved itself with: one of the three.
 	Bearer, Certificate, NodeSecret string
-	Token                           access.Token // what the permissions said of Bearer then
+	Token                           access.Token   // what the permissions said of Bearer then
+	Policy                          *access.Policy // those permissions
+	Handshake                       Handshake      // of its connection, with or without permissions
 
 	From, Method, Path string // for the audit log
 	Via                string // the node that has forwarded it, if From is the client

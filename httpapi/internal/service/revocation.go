@@ -2,21 +2,67 @@ package service
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
+	"fencepost/cluster/certs"
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
 )
 
-// Watches and waits outlast the permissions that admitted them, so they are checked again.
+// Watches, waits and slow uploads outlast the credentials and permissions that admitted them, so they
+// are checked again.
+
+// A Handshake is how a client's connection began.
+type Handshake struct {
+	Trust *certs.Source        // nil: plain HTTP
+	State *tls.ConnectionState // likewise
+}
+
+func (h Handshake) hasCertificate() bool {
+	return h.Trust != nil && h.State != nil && len(h.State.VerifiedChains) > 0
+}
+
+// Check refuses a client whose certificate has expired since, or whose CA was dropped. It may have a new
+// certificate by now, so it is told to try again.
+func (h Handshake) Check() error {
+	if !h.hasCertificate() {
+		return nil
+	}
+	if _, err := h.Trust.CheckClient(h.State.VerifiedChains); err != nil {
+		return problem.New(wire.CodeNotReady, err.Error()+": connect again")
+	}
+	return nil
+}
+
+// Recheck refuses a caller whose credentials have ended since its request began.
+func (c *Caller) Recheck() error {
+	if !c.stillAuthenticated() {
+		return c.credentialsEnded()
+	}
+	return c.Handshake.Check()
+}
+
+func (c *Caller) credentialsEnded() error {
+	const why = "the credentials of this request expired or were revoked while it was open"
+	c.auditRefusal(why)
+	return problem.New(wire.CodeUnauthenticated, why)
+}
+
+// revocable says that the caller has anything to lose.
+func (c *Caller) revocable() bool { return c.Guard.access != nil || c.Handshake.hasCertificate() }
+
+// stillMay says whether the same request on a new connection would be admitted now.
+func (c *Caller) stillMay(a access.Action, name string) bool {
+	return (c.unrestricted() || c.allowed(a, name)) && c.stillAuthenticated() && c.Handshake.Check() == nil
+}
 
 // StillWatches says whether the caller of a watch still may, and its credentials still hold.
-func (c *Caller) StillWatches(prefix string) bool {
-	return (c.unrestricted() || c.allowed(access.Watch, prefix)) && c.stillAuthenticated()
-}
+func (c *Caller) StillWatches(prefix string) bool { return c.stillMay(access.Watch, prefix) }
 
 // stillAuthenticated says whether what the caller has proved itself with would be accepted now.
 func (c *Caller) stillAuthenticated() bool {
@@ -24,6 +70,8 @@ func (c *Caller) stillAuthenticated() bool {
 		return true
 	}
 	switch p := c.Guard.access.Policy(); {
+	case p == c.Policy:
+		return !access.Expired(c.Token.Expires)
 	case c.Bearer != "":
 		return p.ByToken(c.Bearer) == c.Principal
 	case c.Certificate != "":
@@ -53,7 +101,7 @@ func (c *Caller) Waiting(ctx context.Context, name string) *Wait {
 
 // Begin starts to watch.
 func (w *Wait) Begin() {
-	if w.caller.Guard.access != nil {
+	if w.caller.revocable() {
 		w.watching.Go(w.watch)
 	}
 }
@@ -65,35 +113,55 @@ func (w *Wait) End() {
 }
 
 // over says that the caller must not be answered with the lease.
-func (w *Wait) over() bool {
-	c := w.caller
-	return !c.unrestricted() && !c.allowed(access.Acquire, w.name) || !c.stillAuthenticated()
-}
+func (w *Wait) over() bool { return !w.caller.stillMay(access.Acquire, w.name) }
 
 func (w *Wait) watch() {
 	defer w.end()
-	source := w.caller.Guard.access
-	for changed := source.Changed(); w.Context.Err() == nil && !w.over(); changed = source.Changed() {
-		var expiry <-chan time.Time
-		if expires := source.Policy().Token(w.caller.Bearer).Expires; !expires.IsZero() {
-			expiry = time.After(min(time.Until(expires), time.Minute)) // the wall clock may be set meanwhile
+	for c := w.caller; w.Context.Err() == nil; {
+		var permissions, authorities <-chan struct{}
+		var tokenEnds, certificateEnds time.Time
+		if source := c.Guard.access; source != nil {
+			permissions = source.Changed()
+			tokenEnds = source.Policy().Token(c.Bearer).Expires
+		}
+		if h := c.Handshake; h.hasCertificate() {
+			authorities = h.Trust.Changed()
+			certificateEnds, _ = h.Trust.CheckClient(h.State.VerifiedChains)
+		}
+		if w.over() {
+			return
 		}
 		select {
-		case <-changed:
-		case <-expiry:
+		case <-permissions:
+		case <-authorities:
+		case <-alarm(tokenEnds):
+		case <-alarm(certificateEnds):
 		case <-w.Context.Done():
 		}
 	}
 }
 
-// Refusal says why the caller may not wait any more, and writes that down; nil: it may. A dropped node
-// secret ends a wait, too, but is not the client's fault: it repeats its request, and keeps its place.
+// alarm fires at a time, or in a minute if that is sooner: the wall clock may be set meanwhile.
+func alarm(at time.Time) <-chan time.Time {
+	if at.IsZero() {
+		return nil
+	}
+	return time.After(min(max(time.Until(at), time.Millisecond), time.Minute)) // a certificate is valid at its last instant
+}
+
+// Refusal says why the caller may not wait any more, and writes that down; nil: it may. It is for a
+// waiter that has been withdrawn: its reason says that no attempt has a place or the lease.
+//
+// A dropped node secret ends a wait, too, and so does a certificate that is no longer valid. But that is
+// no refusal: the client repeats its request, with a new certificate if it has one, and keeps its place.
 func (w *Wait) Refusal() error {
 	c := w.caller
-	if err := c.May(access.Acquire, w.name); err != nil || c.Node || c.stillAuthenticated() {
-		return err
+	err := c.May(access.Acquire, w.name)
+	if err == nil && !c.Node && !c.stillAuthenticated() {
+		err = c.credentialsEnded()
 	}
-	const why = "the credentials of this request expired or were revoked while it waited"
-	c.auditRefusal(why)
-	return problem.New(wire.CodeUnauthenticated, why)
+	if refusal, ok := errors.AsType[*problem.Error](err); ok {
+		refusal.Reason = wire.ReasonCancelled
+	}
+	return err
 }
