@@ -178,6 +178,7 @@ func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release
 		}
 		awaited = s.QueueLength(c.Name) > 0
 	})
+	c.Forced = c.Forced && n.proposer.allUnderstand(fsm.SinceForcedRelease)
 	command := &fsmpb.Command{Op: &fsmpb.Command_Release{Release: c}}
 	if awaited || !n.proposer.allUnderstand(fsm.SinceSharedReleases) {
 		return n.proposer.propose(ctx, received, command)

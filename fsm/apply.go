@@ -37,6 +37,7 @@ type Event struct {
 	PreviousHolder string
 	Watermark      uint64
 	Reason         fsmpb.Reason
+	Forced         bool   // of a release; like Writer, it is added by the node
 	Version        uint64 // of a key's value afterwards; 0: it has none
 	Lease          string // that the key belongs to afterwards; "": it is open, or there is none
 	// Of leases.

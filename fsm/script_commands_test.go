@@ -153,7 +153,7 @@ func (r *scriptRun) entry(l *scriptLine, below []string) *fsmpb.Command {
 		return &fsmpb.Command{Op: &fsmpb.Command_Renew{Renew: c}}
 	case "release":
 		return &fsmpb.Command{Op: &fsmpb.Command_Release{Release: &fsmpb.Release{
-			Name: l.name, Token: l.num("token"), Principal: principal, Request: l.request(nil),
+			Name: l.name, Token: l.num("token"), Principal: principal, Request: l.request(nil), Forced: l.has("forced"),
 		}}}
 	case "releases":
 		c := &fsmpb.Releases{}

@@ -210,6 +210,14 @@ func (s *State) LeaseOf(token uint64) string {
 	return name
 }
 
+// HolderOf is who was granted a token that LeaseOf knows, even if the token can't write any more; "": unknown.
+func (s *State) HolderOf(token uint64) string {
+	if l, ok := s.leases.Get(s.LeaseOf(token)); ok {
+		return l.holderOf(token)
+	}
+	return ""
+}
+
 // Key is the record of that key, which may be only a watermark. The caller
 // must not change it.
 func (s *State) Key(key string) (*Key, bool) { return s.keys.Get(key) }

@@ -19,6 +19,7 @@ const (
 	SinceLanes          = 2 // Command.OpenLanes
 	SinceSharedReleases = 2 // fsmpb.Releases
 	SinceLargeStates    = 3 // Terraform states that are stored compressed, or in several keys
+	SinceForcedRelease  = 3 // fsmpb.Release.Forced
 )
 
 // sinceUnblock brought fsmpb.Unblock, which is refused for as long as a member is older.
@@ -43,6 +44,8 @@ func since(name protoreflect.FullName) uint32 {
 		return SinceLanes
 	case "Command.releases", "Releases.releases", "Outcome.releases":
 		return SinceSharedReleases
+	case "Release.forced":
+		return SinceForcedRelease
 	case "Command.unblock", "Unblock.names", "Unblock.restore_floor", "Outcome.unblocked":
 		return sinceUnblock
 	case "Command.delete_prefix", "DeletePrefix.prefix", "DeletePrefix.after", "DeletePrefix.as_of", "DeletePrefix.principal", "DeletePrefix.request", "DeletePrefix.limit",

@@ -100,6 +100,7 @@ func (q *query) set(name, value string, l *service.Limits) error {
 	case "since":
 		var err error
 		q.since, err = wire.ParseSince(value, time.Now().UTC())
+		q.since = time.UnixMilli(max(q.since.UnixMilli(), 0)) // the zero time would mean that none was given
 		return must(err == nil, "must be a duration such as 12h, or a time such as 2026-12-24T22:00:00Z")
 	case "kind":
 		for part := range strings.SplitSeq(strings.ReplaceAll(value, ", ", ","), ",") {

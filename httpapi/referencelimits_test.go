@@ -94,6 +94,7 @@ func listNodeLimits(p *testdocs.Page, c cluster.Config) {
 	p.Row("renewals", showCount(admission.RenewPlaces))
 	p.Row("releases and cancels", showCount(admission.EndPlaces))
 	p.Row("lists, metrics, bodies from "+showBytes(admission.HeavyBytes), showCount(admission.HeavyPlaces))
+	p.Row("queries of the history", showCount(admission.HistoryPlaces))
 	p.Row("large batches of renewals", showCount(admission.BatchPlaces))
 	p.Row("others", showCount(admission.CommonPlaces))
 

@@ -90,7 +90,7 @@ func printEvent(env *environment, e *client.Event) error {
 		}
 	}
 	if env.output == outputText {
-		line = fmt.Sprintf("%-19s  %-8d %-9s %s%s", display.Time(e.Time), e.Index, e.Kind, e.Name+e.Key, display.Describe(&e.Event))
+		line = display.Printable(fmt.Sprintf("%-19s  %-8d %-9s %s%s", display.Time(e.Time), e.Index, e.Kind, e.Name+e.Key, display.Describe(&e.Event)))
 	}
 	_, err := fmt.Fprintln(env.stdout, line)
 	return err

@@ -1010,6 +1010,7 @@ type Release struct {
 	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	Principal     string                 `protobuf:"bytes,3,opt,name=principal,proto3" json:"principal,omitempty"`
 	Request       *Request               `protobuf:"bytes,4,opt,name=request,proto3" json:"request,omitempty"`
+	Forced        bool                   `protobuf:"varint,5,opt,name=forced,proto3" json:"forced,omitempty"` // somebody else than the holder asked; it decides nothing, and is only for the history
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1070,6 +1071,13 @@ func (x *Release) GetRequest() *Request {
 		return x.Request
 	}
 	return nil
+}
+
+func (x *Release) GetForced() bool {
+	if x != nil {
+		return x.Forced
+	}
+	return false
 }
 
 // Releases share an entry. Each is decided by itself, in this order. None lets a waiter in,
@@ -3860,12 +3868,13 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\x12\x1c\n" +
 	"\tprincipal\x18\x04 \x01(\tR\tprincipal\">\n" +
 	"\x05Renew\x125\n" +
-	"\brenewals\x18\x01 \x03(\v2\x19.fencepost.fsm.v1.RenewalR\brenewals\"\x86\x01\n" +
+	"\brenewals\x18\x01 \x03(\v2\x19.fencepost.fsm.v1.RenewalR\brenewals\"\x9e\x01\n" +
 	"\aRelease\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x1c\n" +
 	"\tprincipal\x18\x03 \x01(\tR\tprincipal\x123\n" +
-	"\arequest\x18\x04 \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequest\"A\n" +
+	"\arequest\x18\x04 \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequest\x12\x16\n" +
+	"\x06forced\x18\x05 \x01(\bR\x06forced\"A\n" +
 	"\bReleases\x125\n" +
 	"\breleases\x18\x01 \x03(\v2\x19.fencepost.fsm.v1.ReleaseR\breleases\"\x89\x01\n" +
 	"\x06Cancel\x12\x12\n" +

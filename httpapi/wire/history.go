@@ -3,7 +3,8 @@ package wire
 // How a tenure stands.
 const (
 	TenureHeld     = "held"     // it goes on
-	TenureReleased = "released" // the lease was given back, or released by somebody else
+	TenureReleased = "released" // the lease was given back, or its acquisition was cancelled
+	TenureForced   = "forced"   // an admin released another principal's lease, or Terraform's force-unlock did
 	TenureExpired  = "expired"  // its time ran out
 	TenureRestored = "restored" // a restore or recovery ended it
 	TenureUnknown  = "unknown"  // it ended in a gap

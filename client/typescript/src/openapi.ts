@@ -1848,10 +1848,10 @@ export interface components {
             /** Format: int64 */
             token: number;
             /**
-             * @description held: it goes on. released: the lease was given back, or released by somebody else. expired: its time ran out. restored: a restore or recovery ended it. unknown: it ended in a gap.
+             * @description held: it goes on. released: the lease was given back, or its acquisition was cancelled. forced: an admin released another principal's lease, or Terraform's force-unlock did. expired: its time ran out. restored: a restore or recovery ended it. unknown: it ended in a gap.
              * @enum {string}
              */
-            state: "held" | "released" | "expired" | "restored" | "unknown";
+            state: "held" | "released" | "forced" | "expired" | "restored" | "unknown";
             /**
              * Format: date-time
              * @description Absent if it was in a gap.

@@ -15,6 +15,7 @@ type file struct {
 	through uint64 // it should be complete up to this index
 	size    int64
 	checked bool // it was whole at this size, so a block can be appended
+	lost    bool // records are missing, and it has no marker for them yet
 	dirty   bool // it has not been flushed since it was written
 }
 
@@ -26,7 +27,7 @@ func (f *file) read(nowMS int64) (records []byte, err error) {
 	}
 	records, through, whole := unpack(data)
 	f.size, f.checked = int64(len(data)), whole && through >= f.through
-	if through < f.through {
+	if f.lost = through < f.through; f.lost {
 		records = (&Record{kind: kindLost, Index: f.through, AtMS: nowMS}).append(records)
 	}
 	return records, nil
@@ -58,7 +59,7 @@ func (f *file) write(records []byte, through uint64, share int64) (rewritten boo
 		_ = os.Remove(f.path + ".tmp") // the next attempt overwrites it anyway
 		return true, err
 	}
-	f.through, f.size, f.checked, f.dirty = through, int64(len(b)), true, false
+	f.through, f.size, f.checked, f.lost, f.dirty = through, int64(len(b)), true, false, false
 	return true, nil
 }
 

@@ -184,7 +184,7 @@ func (s *Store) flushFile(i int) (rewritten bool, err error) {
 	s.mu.Lock()
 	records, through := s.buffers[i], s.seen
 	s.mu.Unlock()
-	if len(records) == 0 && s.files[i].size <= s.share {
+	if len(records) == 0 && s.files[i].size <= s.share && !s.files[i].lost { // a marker gives the gap an end
 		return false, nil
 	}
 	if !s.hasRoom() {

@@ -60,6 +60,13 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 			return a, err
 		}
 	}
+	s.mu.Lock()
+	missed, restores := slices.Clone(s.missed), slices.Clone(s.restores)
+	if !s.open {
+		missed = []Gap{{Why: NotRecorded, Through: math.MaxUint64}}
+	}
+	s.mu.Unlock()
+	doubts := doubts{amongTenures: slices.Concat(a.Tenures.Gaps, missed)}
 	concerns := func(r *Record) bool {
 		if q.Name == "" {
 			return r.marker() && strings.HasPrefix(q.Prefix, r.Key) ||
@@ -74,26 +81,53 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 		if r.marker() && len(holders) == 0 && strings.HasPrefix(q.Name, r.Key) { // the name may be one of its keys
 			return true
 		}
-		return r.Lease == q.Name || r.KeyLease == q.Name || r.Key == q.Name
+		if r.Lease == q.Name || r.KeyLease == q.Name || r.Key == q.Name {
+			return true
+		}
+		if !r.marker() && r.Lease == "" && r.Reason != fsmpb.Reason_REASON_NONE && !r.before(q.SinceMS) {
+			doubts.note(r)
+		}
+		return false
 	}
 	for i := tenureFiles; i < allFiles; i++ {
 		if err := s.scan(ctx, i, q, &a.Refusals, concerns); err != nil {
 			return a, err
 		}
 	}
-	s.mu.Lock()
-	missed, restores := slices.Clone(s.missed), slices.Clone(s.restores)
-	if !s.open {
-		missed = []Gap{{Why: NotRecorded, Through: math.MaxUint64}}
-	}
-	s.mu.Unlock()
 	for i := range a.Tenures.Records {
 		a.Tenures.Records[i].endAtRestore(restores, missed)
 	}
+	a.Tenures.Records = slices.DeleteFunc(a.Tenures.Records, func(r Record) bool { return r.before(q.SinceMS) })
+	a.Refusals.Gaps = append(a.Refusals.Gaps, doubts.gaps...)
 	if a.Refusals.finish(q, missed); q.Name != "" {
 		a.Tenures.finish(q, missed)
 	}
 	return a, nil
+}
+
+// before says whether a record is known to have ended before a time.
+func (r *Record) before(ms int64) bool { return r.AtMS != 0 && r.AtMS < ms }
+
+// doubts are gaps among a lease's refusals: those of an unknown writer may be its own, if it may have had the token.
+type doubts struct {
+	amongTenures []Gap
+	gaps         []Gap // one for each reason
+}
+
+func (d *doubts) note(r *Record) {
+	cause := slices.IndexFunc(d.amongTenures, func(g Gap) bool { return g.Why != Limited && g.After < r.Token && r.Token <= g.Through })
+	if cause < 0 {
+		return
+	}
+	own := Gap{Why: d.amongTenures[cause].Why, After: r.Index - 1, Through: r.Index, FromMS: r.AtMS, UntilMS: r.AtMS}
+	switch i := slices.IndexFunc(d.gaps, func(g Gap) bool { return g.Why == own.Why }); {
+	case i < 0:
+		d.gaps = append(d.gaps, own)
+	case own.After < d.gaps[i].After:
+		d.gaps[i].After, d.gaps[i].FromMS = own.After, own.FromMS
+	case own.Through > d.gaps[i].Through:
+		d.gaps[i].Through, d.gaps[i].UntilMS = own.Through, own.UntilMS
+	}
 }
 
 // endAtRestore gives a tenure that a restore has ended the time of that, or none if it is not known.
@@ -142,7 +176,7 @@ func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted fun
 			found = append(found, *r)
 		}
 	})
-	found = slices.DeleteFunc(merge(found), func(r Record) bool { return r.AtMS != 0 && r.AtMS < q.SinceMS })
+	found = slices.DeleteFunc(merge(found), func(r Record) bool { return r.before(q.SinceMS) })
 	if extra := len(found) - q.Limit; extra > 0 {
 		cut := Gap{Why: Limited}
 		found = slices.DeleteFunc(found, func(r Record) bool {

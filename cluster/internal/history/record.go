@@ -32,6 +32,7 @@ const (
 type Record struct {
 	kind   kind
 	Reason fsmpb.Reason // of the end, or the refusal
+	Forced bool         // the end was a release by somebody else
 	Token  uint64
 	Index  uint64 // of the entry that ended the tenure, or refused the write; 0: no end is known
 	AtMS   int64  // of that entry
@@ -70,8 +71,14 @@ func (r *Record) group() group {
 	return group{lease: r.Lease, keyLease: r.KeyLease}
 }
 
+// forcedBit is stored in the byte of the reason.
+const forcedBit = 0x80
+
 func (r *Record) append(b []byte) []byte {
 	b = append(b, byte(r.kind), byte(r.Reason))
+	if r.Forced {
+		b[len(b)-1] |= forcedBit
+	}
 	b = appendNumbers(b, r.Token, r.Index, uint64(r.AtMS))
 	b = appendTexts(b, r.Lease, r.Holder)
 	if r.kind == kindTenure {
@@ -106,7 +113,7 @@ func decode(data []byte, see func(*Record)) {
 	d := decoder{data: data, text: string(data)}
 	var r Record
 	for d.at+2 <= len(data) {
-		r = Record{kind: kind(data[d.at]), Reason: fsmpb.Reason(data[d.at+1])}
+		r = Record{kind: kind(data[d.at]), Reason: fsmpb.Reason(data[d.at+1] &^ forcedBit), Forced: data[d.at+1]&forcedBit != 0}
 		d.at += 2
 		r.Token, r.Index, r.AtMS, r.Lease, r.Holder = d.number(), d.number(), int64(d.number()), d.string(), d.string()
 		if r.kind == kindTenure {

@@ -134,7 +134,7 @@ func recordOf(e *fsm.Event, ms int64) (Record, bool) {
 	case fsm.EventGranted:
 		return Record{kind: kindTenure, Lease: e.Name, Holder: e.Holder, Token: e.Token, GrantedMS: ms}, true
 	case fsm.EventReleased, fsm.EventExpired:
-		return Record{kind: kindTenure, Lease: e.Name, Holder: e.PreviousHolder, Token: e.PreviousToken, Index: e.Index, AtMS: ms, Reason: e.Reason}, true
+		return Record{kind: kindTenure, Lease: e.Name, Holder: e.PreviousHolder, Token: e.PreviousToken, Index: e.Index, AtMS: ms, Reason: e.Reason, Forced: e.Forced}, true
 	case fsm.EventRefused:
 		w := cmp.Or(e.Writer, &fsm.Writer{})
 		return Record{

@@ -61,7 +61,27 @@ func trim(records []Record, bytes int, now time.Time) []Record {
 			records = keepLast(records, n)
 		}
 	}
+	records = evict(records, bytes, ofBusyWriters(records))
 	return evict(records, bytes, func(*Record) (drop, stop bool) { return true, false })
+}
+
+// ofBusyWriters lets all but the newest refusals of each writing lease go. One that writes to the keys of many
+// other leases has a group for each, and so do tokens of no known lease.
+func ofBusyWriters(records []Record) func(*Record) (drop, stop bool) {
+	counted := func(r *Record) bool { return r.kind == kindRefusal || r.kind == kindTrimmed }
+	left := map[string]int{}
+	for i := range records {
+		if counted(&records[i]) {
+			left[records[i].Lease]++
+		}
+	}
+	return func(r *Record) (drop, stop bool) {
+		if !counted(r) {
+			return r.kind == kindEvicted, false // the new marker stands for it
+		}
+		left[r.Lease]--
+		return left[r.Lease] >= MostKept/10, false
+	}
 }
 
 func sizeOf(records []Record) (bytes int) {

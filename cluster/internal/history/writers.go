@@ -45,14 +45,21 @@ func (w *writers) find(token uint64) (lease, holder string) {
 	return "", ""
 }
 
-// Explain adds to the refusals among the events of a command what is known of their writers.
+// Explain adds to the events of a command what is known of refused writers, and which releases were forced.
 func (s *Store) Explain(state *fsm.State, c *fsmpb.Command, events []fsm.Event) {
+	markForced(c.GetRelease(), events)
+	for _, r := range c.GetReleases().GetReleases() {
+		markForced(r, events)
+	}
 	for i := range events {
 		switch e := &events[i]; e.Kind {
 		case fsm.EventReleased, fsm.EventExpired:
 			s.writers.note(e)
 		case fsm.EventRefused:
 			e.Writer = &fsm.Writer{Lease: state.LeaseOf(e.Token)}
+			if e.Holder == "" { // as after a restore
+				e.Holder = state.HolderOf(e.Token)
+			}
 			if e.Writer.Lease == "" {
 				e.Writer.Lease, e.Holder = s.writers.find(e.Token)
 			}
@@ -63,6 +70,17 @@ func (s *Store) Explain(state *fsm.State, c *fsmpb.Command, events []fsm.Event) 
 			if l, ok := state.Lease(cmp.Or(e.Writer.Lease, e.Lease)); ok && l.Live() {
 				e.Writer.CurrentHolder, e.Writer.CurrentToken = strings.Clone(l.First().Holder), l.First().Token
 			}
+		}
+	}
+}
+
+func markForced(r *fsmpb.Release, events []fsm.Event) {
+	if !r.GetForced() {
+		return
+	}
+	for i := range events {
+		if e := &events[i]; e.Kind == fsm.EventReleased && e.PreviousToken == r.Token {
+			e.Forced = true
 		}
 	}
 }

@@ -15,13 +15,14 @@ import (
 
 // Limits of a node.
 const (
-	CommonPlaces = 64
-	KeyPlaces    = 256 // for reads and writes of keys, which share entries and confirmations
-	HeavyPlaces  = 4   // for lists, metrics and large bodies, which take milliseconds of work
-	BatchPlaces  = 2   // for renewals of very many leases
-	RenewPlaces  = 128 // for all other renewals: what they wait for is mostly the disk
-	EndPlaces    = 64  // for releases and cancels
-	Uploads      = 4   // of backups, which share the disk with the log
+	CommonPlaces  = 64
+	KeyPlaces     = 256 // for reads and writes of keys, which share entries and confirmations
+	HeavyPlaces   = 4   // for lists, metrics and large bodies, which take milliseconds of work
+	HistoryPlaces = 4   // for queries of the history, which may wait for its files or for other nodes
+	BatchPlaces   = 2   // for renewals of very many leases
+	RenewPlaces   = 128 // for all other renewals: what they wait for is mostly the disk
+	EndPlaces     = 64  // for releases and cancels
+	Uploads       = 4   // of backups, which share the disk with the log
 
 	HeavyBytes = 64 << 10 // a body from this size on is heavy
 	SmallBytes = 4 << 10  // up to this size renewals, releases and cancels have places of their own
@@ -55,6 +56,7 @@ const (
 	Renewal
 	Batch // of renewals
 	Ending
+	History
 )
 
 func (c Class) keepsLeases() bool { return c == Renewal || c == Batch || c == Ending }
@@ -80,7 +82,7 @@ func New() *Control {
 		Low: make(LowTurn, 1),
 		places: map[Class]*places{
 			Common: newPlaces(CommonPlaces / part), Keys: newPlaces(KeyPlaces / part), Heavy: newPlaces(HeavyPlaces),
-			Renewal: newPlaces(RenewPlaces / part), Batch: newPlaces(BatchPlaces), Ending: newPlaces(EndPlaces / part),
+			Renewal: newPlaces(RenewPlaces / part), Batch: newPlaces(BatchPlaces), Ending: newPlaces(EndPlaces / part), History: newPlaces(HistoryPlaces),
 		},
 		clients: clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}},
 		bodies:  newTransfers(TransferBytes), answers: newTransfers(TransferBytes), states: newStateTransfers(), uploads: make(chan struct{}, Uploads),

@@ -58,7 +58,7 @@ func Read(ctx context.Context, node Node, c *service.Caller, q Query) (r service
 		return r, problem.New(wire.CodeOverloaded, "this node's disk is too busy to read the history")
 	}
 	h := documentOf(q.Name, own, now.index)
-	if q.AskPeers != nil && slices.ContainsFunc(h.Gaps, func(g wire.Gap) bool { return g.Reason == wire.GapNotRecorded }) {
+	if q.AskPeers != nil && othersMayKnowMore(h) {
 		q.AskPeers(ctx, q.path(), func(body []byte, index uint64) {
 			var other wire.History
 			if json.Unmarshal(body, &other) == nil && other.Gaps != nil {
@@ -69,7 +69,7 @@ func Read(ctx context.Context, node Node, c *service.Caller, q Query) (r service
 	now.complete(h)
 	if !q.Since.IsZero() { // what ended in no gap of this answer, did in an earlier one
 		h.Holders = slices.DeleteFunc(h.Holders, func(t wire.Tenure) bool {
-			return t.State == wire.TenureUnknown && !missing(h.Gaps, t.Token, wire.MaxNumber)
+			return t.State == wire.TenureUnknown && !missing(h.Gaps, t.Token)
 		})
 	}
 	finish(h, q.Limit)
@@ -77,6 +77,12 @@ func Read(ctx context.Context, node Node, c *service.Caller, q Query) (r service
 		c.Redact(&h.Refusals[i])
 	}
 	return service.Result[*wire.History]{Meta: service.Meta{Index: now.index, Lag: info.Lag}, Value: h}, nil
+}
+
+// othersMayKnowMore says whether this node has missed something, or has forgotten whose token a refused one was.
+func othersMayKnowMore(h *wire.History) bool {
+	return slices.ContainsFunc(h.Gaps, func(g wire.Gap) bool { return g.Reason == wire.GapNotRecorded }) ||
+		slices.ContainsFunc(h.Refusals, func(e wire.Event) bool { return e.Holder == "" && e.Reason != string(wire.CodeTokenNotIssued) })
 }
 
 func (q Query) path() string {
@@ -93,12 +99,12 @@ func (q Query) path() string {
 
 // present is what the state says of a lease.
 type present struct {
-	index, restored uint64
-	holders         []*fsm.Holder
+	index   uint64
+	holders []*fsm.Holder
 }
 
 func presentOf(s *fsm.State, name string) present {
-	p := present{index: s.Index(), restored: s.RestoreFloor()}
+	p := present{index: s.Index()}
 	if l, ok := s.Lease(name); ok {
 		p.holders = l.Holders
 	}
@@ -116,8 +122,6 @@ func (p present) complete(h *wire.History) {
 		case t.EndedIndex != 0:
 		case live[t.Token] != nil || t.Token > p.index:
 			t.State = wire.TenureHeld
-		case t.Token <= p.restored && !missing(h.Gaps, t.Token, p.restored):
-			t.State = wire.TenureRestored
 		default:
 			t.State = wire.TenureUnknown
 		}
@@ -128,10 +132,10 @@ func (p present) complete(h *wire.History) {
 	}
 }
 
-// missing says whether the end of a tenure may have been missed between two entries.
-func missing(gaps []wire.Gap, after, before uint64) bool {
+// missing says whether the end of a tenure may have been missed after an entry.
+func missing(gaps []wire.Gap, after uint64) bool {
 	return slices.ContainsFunc(gaps, func(g wire.Gap) bool {
-		return g.Missing != wire.MissingRefusals && g.ThroughIndex > after && g.AfterIndex < before
+		return g.Missing != wire.MissingRefusals && g.ThroughIndex > after
 	})
 }
 
@@ -140,8 +144,12 @@ var gapReasons = map[any]string{cluster.HistoryNotRecorded: wire.GapNotRecorded,
 func documentOf(name string, a cluster.HistoryAnswer, index uint64) *wire.History {
 	h := &wire.History{Name: name, Holders: []wire.Tenure{}, Refusals: []wire.Event{}}
 	for _, r := range a.Tenures.Records {
+		state := service.ReasonOf(r.Reason)
+		if r.Forced {
+			state = wire.TenureForced
+		}
 		h.Holders = append(h.Holders, wire.Tenure{
-			Holder: r.Holder, Token: r.Token, State: service.ReasonOf(r.Reason), Granted: timeOf(r.GrantedMS), Ended: timeOf(r.AtMS), EndedIndex: r.Index,
+			Holder: r.Holder, Token: r.Token, State: state, Granted: timeOf(r.GrantedMS), Ended: timeOf(r.AtMS), EndedIndex: r.Index,
 		})
 	}
 	for _, r := range a.Refusals.Records {

@@ -22,11 +22,14 @@ func (c *Caller) Redact(e *wire.Event) {
 	if e.WriterLease == "" && !sees(e.Lease) || e.WriterLease != "" && !sees(e.WriterLease) {
 		e.CurrentHolder, e.CurrentToken = "", 0
 	}
-	if !sees(e.WriterLease) && e.WriterLease != e.Lease {
-		// A watcher of the key is told who writes to it. But anybody can write with a dead token, and must not learn by that whose it was.
-		watches := c.allowed(access.Watch, e.Key)
-		if e.WriterLease = ""; !watches || e.Reason == wire.ReasonNotOnRecord || e.Reason == wire.ReasonNewerIssued {
+	if !sees(e.WriterLease) {
+		// A watcher of the key is told who writes to it. But anybody can write with another lease's dead token, and must not learn by that whose it was.
+		foreign, dead := e.WriterLease != e.Lease, e.Reason == wire.ReasonNotOnRecord || e.Reason == wire.ReasonNewerIssued
+		if foreign && dead || !c.allowed(access.Watch, e.Key) {
 			e.Holder = ""
+		}
+		if foreign {
+			e.WriterLease = ""
 		}
 	}
 	if sees(e.Key) {

@@ -19,7 +19,8 @@ type Release struct {
 	Attempt
 	Name string
 	wire.ReleaseRequest
-	Body []byte // the document as it came, for the digest
+	Body   []byte // the document as it came, for the digest
+	Forced bool   // the caller doesn't claim to be the holder
 }
 
 // Release ends the lease of a token. An admin can release somebody else's, in that one's name.
@@ -35,6 +36,7 @@ func (s *Service) Release(ctx context.Context, c *Caller, q Release) (r Result[*
 	if c.isAdmin() {
 		s.takeOwner(ctx, command)
 	}
+	command.Forced = q.Forced || command.Principal != c.Principal
 	reply, err := s.node.Release(ctx, q.Received, command)
 	r.Meta, r.Value = Meta{Index: reply.Index, Key: key.text}, &wire.Released{Released: reply.Outcome.GetReleased()}
 	if err == nil && !r.Value.Released {

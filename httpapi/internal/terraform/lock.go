@@ -117,7 +117,7 @@ func (b *Backend) Unlock(ctx context.Context, c *service.Caller, q Request, id s
 			q.Key = record.firstUnlock
 		}
 	}
-	return b.service.Release(ctx, c, service.Release{Attempt: q.Attempt, Name: q.Name, ReleaseRequest: wire.ReleaseRequest{Token: h.Token}})
+	return b.service.Release(ctx, c, service.Release{Attempt: q.Attempt, Name: q.Name, ReleaseRequest: wire.ReleaseRequest{Token: h.Token}, Forced: id == ""})
 }
 
 // checkLock is nil if the lock with this ID is the last one.

@@ -91,6 +91,7 @@ func (f *fields) request(principal string, r *fsmpb.Request) {
 
 func (f *fields) release(r *fsmpb.Release) {
 	f.add(true, "%s token=%d", r.Name, r.Token)
+	f.add(r.Forced, "forced")
 	f.request(r.Principal, r.Request)
 }
 

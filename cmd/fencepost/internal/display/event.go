@@ -31,6 +31,9 @@ var refusals = map[string]string{
 
 func whyRefused(e *wire.Event) string {
 	why := cmp.Or(refusals[e.Reason], e.Reason)
+	if e.Reason == wire.ReasonWrongLease && (e.Lease == "" || e.Lease == e.WriterLease) { // as when the write named another
+		why = "the token is of the wrong lease"
+	}
 	if e.CurrentToken != 0 && e.CurrentToken != e.Token {
 		why += fmt.Sprintf("; %q held it, with token %d", e.CurrentHolder, e.CurrentToken)
 	}
