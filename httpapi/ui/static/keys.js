@@ -2,7 +2,7 @@
 
 import { html, useState } from './preact/htm-preact.js'
 import { readValue } from './api.js'
-import { Detail, Facts, Gaps, Rows, Search, Time, count, link, plural, whyEmpty } from './parts.js'
+import { Detail, Facts, Gaps, Rows, Search, Time, count, link, plural, refusalID, whyEmpty } from './parts.js'
 import { useHistory } from './lease.js'
 import { mayLookBack, sorted, store } from './store.js'
 
@@ -42,7 +42,7 @@ function Key({ name }) {
 				<p class="muted">A write with a token below the watermark is refused.</p>
 				<${Value} name=${name} key=${k.version} />` : html`<p class="empty">${store.loaded ? 'This key has no value.' : 'Loading…'}</p>`}
 			<h2>Refused writes</h2>
-			${refusals.length === 0 ? html`<p class="muted">${history.loaded || !mayLookBack(name) ? 'None that is still on record.' : 'Loading…'}</p>` : html`<ul class="plain">${refusals.map(r => html`<li key=${r.index}><a href=${link('refusals', r.index)}>Token ${r.token}${r.holder && ' of ' + r.holder}</a> <span class="muted"><${Time} at=${r.time} /></span></li>`)}</ul>`}
+			${refusals.length === 0 ? html`<p class="muted">${history.loaded || !mayLookBack(name) ? 'None that is still on record.' : 'Loading…'}</p>` : html`<ul class="plain">${refusals.map(r => html`<li key=${r.index}><a href=${link('refusals', refusalID(r))}>Token ${r.token}${r.holder && ' of ' + r.holder}</a> <span class="muted"><${Time} at=${r.time} /></span></li>`)}</ul>`}
 			<${Gaps} of=${history.gaps.filter(g => g.missing !== 'holders')} />
 		<//>`
 }

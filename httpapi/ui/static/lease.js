@@ -2,7 +2,7 @@
 
 import { html, useEffect, useRef, useState } from './preact/htm-preact.js'
 import { Refusal, change, path, read } from './api.js'
-import { Action, Detail, Facts, Gaps, Left, Time, count, keyOf, link, plural, reasons, span } from './parts.js'
+import { Action, Detail, Facts, Gaps, Left, Time, count, keyOf, link, plural, refusalID, span, whyRefused } from './parts.js'
 import { away, may, mayLookBack, store } from './store.js'
 
 const bandTenures = 12 // that the band shows
@@ -33,7 +33,7 @@ export function useHistory(name) {
 	return { tenures, refusals: h.refusals, gaps: h.gaps, loaded: true }
 }
 
-const endings = { released: 'released', expired: 'expired', restored: 'ended by a restore', unknown: 'ended at an unknown time' }
+const endings = { released: 'released', forced: 'released by force', expired: 'expired', restored: 'ended by a restore', unknown: 'ended at an unknown time' }
 
 const forgotten = { held: false, holders: [], queue_length: 0, graceUntil: 0 } // a lease that is not on record any more
 
@@ -44,13 +44,20 @@ export function Lease({ name }) {
 	return html`
 		<${Detail} view="leases" kind="Lease" name=${name}>
 			${l.holders.map(h => html`<${Holder} key=${h.token} l=${l} h=${h} since=${history.tenures.find(t => t.token === h.token)?.since} />`)}
-			${l.held || html`<p class="free">${l.graceUntil > performance.now() ? html`Nobody gets it for another ${span(l.graceUntil - performance.now())}: its last holder may still be at work.` : 'Nobody holds it.'}</p>`}
+			${l.held || html`<${Free} l=${l} />`}
 			<h2>Waiting ${l.queue_length > 0 && html`<span class="pill">${count(l.queue_length)}</span>`}</h2>
 			${l.queue_length === 0 ? html`<p class="muted">Nobody waits.</p>` : html`<ol class="queue">${waiters.map(w => html`<${Waiter} key=${w.ticket} name=${name} w=${w} />`)}</ol>`}
 			${waiters.length > 0 && l.queue_length > waiters.length && html`<p class="muted">…and ${count(l.queue_length - waiters.length)} more.</p>`}
 			<h2>History</h2>
 			${mayLookBack(name) ? html`<${History} ...${history} />` : html`<p class="muted">You may not read this lease, so its history isn't shown.</p>`}
 		<//>`
+}
+
+function Free({ l }) {
+	const left = l.graceUntil - performance.now()
+	if (left <= 0) return html`<p class="free">Nobody holds it.</p>`
+	if (!l.blocked) return html`<p class="free">Nobody gets it for another ${span(left)}: its last holder may still be at work.</p>`
+	return html`<p class="free">Blocked for another ${span(left)} by a lease from before a restore or recovery. Once its holder has stopped, an admin can end the wait with <code>fencepost unblock</code>.</p>`
 }
 
 // whyNot says why somebody can't change a lease; '': they can.
@@ -92,7 +99,7 @@ function History({ tenures, refusals, gaps, loaded }) {
 		<${Band} tenures=${tenures.filter(t => !t.how || t.until).slice(0, bandTenures).reverse()} refusals=${refusals} />
 		<ol class="history">
 			${items.map(i => (i.kind === 'refused' ? html`
-				<li class="refused" key=${'r' + i.index + i.key}>
+				<li class="refused" key=${refusalID(i)}>
 					<p><strong>Late write refused</strong> <${Time} at=${i.time} /></p>
 					<p class="muted"><${Late} r=${i} t=${tenures.find(t => t.token === i.token)} /></p>
 				</li>` : html`
@@ -107,9 +114,9 @@ function History({ tenures, refusals, gaps, loaded }) {
 
 // Late says who wrote too late, and by how much. If that is not known any more, it says what the event does.
 export function Late({ r, t }) {
-	const key = html`<a href=${link('refusals', r.index)}>${keyOf(r)}</a>`
-	if (!t?.until || !['expired', 'released'].includes(t.how) || r.index < t.endedIndex || r.reason === 'wrong_lease') return html`${r.holder ?? 'Somebody'} wanted to write ${key} with token ${r.token}: ${reasons[r.reason] ?? r.reason}`
-	return html`${t.holder} wanted to write ${key} with token ${t.token}, ${span(new Date(r.time) - new Date(t.until))} after its lease had ${t.how === 'expired' ? 'expired' : 'been released'}`
+	const key = html`<a href=${link('refusals', refusalID(r))}>${keyOf(r)}</a>`
+	if (!t?.until || ![endings.expired, endings.released, endings.forced].includes(t.how) || r.index < t.endedIndex || r.reason === 'wrong_lease') return html`${r.holder ?? 'Somebody'} wanted to write ${key} with token ${r.token}: ${whyRefused(r)}`
+	return html`${t.holder} wanted to write ${key} with token ${t.token}, ${span(new Date(r.time) - new Date(t.until))} after its lease had ${t.how === 'expired' ? 'expired' : 'been ' + t.how}`
 }
 
 // Band draws the history to scale: a stretch for each holder, and a mark for each refused write.
@@ -124,6 +131,6 @@ function Band({ tenures, refusals }) {
 	return html`
 		<div class="band" aria-hidden="true">
 			${tenures.map((t, i) => html`<span key=${t.token} class=${t.how ? 'tenure' : 'tenure now'} style=${{ left: at(begins[i]) + '%', width: (t.how ? at(ends[i]) : 100) - at(begins[i]) + '%' }}><span>${t.token}</span></span>`)}
-			${refusals.filter(r => Date.parse(r.time) >= start).map(r => html`<span key=${r.index + r.key} class="mark" style=${{ left: at(Date.parse(r.time)) + '%' }}></span>`)}
+			${refusals.filter(r => Date.parse(r.time) >= start).map(r => html`<span key=${refusalID(r)} class="mark" style=${{ left: at(Date.parse(r.time)) + '%' }}></span>`)}
 		</div>`
 }

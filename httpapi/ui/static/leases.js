@@ -38,11 +38,11 @@ export function Leases({ name }) {
 function Row({ l, open }) {
 	const first = l.holders[0]
 	const holder = first ? first.holder + (l.holders.length > 1 ? ' and ' + plural(l.holders.length - 1, 'other') : '') : ''
-	const grace = l.graceUntil > performance.now()
+	const grace = l.graceUntil > performance.now(), blocked = grace && l.blocked
 	return html`
 		<tr aria-current=${open ? 'true' : null} class=${l.held ? '' : 'free'}>
-			<td class="name"><a class="row" href=${link('leases', l.name)}>${l.name}</a><span class="narrow">${holder || (grace ? 'expired' : 'free')}${first && ' · token ' + first.token}${l.queue_length > 0 && ` · ${l.queue_length} waiting`}</span></td>
-			<td class="wide">${holder || (grace ? 'expired, in its grace' : 'free')}</td>
+			<td class="name"><a class="row" href=${link('leases', l.name)}>${l.name}</a><span class="narrow">${holder || (blocked ? 'blocked' : grace ? 'expired' : 'free')}${first && ' · token ' + first.token}${l.queue_length > 0 && ` · ${l.queue_length} waiting`}</span></td>
+			<td class="wide">${holder || (blocked ? 'blocked since a restore' : grace ? 'expired, in its grace' : 'free')}</td>
 			<td class="figure wide">${first?.token ?? ''}</td>
 			<td class="figure wide">${l.queue_length > 0 && html`<span class="pill">${count(l.queue_length)}</span>`}</td>
 			<td class="figure">${first && html`<${Left} until=${first.until} of=${first.ttl_ms} />`}</td>

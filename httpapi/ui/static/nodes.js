@@ -14,7 +14,7 @@ function spare({ nodes }) {
 function verdict(c) {
 	const left = spare(c)
 	if (left < 0) return ['bad', 'No majority of the nodes works. Holders keep their leases, but nothing can be granted or written.']
-	if (!c.leader) return ['bad', 'The nodes are electing a leader.']
+	if (!c.leader) return ['bad', c.problems ? 'There is no leader.' : 'The nodes are electing a leader.']
 	if (left === 0) return c.nodes.every(n => n.healthy) ? ['good', 'No node may fail.'] : ['warn', 'No further node may fail.']
 	return ['good', `${plural(left, 'more node')} may fail.`]
 }

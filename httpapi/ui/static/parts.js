@@ -50,10 +50,13 @@ const whyMissing = { not_recorded: 'no node that answered has recorded them', dr
 export const Gaps = ({ of }) => of.map(g => html`
 	<p class="muted gap">${missing[g.missing]} may be missing${g.from && html` from <${Time} at=${g.from} />`}${g.until && html` until <${Time} at=${g.until} />`}: ${whyMissing[g.reason] ?? g.reason}.</p>`)
 
+// refusalID names a refused write: several can share an entry.
+export const refusalID = r => r.index + '/' + (r.key ?? '/' + r.token) // no key begins with a slash
+
 // keyOf is the key of a refused write, as far as the viewer may see it.
 export const keyOf = r => r.key ?? 'a key that you may not see'
 
-export const reasons = {
+const reasons = {
 	below_watermark: 'the key has accepted a newer token',
 	newer_issued: 'somebody else has got the lease since',
 	not_on_record: 'the lease had ended',
@@ -61,6 +64,9 @@ export const reasons = {
 	wrong_lease: 'the key belongs to another lease',
 	token_not_issued: 'the token was never issued',
 }
+
+// whyRefused words the reason. A lease is also wrong if the write named another one.
+export const whyRefused = r => (r.reason === 'wrong_lease' && (!r.lease || r.lease === r.writer_lease) ? 'the token is of the wrong lease' : reasons[r.reason] ?? r.reason)
 
 // whyEmpty says why nothing is listed, if that does not mean that there is nothing.
 export const whyEmpty = () => (!store.loaded ? 'Loading…' : store.me.read.length === 0 ? 'You may not see these.' : '')

@@ -1,46 +1,45 @@
 // Guarded writes that were refused.
 
 import { html, useState } from './preact/htm-preact.js'
-import { Detail, Facts, Gaps, Rows, Search, Time, keyOf, link, reasons } from './parts.js'
+import { Detail, Facts, Gaps, Rows, Search, Time, keyOf, link, refusalID, whyRefused } from './parts.js'
 import { Late, useHistory } from './lease.js'
 import { mayLookBack, store } from './store.js'
 
 const unknown = html`<span class="muted">unknown</span>`
-const why = r => reasons[r.reason] ?? r.reason
 
 export function Refusals({ name }) {
 	const [text, setText] = useState('')
 	const wanted = text.toLowerCase()
 	const shown = store.refusals.filter(r => [r.key, r.holder, r.lease, r.writer_lease, r.principal].some(s => s?.toLowerCase().includes(wanted)))
+	const open = name && store.refusals.find(r => refusalID(r) === name || String(r.index) === name)
 	return html`
 		<section class="list" aria-label="Refused writes">
 			<div class="tools"><h1>Refused writes</h1><${Search} label="Find a key, lease or holder" value=${text} onInput=${setText} /></div>
 			<${Rows} key=${text} label="Refused writes" items=${shown} head=${[['Key'], ['Writer', 'wide'], ['Its lease', 'wide'], ['Reason', 'wide'], ['When', 'figure']]} row=${r => html`
-				<tr key=${r.index + r.key} aria-current=${String(r.index) === name ? 'true' : null}>
-					<td class="name"><a class="row" href=${link('refusals', r.index)}>${keyOf(r)}</a><span class="narrow">${[r.holder, r.writer_lease, why(r)].filter(s => s).join(' · ')}</span></td>
+				<tr key=${refusalID(r)} aria-current=${r === open ? 'true' : null}>
+					<td class="name"><a class="row" href=${link('refusals', refusalID(r))}>${keyOf(r)}</a><span class="narrow">${[r.holder, r.writer_lease, whyRefused(r)].filter(s => s).join(' · ')}</span></td>
 					<td class="wide">${r.holder ?? r.principal ?? unknown}</td>
 					<td class="wide">${r.writer_lease ?? unknown}</td>
-					<td class="wide">${why(r)}</td>
+					<td class="wide">${whyRefused(r)}</td>
 					<td class="figure"><${Time} at=${r.time} /></td>
 				</tr>`}>
 				${!store.loaded ? html`<p>Loading…</p>` : !mayLookBack(store.scope) ? html`<p>You may not read or watch, so refused writes are not shown.</p>` : store.refusals.length > 0 ? html`<p>No refused write is like that.</p>` : html`<p>${store.refusalGaps.length > 0 ? 'No refused write is on record.' : 'No write was refused.'}</p><p class="muted">When a former holder writes too late, you see it here.</p>`}
 			<//>
 			<div class="reach"><${Gaps} of=${store.refusalGaps} /></div>
 		</section>
-		${name !== undefined && html`<${Refusal} index=${name} key=${name} />`}`
+		${name !== undefined && html`<${Refusal} id=${name} listed=${open} key=${name} />`}`
 }
 
-function Refusal({ index }) {
-	const listed = store.refusals.find(r => String(r.index) === index)
+function Refusal({ id, listed }) {
 	const { tenures, refusals } = useHistory(listed?.writer_lease ?? listed?.lease)
-	const r = listed && (refusals.find(r => r.index === listed.index && r.key === listed.key) ?? listed) // the lease's history may know the writer
-	if (!r) return html`<${Detail} view="refusals" kind="Refused write" name=${index}><p class="empty">${store.loaded ? 'It is not among the newest refused writes. The history of its lease may have it.' : 'Loading…'}</p><//>`
+	const r = listed && (refusals.find(r => refusalID(r) === refusalID(listed)) ?? listed) // the lease's history may know the writer
+	if (!r) return html`<${Detail} view="refusals" kind="Refused write" name=${id}><p class="empty">${store.loaded ? 'It is not among the newest refused writes. The history of its lease may have it.' : 'Loading…'}</p><//>`
 	return html`
 		<${Detail} view="refusals" kind="Refused write" name=${keyOf(r)}>
 			<p class="verdict"><${Late} r=${r} t=${tenures.find(t => t.token === r.token)} />. Nothing was changed.</p>
 			<${Facts} of=${[
 				['When', html`<${Time} at=${r.time} />`], ['Written with token', r.token], ['Writer', r.holder], ['Signed in as', r.principal],
-				['Lease of the writer', r.writer_lease && html`<a href=${link('leases', r.writer_lease)}>${r.writer_lease}</a>`], ['Reason', why(r)],
+				['Lease of the writer', r.writer_lease && html`<a href=${link('leases', r.writer_lease)}>${r.writer_lease}</a>`], ['Reason', whyRefused(r)],
 				['Held then by', r.current_token && `${r.current_holder}, token ${r.current_token}`],
 				['Watermark of the key', r.watermark], ['Key', r.key && html`<a href=${link('keys', r.key)}>${r.key}</a>`],
 				['It belongs to', r.lease && html`<a href=${link('leases', r.lease)}>${r.lease}</a>`], ['Entry', r.index],

@@ -116,15 +116,19 @@ const eventHandlers = {
 		l.holders.push({ holder: e.holder, token: e.token, take: e.take, ttl_ms: e.ttl_ms, renewals: 0, metadata: e.metadata ?? {}, since: e.time, until: performance.now() + e.ttl_ms })
 		l.last_token = e.token
 		l.slots = e.slots
+		if (l.blocked) Object.assign(l, { blocked: false, graceUntil: 0 })
 	},
 	renewed(e, l) {
 		const h = l.holders.find(h => h.token === e.token)
 		if (h) Object.assign(h, { ttl_ms: e.ttl_ms, until: Math.max(h.until, performance.now() + e.ttl_ms), renewals: h.renewals + 1 })
 	},
-	released(e, l) { l.holders = l.holders.filter(h => h.token !== e.previous_token) },
+	released(e, l) {
+		l.holders = l.holders.filter(h => h.token !== e.previous_token)
+		if (e.reason === 'restored') l.graceUntil = 0 // an admin has unblocked it
+	},
 	expired(e, l) {
-		eventHandlers.released(e, l)
-		l.graceUntil = performance.now() + (e.grace_ms ?? 0)
+		l.holders = l.holders.filter(h => h.token !== e.previous_token)
+		l.graceUntil = Math.max(l.graceUntil, performance.now() + (e.grace_ms ?? 0)) // another holder may block it for longer
 	},
 	queued() {},
 	dequeued() {},
@@ -155,7 +159,7 @@ function apply(e) {
 		if (k) Object.assign(k, { watermark: e.watermark, lease: e.lease ?? '' })
 		break
 	case 'refused':
-		if (store.refusals[0]?.index >= e.index && store.refusals.some(r => r.index === e.index && r.key === e.key)) break
+		if (store.refusals[0]?.index >= e.index && store.refusals.some(r => r.index === e.index && r.key === e.key && r.token === e.token)) break
 		store.refusals.unshift(e)
 		if (store.refusals.length > mostRefusals) store.refusalGaps = [{ missing: 'refusals', reason: 'limit', until: store.refusals.pop().time }, ...store.refusalGaps.filter(g => g.reason !== 'limit')]
 		break

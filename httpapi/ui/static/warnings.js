@@ -1,4 +1,4 @@
-// Limits that are reached and files that nodes have rejected. Every view shows them.
+// Why there is no leader, limits that are reached, and files that nodes have rejected. Every view shows them.
 
 import { html } from './preact/htm-preact.js'
 import { limitName } from './parts.js'
@@ -19,8 +19,10 @@ function byText(items, textOf) {
 
 export function Warnings() {
 	if (!store.cluster || store.state === 'signin') return null
-	const { rejected_files: rejected = [], limits = [] } = store.cluster
+	const { rejected_files: rejected = [], limits = [], problems = [] } = store.cluster
 	return html`
+		${problems.length > 0 && html`
+			<div class="trouble" role="alert"><strong>No leader.</strong><ul>${problems.map(p => html`<li key=${p}>${p}</li>`)}</ul></div>`}
 		${byText(rejected, f => `${files[f.use] ?? f.use}: ${f.reason ?? 'the log says why.'}`).map(([text, nodes]) => html`
 			<div key=${text} class="trouble" role="alert"><strong>Rejected file.</strong> ${nodes} cannot reload ${text}</div>`)}
 		${byText(limits.filter(l => l.full), l => `${limitName(l)} is reached${l.by ? ' by ' + l.by : ''}. ${l.remedy}.`).map(([text, nodes]) => html`
