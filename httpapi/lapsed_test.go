@@ -82,7 +82,7 @@ func TestWhatIsOpenEndsWithItsClientCertificate(t *testing.T) {
 				if synctest.Wait(); len(waits) == 0 {
 					t.Fatal("the wait goes on")
 				}
-				if w := <-waits; w.Code != http.StatusGatewayTimeout { // so its client repeats it
+				if w := <-waits; w.Code != http.StatusGatewayTimeout || !strings.Contains(w.Body.String(), "certificate") { // so its client repeats it
 					t.Errorf("the wait got %d %s", w.Code, w.Body)
 				}
 				(&api{t, node, h, nil}).unchecked("POST", "/v1/leases/secret/acquire", strings.NewReader(`{"holder":"x"}`), "all", 200)
@@ -109,8 +109,11 @@ func TestAForwardedWaitEndsWithItsClientCertificate(t *testing.T) {
 			_, waits := c.open(t, f, "POST", "/v1/leases/a/acquire", certifiedWait)
 			early := len(waits)
 			c.lapse[how]()
-			if synctest.Wait(); early > 0 || len(waits) == 0 || (<-waits).Code != http.StatusGatewayTimeout {
-				t.Errorf("%s: the wait did not end then, with 504", how)
+			if synctest.Wait(); early > 0 || len(waits) == 0 {
+				t.Fatalf("%s: the wait did not end then", how)
+			}
+			if w := <-waits; w.Code != http.StatusGatewayTimeout || !strings.Contains(w.Body.String(), "certificate") {
+				t.Errorf("%s: got %d %s", how, w.Code, w.Body)
 			}
 		})
 	}

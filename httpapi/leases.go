@@ -64,6 +64,7 @@ func forwardWait(f *forward.Forwarder, x *exchange, q *forward.Request, name str
 		if refusal := wait.Refusal(); refusal != nil && f.Withdraw(q) {
 			return refusal
 		}
+		err = wait.Explain(err)
 	}
 	return err
 }

@@ -74,6 +74,7 @@ func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received t
 		if refusal := wait.Refusal(); refusal != nil && s.withdraw(ctx, a) {
 			return reply, refusal
 		}
+		err = wait.Explain(err)
 	}
 	return reply, err
 }

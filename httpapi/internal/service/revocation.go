@@ -165,3 +165,13 @@ func (w *Wait) Refusal() error {
 	}
 	return err
 }
+
+// Explain is the error of a wait that has ended without a refusal. It says if the certificate has ended it.
+func (w *Wait) Explain(err error) error {
+	lapsed, ok := errors.AsType[*problem.Error](w.caller.Handshake.Check())
+	if !ok {
+		return err
+	}
+	w.caller.auditRefusal(lapsed.Detail)
+	return problem.New(wire.CodeOutcomeUnknown, lapsed.Detail+", and repeat the request with the same Idempotency-Key")
+}
