@@ -9,6 +9,21 @@ import (
 	"time"
 )
 
+func TestHalfOfACAFileDropsNoCA(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		s, path := b.node("n1", day), b.files("n1").CA
+		text, err := os.ReadFile(path)
+		if err := errors.Join(err, os.WriteFile(path, append(text, text[:100]...), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		b.pass(3 * time.Second)
+		if s.Look(); s.Rejected() == nil || !strings.Contains(s.Rejected().Error(), "ends in the middle") {
+			t.Errorf("got %v", s.Rejected())
+		}
+	})
+}
+
 func TestRejectedFilesAreReportedUntilRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // in which Look waits for a slow disk
 		b := newBench(t)

@@ -179,7 +179,9 @@ func (s *Source) readAnew(have *set, now time.Time) (*set, error) {
 			s.broken = [sha256.Size]byte{}
 			return nil, nil
 		}
-		next, err = s.parse(raw)
+		if next, err = s.parse(raw); err == nil {
+			err = cmp.Or(cutOff(s.files.CA, raw[2]), cutOff(s.files.ClientCA, raw[3]))
+		}
 	}
 	if err == nil && !next.valid(now) && have.valid(now) {
 		err = fmt.Errorf("%s is valid from %s to %s only, and it is %s", s.files.Cert, stamp(next.begins), stamp(next.ends), stamp(now))
@@ -197,6 +199,14 @@ func (s *Source) readAnew(have *set, now time.Time) (*set, error) {
 	}
 	s.broken = what
 	return nil, err
+}
+
+// cutOff refuses half of a file of CAs, which would drop the others.
+func cutOff(file string, text []byte) error {
+	if bytes.Count(text, []byte("-----BEGIN ")) > bytes.Count(text, []byte("-----END ")) {
+		return fmt.Errorf("authority %s ends in the middle of a certificate", file)
+	}
+	return nil
 }
 
 func (s *set) valid(now time.Time) bool {
