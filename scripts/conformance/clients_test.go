@@ -131,6 +131,7 @@ func cases() []testCase {
 		{"C16 the token file is reread", tokenFileIsReread},
 		{"C16 a broken token file", brokenTokenFile},
 		{"C16 a removed CA", removedCA},
+		{"C16 a certificate that is not valid", invalidReplacement},
 		{"C17 a refused token is retried", refusedTokenIsRetried},
 		{"C17 a wait moves to the new token", waitMovesToTheNewToken},
 		{"C17 token, certificate and CA rotate, and the nodes restart", everythingRotates},

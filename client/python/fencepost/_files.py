@@ -9,6 +9,7 @@ import ssl
 
 from . import _limits as limits
 from ._http import Secret
+from ._validity import valid_now
 
 
 class _Content(bytes):
@@ -66,6 +67,10 @@ class TLSFiles:
         for path, content in zip(self._paths, contents):
             if content.count(b"-----BEGIN") > len(re.findall(rb"-----END [^-]+-----", content)):
                 raise ValueError(f"{path} ends in the middle of a PEM block")
+        if self._cert:
+            at = self._paths.index(self._cert)
+            if valid_now(self._contents[at]) and not valid_now(contents[at]):
+                raise ValueError(f"the certificate {self._cert} has expired, or is not valid yet")
         self.context, self._contents = self._load(""), contents  # with a password, OpenSSL asks nobody for one
 
     def _load(self, password: str | None) -> ssl.SSLContext:
