@@ -55,7 +55,6 @@ without_detector() {
   long) run_long -race=false "${costly[@]}" "${sequential[@]}" ;;
   race) run "${sequential[@]}" ;;
   esac
-  [[ $mode == long ]] || run_modules
   return "$failed"
 }
 
@@ -68,6 +67,7 @@ with_detector() {
     ;;
   race) run -race "${costly[@]}" "${cheap[@]}" ;;
   esac
+  [[ $mode == long ]] || run_modules # without the detector, but in a short run this half ends first
   return "$failed"
 }
 
