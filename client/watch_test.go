@@ -176,6 +176,7 @@ func TestWatchGivesUp(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		defer c.Close() // its poll of the members may be under way
 		began := time.Now()
 		for _, err := range c.Watch(t.Context(), Watch{Patience: time.Minute}) {
 			if !errors.Is(err, ErrUnavailable) || !errors.Is(err, context.DeadlineExceeded) {
