@@ -30,7 +30,7 @@ kill-leaders: build ## kill one leader after the other for a minute, and see wha
 test: ## the tests, except the long ones (about four minutes; TESTFLAGS=-shuffle=on)
 	GO=$(GO) scripts/test.sh short -skip '$(TOOL_TESTS)' $(TESTFLAGS)
 
-test-long: ## the long tests, and the race detector on whole nodes and real servers
+test-long: ## the long tests, and the race detector on clients, whole nodes and real servers
 	GO=$(GO) scripts/test.sh long -skip '$(TOOL_TESTS)' $(TESTFLAGS)
 
 databases: ## the guard with PostgreSQL, MariaDB, MySQL and SQLite: 10,000 transactions each, with workers and servers killed

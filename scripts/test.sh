@@ -67,7 +67,7 @@ with_detector() {
     ;;
   race) run -race "${costly[@]}" "${cheap[@]}" ;;
   esac
-  [[ $mode == long ]] || run_modules # without the detector, but in a short run this half ends first
+  [[ $mode == long ]] || run_modules # they get no detector, and run here because this half has less to do
   return "$failed"
 }
 

@@ -215,7 +215,7 @@ func (x *exchange) reply(a *answer) {
 	}
 	x.w.Header().Del("Connection")
 	x.w.Header().Set("Content-Length", fmt.Sprint(len(body)))
-	// It is noted first: a client that has the answer may hang up, or tell the case of it, at once.
+	// Record the status before sending: once the client has the answer, it may hang up, and the case may check.
 	if x.Context().Err() == nil {
 		x.status.Store(int64(a.status))
 	}

@@ -66,7 +66,7 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 		missed = []Gap{{Why: NotRecorded, Through: math.MaxUint64}}
 	}
 	s.mu.Unlock()
-	doubts := doubts{amongTenures: slices.Concat(a.Tenures.Gaps, missed)}
+	unknown := unknownWriters{holderGaps: slices.Concat(a.Tenures.Gaps, missed)}
 	concerns := func(r *Record) bool {
 		if q.Name == "" {
 			return r.marker() && strings.HasPrefix(q.Prefix, r.Key) ||
@@ -85,7 +85,7 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 			return true
 		}
 		if !r.marker() && r.Lease == "" && r.Reason != fsmpb.Reason_REASON_NONE && !r.before(q.SinceMS) {
-			doubts.note(r)
+			unknown.note(r)
 		}
 		return false
 	}
@@ -98,7 +98,7 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 		a.Tenures.Records[i].endAtRestore(restores, missed)
 	}
 	a.Tenures.Records = slices.DeleteFunc(a.Tenures.Records, func(r Record) bool { return r.before(q.SinceMS) })
-	a.Refusals.Gaps = append(a.Refusals.Gaps, doubts.gaps...)
+	a.Refusals.Gaps = append(a.Refusals.Gaps, unknown.gaps...)
 	if a.Refusals.finish(q, missed); q.Name != "" {
 		a.Tenures.finish(q, missed)
 	}
@@ -108,25 +108,26 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 // before says whether a record is known to have ended before a time.
 func (r *Record) before(ms int64) bool { return r.AtMS != 0 && r.AtMS < ms }
 
-// doubts are gaps among a lease's refusals: those of an unknown writer may be its own, if it may have had the token.
-type doubts struct {
-	amongTenures []Gap
-	gaps         []Gap // one for each reason
+// unknownWriters turns refusals whose writer is not known into gaps. If such a token falls into a gap
+// among a lease's holders, the refusal may be that lease's, and the answer has to say so.
+type unknownWriters struct {
+	holderGaps []Gap
+	gaps       []Gap // among the refusals, one for each reason
 }
 
-func (d *doubts) note(r *Record) {
-	cause := slices.IndexFunc(d.amongTenures, func(g Gap) bool { return g.Why != Limited && g.After < r.Token && r.Token <= g.Through })
+func (u *unknownWriters) note(r *Record) {
+	cause := slices.IndexFunc(u.holderGaps, func(g Gap) bool { return g.Why != Limited && g.After < r.Token && r.Token <= g.Through })
 	if cause < 0 {
 		return
 	}
-	own := Gap{Why: d.amongTenures[cause].Why, After: r.Index - 1, Through: r.Index, FromMS: r.AtMS, UntilMS: r.AtMS}
-	switch i := slices.IndexFunc(d.gaps, func(g Gap) bool { return g.Why == own.Why }); {
+	own := Gap{Why: u.holderGaps[cause].Why, After: r.Index - 1, Through: r.Index, FromMS: r.AtMS, UntilMS: r.AtMS}
+	switch i := slices.IndexFunc(u.gaps, func(g Gap) bool { return g.Why == own.Why }); {
 	case i < 0:
-		d.gaps = append(d.gaps, own)
-	case own.After < d.gaps[i].After:
-		d.gaps[i].After, d.gaps[i].FromMS = own.After, own.FromMS
-	case own.Through > d.gaps[i].Through:
-		d.gaps[i].Through, d.gaps[i].UntilMS = own.Through, own.UntilMS
+		u.gaps = append(u.gaps, own)
+	case own.After < u.gaps[i].After:
+		u.gaps[i].After, u.gaps[i].FromMS = own.After, own.FromMS
+	case own.Through > u.gaps[i].Through:
+		u.gaps[i].Through, u.gaps[i].UntilMS = own.Through, own.UntilMS
 	}
 }
 

@@ -65,8 +65,8 @@ func trim(records []Record, bytes int, now time.Time) []Record {
 	return evict(records, bytes, func(*Record) (drop, stop bool) { return true, false })
 }
 
-// ofBusyWriters lets all but the newest refusals of each writing lease go. One that writes to the keys of many
-// other leases has a group for each, and so do tokens of no known lease.
+// ofBusyWriters tells evict to drop all but the newest refusals of each writing lease. The limit for a group is
+// not enough: a lease that writes to the keys of many others has a group for each, as do tokens of no known lease.
 func ofBusyWriters(records []Record) func(*Record) (drop, stop bool) {
 	counted := func(r *Record) bool { return r.kind == kindRefusal || r.kind == kindTrimmed }
 	left := map[string]int{}

@@ -31,7 +31,7 @@ var refusals = map[string]string{
 
 func whyRefused(e *wire.Event) string {
 	why := cmp.Or(refusals[e.Reason], e.Reason)
-	if e.Reason == wire.ReasonWrongLease && (e.Lease == "" || e.Lease == e.WriterLease) { // as when the write named another
+	if e.Reason == wire.ReasonWrongLease && (e.Lease == "" || e.Lease == e.WriterLease) { // the write named another lease, so the key is not the cause
 		why = "the token is of the wrong lease"
 	}
 	if e.CurrentToken != 0 && e.CurrentToken != e.Token {
