@@ -31,8 +31,6 @@ done
 failed=0
 for p in "${pids[@]}"; do wait "$p" || failed=1; done
 pids=()
-cat "$work"/out.* | grep -E '^ +sim_test.go.*seed [0-9]+: ' | grep -v ' failovers in ' | head -20 || true
-if ! grep -q '^total failovers' "$work/out.0"; then tail -50 "$work/out.0"; fi
 # total adds up what the processes have printed under a name.
 total() { awk -F'\t' -v name="$1" '$1 == name {n += $2} END {print n + 0}' "$work"/out.*; }
 grep -hoE '^(landed|total) [^'$'\t'']+' "$work"/out.* | sort -u | while IFS= read -r name; do
@@ -43,6 +41,11 @@ violations=$(total "total worlds with violations")
 if ((failed)) && ((${violations:-0} == 0)); then violations=1; fi
 passed=$(($(total 'total worlds') - violations))
 if ((failed)); then
+  # What went wrong comes last, where a log that was cut short still has it.
+  for out in "$work"/out.*; do
+    if ! grep -q '^total failovers' "$out"; then tail -50 "$out"; fi
+  done
+  grep -hE '^ +sim_test.go:' "$work"/out.* | grep -v ' failovers in ' | head -20 || true
   echo "the evidence is in $SIM_DIR, the output in $work"
 else
   rm -rf "$work"

@@ -23,7 +23,7 @@ const maxDrift = 0.05
 // disk.
 type host struct {
 	w    *world
-	name string // of the host, the node and its Raft address
+	name string // of the host and the node
 	disk *disk
 
 	id       string // changed by replaceMember alone, and read by it, and under change
@@ -63,7 +63,7 @@ func (h *host) start() error {
 	}
 	p := &process{served: make(chan struct{}), exited: make(chan string, 1), gone: make(chan struct{})}
 	cfg := w.config
-	cfg.Name, cfg.HTTPAddr, cfg.RaftAddr = h.name, h.name+":80", h.name
+	cfg.Name, cfg.HTTPAddr, cfg.RaftAddr = h.name, h.name+":80", string(raftAddress(h.name))
 	cfg.Logger = hclog.NewNullLogger()
 	if w.opts.Log != nil {
 		cfg.Logger = hclog.New(&hclog.LoggerOptions{Name: h.name, Output: w.opts.Log, Level: hclog.Info})
@@ -79,7 +79,7 @@ func (h *host) start() error {
 	}
 	var life context.Context
 	life, p.end = context.WithCancel(context.Background())
-	_, p.trans = raft.NewInmemTransportWithTimeout(raft.ServerAddress(h.name), rpcBound)
+	_, p.trans = raft.NewInmemTransportWithTimeout(raftAddress(h.name), rpcBound)
 	rate := 1 + maxDrift*(2*w.float()-1)
 	booted := time.Now()
 	store := h.disk.mount()
@@ -88,7 +88,7 @@ func (h *host) start() error {
 	p.node, err = cluster.OpenOn(cfg, cluster.StandIns{
 		ID: h.id, ClusterID: "sim", Voters: voters, Logs: store, Stable: store, Snapshots: store,
 		Transport: &transport{p.trans, w.net, h.name, life},
-		Peers:     &http.Transport{DialContext: w.net.dialer(h.name)},
+		Peers:     lateRegistration{&http.Transport{DialContext: w.net.dialer(h.name)}, &w.late},
 		Clock:     func() time.Time { return booted.Add(time.Duration(float64(time.Since(booted)) * rate)) },
 	})
 	if err != nil {
@@ -191,7 +191,7 @@ func (w *world) connect() {
 	for _, a := range w.hosts {
 		for _, b := range w.hosts {
 			if pa, pb := a.up.Load(), b.up.Load(); a != b && pa != nil && pb != nil {
-				pa.trans.Connect(raft.ServerAddress(b.name), pb.trans)
+				pa.trans.Connect(raftAddress(b.name), pb.trans)
 			}
 		}
 	}
@@ -203,7 +203,7 @@ func (w *world) disconnect(name string, p *process) {
 	p.trans.DisconnectAll()
 	for _, other := range w.hosts {
 		if o := other.up.Load(); o != nil {
-			o.trans.Disconnect(raft.ServerAddress(name))
+			o.trans.Disconnect(raftAddress(name))
 		}
 	}
 }

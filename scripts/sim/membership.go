@@ -112,7 +112,8 @@ func (w *world) takeIn(ctx context.Context, h *host) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	return p.node.Join(ctx, &fsmpb.Node{
-		Name: h.name, Id: h.id, RaftAddr: h.name, HttpAddr: h.name + ":80", Voter: true, Understands: fsm.Understands,
+		Name: h.name, Id: h.id, RaftAddr: string(raftAddress(h.name)), HttpAddr: h.name + ":80", Voter: true,
+		Version: w.config.Version, Understands: fsm.Understands,
 	})
 }
 

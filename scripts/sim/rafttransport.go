@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -10,6 +11,12 @@ import (
 
 // rpcBound is how long a message of Raft, or its answer, is waited for.
 const rpcBound = time.Second
+
+// raftPort makes a host's name an address that the API takes in a node's record.
+const raftPort = ":81"
+
+func raftAddress(host string) raft.ServerAddress { return raft.ServerAddress(host + raftPort) }
+func hostOf(a raft.ServerAddress) string         { return strings.TrimSuffix(string(a), raftPort) }
 
 // transport is Raft's way to the other nodes: the library's own in-memory one, over
 // the links of the network. A message that is held back for longer than rpcBound is
@@ -39,21 +46,21 @@ func (t *transport) lose(l *link) error {
 }
 
 func (t *transport) call(to raft.ServerAddress, send func() error) error {
-	if err := t.over(t.host, string(to)); err != nil {
+	if err := t.over(t.host, hostOf(to)); err != nil {
 		return err
 	}
-	epoch := t.net.epoch(string(to))
+	epoch := t.net.epoch(hostOf(to))
 	if err := send(); err != nil {
 		return err
 	}
-	if t.net.epoch(string(to)) != epoch {
+	if t.net.epoch(hostOf(to)) != epoch {
 		return errUnreachable // it crashed meanwhile: what it says now it has not written
 	}
-	return t.over(string(to), t.host)
+	return t.over(hostOf(to), t.host)
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if l := t.net.link(t.host, string(to)); len(args.Entries) > 0 && l.dropEntries.Load() > 0 {
+	if l := t.net.link(t.host, hostOf(to)); len(args.Entries) > 0 && l.dropEntries.Load() > 0 {
 		return t.lose(l)
 	}
 	return t.call(to, func() error { return t.InmemTransport.AppendEntries(id, to, args, resp) })

@@ -69,6 +69,15 @@ func TestWorlds(t *testing.T) {
 	fmt.Print(sum.text(t.Failed()))
 }
 
+// Without faults one node leads throughout, so the others are recorded only if they ask for it.
+func TestFollowersRegister(t *testing.T) {
+	var r *Report
+	bubble.Test(t, func(t *testing.T) { r = Run(Options{Seed: 1, Nodes: 5}) })
+	if failed := r.Failed(); len(failed) > 0 || r.Failovers > 0 {
+		t.Errorf("%d failovers, and these findings: %q", r.Failovers, failed)
+	}
+}
+
 // totals are those of several worlds.
 type totals struct {
 	worlds, failovers, exchanges, streamed, entries, installs, exits int

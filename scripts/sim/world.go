@@ -73,6 +73,8 @@ type world struct {
 	backups  backups
 	restored bool // the log has one
 
+	late atomic.Bool // see lateRegistration
+
 	replacing chan struct{} // holds one while a member is replaced
 
 	peersMu sync.Mutex // one change of who reaches whom at a time
@@ -125,7 +127,7 @@ func Run(opts Options) *Report {
 	told := w.told()
 	time.Sleep(watchBound)
 	w.load.stop()
-	digests := w.settle()
+	digests, registered := w.settle(), w.registered()
 	report.Lasted = time.Since(began)
 	report.Failovers = terms()
 	last := uint64(0)
@@ -145,7 +147,7 @@ func Run(opts Options) *Report {
 	report.Log = w.entries(last)
 	report.Operations, report.Entries = len(report.History.Exchanges), len(report.Log)
 	report.Installs = int(w.net.installs.Load())
-	report.Verdicts = append(w.seen(digests), live, keptUp(report.History.Streams, told))
+	report.Verdicts = append(w.seen(digests), live, registered, keptUp(report.History.Streams, told))
 	report.world = w
 	return report
 }
@@ -170,13 +172,17 @@ func newWorld(opts Options) *world {
 	for i := range cmp.Or(opts.Nodes, 3) {
 		h := &host{w: w, name: fmt.Sprintf("n%d", i+1), id: fmt.Sprintf("id%d", i+1), disk: newDisk(w.newRand(), &w.written), change: make(chan struct{}, 1)}
 		w.hosts = append(w.hosts, h)
-		w.voters[h.id] = h.name
+		w.voters[h.id] = string(raftAddress(h.name))
 	}
 	w.config.DiskBound = 2 * time.Second
 	w.config.TrailingEntries = 256
 	w.config.SnapshotEntries = []uint64{300, 3000, 1 << 40}[w.rng.IntN(3)]
 	w.restores = w.rng.IntN(3) == 0
 	w.config.WatchHistory = []int{1000, 65_536}[w.rng.IntN(2)]
+	if w.rng.IntN(2) == 0 {
+		w.late.Store(true)
+		time.AfterFunc(between(w.rng, 0, lateBound), func() { w.late.Store(false) })
+	}
 	return w
 }
 
@@ -224,6 +230,7 @@ func (w *world) countTerms() (end func() int) {
 // heal ends all faults: links, disks, and nodes that are down.
 func (w *world) heal() {
 	w.net.heal()
+	w.late.Store(false)
 	for _, h := range w.hosts {
 		h.disk.resume()
 		h.disk.slow(0)

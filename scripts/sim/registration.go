@@ -1,0 +1,51 @@
+package sim
+
+import (
+	"context"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"fencepost/cluster"
+	"fencepost/scripts/check"
+)
+
+// lateBound is how long a world may keep its followers from registering. It is short enough that
+// most of the load meets the newest log format.
+const lateBound = 30 * time.Second
+
+// lateRegistration is a node's way to its peers, on which its requests to be recorded get lost
+// for a while. Until all members are recorded, the cluster writes the first log format, as it does
+// during a rolling upgrade.
+type lateRegistration struct {
+	*http.Transport
+	late *atomic.Bool
+}
+
+func (l lateRegistration) RoundTrip(q *http.Request) (*http.Response, error) {
+	if q.Method == http.MethodPost && q.URL.Path == cluster.MembersPath && l.late.Load() {
+		q.Body.Close()
+		return nil, errUnreachable
+	}
+	return l.Transport.RoundTrip(q)
+}
+
+// registered demands that each node has had itself recorded, also one that has never led.
+func (w *world) registered() *check.Verdict {
+	v := &check.Verdict{Name: "all members are recorded"}
+	p := w.leading()
+	if p == nil {
+		v.Find("nobody leads after everything has healed")
+		return v
+	}
+	members, _ := p.node.Members(cluster.WithoutProbes(context.Background())) // an error names none
+	for _, m := range members {
+		if m.Version != w.config.Version {
+			v.Find("%s has not announced its version", m.Name)
+		}
+	}
+	if v.Count("%d members", len(members)); len(members) != len(w.hosts) {
+		v.Find("%d nodes are members, of %d", len(members), len(w.hosts))
+	}
+	return v
+}
