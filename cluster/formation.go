@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -283,6 +284,7 @@ func (rg *registrar) askToJoin(ctx context.Context) error {
 		urls = slices.Insert(slices.DeleteFunc(urls, func(url string) bool { return url == leader }), 0, leader)
 	}
 	err := ErrNoLeader
+	var refusal error // the first, which says more than that a later peer is down
 	for _, url := range urls {
 		if now := rg.report.Status().LeaderURL; now != leader && now != "" {
 			break // the next attempt begins there
@@ -293,9 +295,15 @@ func (rg *registrar) askToJoin(ctx context.Context) error {
 		if err = rg.askOneToJoin(ctx, url); err == nil || errors.Is(err, ErrRemoved) || ctx.Err() != nil {
 			return err
 		}
+		if _, refused := errors.AsType[joinRefusal](err); refused && refusal == nil {
+			refusal = err
+		}
 	}
-	return err
+	return cmp.Or(refusal, err)
 }
+
+// joinRefusal is an answer that asking again won't change.
+type joinRefusal struct{ error }
 
 func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*askBound)
@@ -318,11 +326,16 @@ func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 	if resp.StatusCode == http.StatusOK {
 		return nil
 	}
-	var problem struct{ Code string }
+	var problem struct{ Code, Detail string }
 	// Only its own cluster can tell a node that it was removed.
 	if json.Unmarshal(answer, &problem) == nil && problem.Code == removedCode && resp.StatusCode == http.StatusConflict &&
 		member && resp.Header.Get(clusterHeader) == id.ClusterID {
 		return fmt.Errorf("%w: %s says so", ErrRemoved, url)
 	}
-	return fmt.Errorf("%s answered %s: %s", url, resp.Status, answer)
+	err = fmt.Errorf("%s answered %s: %s", url, resp.Status, cmp.Or(problem.Detail, string(answer)))
+	switch resp.StatusCode {
+	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusConflict:
+		return joinRefusal{err}
+	}
+	return err
 }

@@ -154,14 +154,20 @@ var errRemovedSelf = fmt.Errorf("%w: this node was removed from its cluster: wip
 // cannot tell: a removed node may get the entry that removes it, but does not learn that this was
 // committed.
 func (rg *registrar) register(ctx context.Context, mb *member) {
-	pause := tendEvery / 4 // until it is known, others wait for it
+	pause := tendEvery / 4                    // until it is known, others wait for it
+	warnFrom := time.Now().Add(problemsQuiet) // at its start, the node's own API may not serve yet
 	for {
-		switch err := rg.registerOnce(ctx, mb); {
+		err := rg.registerOnce(ctx, mb)
+		_, refused := errors.AsType[joinRefusal](err)
+		switch {
 		case errors.Is(err, ErrRemoved):
 			rg.leave(mb)
 			return
 		case err == nil:
 			pause = tendEvery
+		case refused && time.Now().After(warnFrom) && !rg.recorded(mb):
+			rg.cfg.Logger.Warn("the cluster does not record this node's addresses and version, so it is not ready", "why", err)
+			warnFrom = time.Now().Add(problemsReminder)
 		}
 		if !await.Sleep(ctx, pause) {
 			return
@@ -169,16 +175,20 @@ func (rg *registrar) register(ctx context.Context, mb *member) {
 	}
 }
 
-func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
+// recorded says that the state and Raft's configuration have this node as it is.
+func (rg *registrar) recorded(mb *member) bool {
 	self := rg.cfg.ownRecord(rg.identity.get())
 	server, member := mb.server(self.Id)
-	right := registered(rg.machine, self) && member && string(server.Address) == self.RaftAddr
+	return registered(rg.machine, self) && member && string(server.Address) == self.RaftAddr
+}
+
+func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
 	switch {
-	case right && mb.inTouch():
+	case rg.recorded(mb) && mb.inTouch():
 		rg.rememberOthers()
 		return nil
 	case rg.report.Status().IsLeader:
-		err := rg.join(ctx, self)
+		err := rg.join(ctx, rg.cfg.ownRecord(rg.identity.get()))
 		if err != nil {
 			rg.cfg.Logger.Debug("registering this node failed", "error", err)
 		}

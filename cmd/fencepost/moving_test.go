@@ -245,3 +245,28 @@ func TestMovedNodesSayWhatIsWrongWithTheirPeers(t *testing.T) {
 	m.check()
 	other.check()
 }
+
+// The others keep the address that works. The node serves on, so only its log can tell of the mistake.
+func TestANodeSaysWhyItsAddressIsRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("not in a short run")
+	}
+	t.Parallel()
+	m := startMover(t, nodes.Config{})
+	n := m.Nodes[2]
+	m.kill(n)
+	m.check()
+	flags, wrong := n.Flags, m.elsewhere(n.HTTP)
+	n.Flags = append(slices.Clone(flags), "--advertise-http", wrong)
+	m.must(n.Start())
+	eventually(t, "the log has the refusal and the address", func() bool {
+		return slices.ContainsFunc(strings.Split(n.Logs(), "\n"), func(line string) bool {
+			return strings.Contains(line, "does not record this node") && strings.Contains(line, "does not answer at these addresses") && strings.Contains(line, wrong)
+		})
+	})
+
+	m.kill(n)
+	n.Flags = flags
+	m.must(n.Start())
+	m.check()
+}
