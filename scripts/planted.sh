@@ -42,6 +42,9 @@ for plant in "${plants[@]}"; do
   elif grep -q -e '\[build failed\]' -e '\[setup failed\]' "$work/out"; then
     echo "FAIL $name: it does not build"
     failed=$((failed + 1))
+  elif awk '/sim_test.go:[0-9]+: seed / && !/ failovers in / {all++; empty += / to look at$/} END {exit !(all && all == empty)}' "$work/out"; then
+    echo "FAIL $name: the simulator failed only because a check had nothing to look at"
+    failed=$((failed + 1))
   else
     # What found it: the checks of the simulator, or the tests.
     by=$(sed -nE 's/^ +sim_test.go:[0-9]+: seed [0-9]+: (([A-Z0-9, ]+|[a-z])[^:]*): .*/\1/p' "$work/out" | sort -u | paste -sd';')
