@@ -30,7 +30,7 @@
 //
 // Members:
 //
-//	formation.go   finding a cluster, or making one
+//	formation.go   finding a cluster, or making one; registration.go keeps this node's record up to date
 //	members.go     who is in the cluster; joining it; promotion
 //	search.go      finding members that have moved, and saying why there is no leader
 //	remove.go      leaving it, and how a node finds out

@@ -284,7 +284,7 @@ func (rg *registrar) askToJoin(ctx context.Context) error {
 		urls = slices.Insert(slices.DeleteFunc(urls, func(url string) bool { return url == leader }), 0, leader)
 	}
 	err := ErrNoLeader
-	var refusal error // the first, which says more than that a later peer is down
+	var refusal error // the first one; more useful than a later peer's connection error
 	for _, url := range urls {
 		if now := rg.report.Status().LeaderURL; now != leader && now != "" {
 			break // the next attempt begins there
@@ -302,7 +302,7 @@ func (rg *registrar) askToJoin(ctx context.Context) error {
 	return cmp.Or(refusal, err)
 }
 
-// joinRefusal is an answer that asking again won't change.
+// joinRefusal means that a peer rejected this node's request, rather than being down or busy.
 type joinRefusal struct{ error }
 
 func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/gate"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -148,72 +146,6 @@ func (ms *membership) finishRemovals(ctx context.Context, mb *member) {
 
 // errRemovedSelf is what a removed node answers; the others have a leader.
 var errRemovedSelf = fmt.Errorf("%w: this node was removed from its cluster: wipe its data directory, and it joins again as a new member", ErrNoLeader)
-
-// register keeps this node's record with the others up to date: its addresses, and which commands
-// it understands. While it hears no leader, it asks whether it is still a member. Its own log
-// cannot tell: a removed node may get the entry that removes it, but does not learn that this was
-// committed.
-func (rg *registrar) register(ctx context.Context, mb *member) {
-	pause := tendEvery / 4                    // until it is known, others wait for it
-	warnFrom := time.Now().Add(problemsQuiet) // at its start, the node's own API may not serve yet
-	for {
-		err := rg.registerOnce(ctx, mb)
-		_, refused := errors.AsType[joinRefusal](err)
-		switch {
-		case errors.Is(err, ErrRemoved):
-			rg.leave(mb)
-			return
-		case err == nil:
-			pause = tendEvery
-		case refused && time.Now().After(warnFrom) && !rg.recorded(mb):
-			rg.cfg.Logger.Warn("the cluster does not record this node's addresses and version, so it is not ready", "why", err)
-			warnFrom = time.Now().Add(problemsReminder)
-		}
-		if !await.Sleep(ctx, pause) {
-			return
-		}
-	}
-}
-
-// recorded says that the state and Raft's configuration have this node as it is.
-func (rg *registrar) recorded(mb *member) bool {
-	self := rg.cfg.ownRecord(rg.identity.get())
-	server, member := mb.server(self.Id)
-	return registered(rg.machine, self) && member && string(server.Address) == self.RaftAddr
-}
-
-func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
-	switch {
-	case rg.recorded(mb) && mb.inTouch():
-		rg.rememberOthers()
-		return nil
-	case rg.report.Status().IsLeader:
-		err := rg.join(ctx, rg.cfg.ownRecord(rg.identity.get()))
-		if err != nil {
-			rg.cfg.Logger.Debug("registering this node failed", "error", err)
-		}
-		return err
-	}
-	return rg.askToJoin(ctx)
-}
-
-// rememberOthers stores the addresses of the other members.
-func (rg *registrar) rememberOthers() {
-	id := rg.identity.get()
-	var known []string
-	for _, m := range rg.machine.Members() {
-		if m.Id != id.ID {
-			known = append(known, rg.cfg.url(m.HttpAddr))
-		}
-	}
-	if rg.identity.dir == nil || len(known) == 0 || slices.Equal(id.Known, known) {
-		return
-	}
-	id.Known = known
-	if err := rg.identity.become(id); err != nil {
-		rg.cfg.Logger.Warn("storing the addresses of the other members failed", "error", err)
-	}
-}
 
 // leave stops Raft on a node that was removed, so that it neither stands for election nor votes.
 // The node keeps its data, and answers requests only with the reason.

@@ -43,6 +43,7 @@ for plant in "${plants[@]}"; do
     echo "FAIL $name: it does not build"
     failed=$((failed + 1))
   elif awk '/sim_test.go:[0-9]+: seed / && !/ failovers in / {all++; empty += / to look at$/} END {exit !(all && all == empty)}' "$work/out"; then
+    # There are findings, and each of them ends in "to look at".
     echo "FAIL $name: the simulator failed only because a check had nothing to look at"
     failed=$((failed + 1))
   else

@@ -246,7 +246,7 @@ func TestMovedNodesSayWhatIsWrongWithTheirPeers(t *testing.T) {
 	other.check()
 }
 
-// The others keep the address that works. The node serves on, so only its log can tell of the mistake.
+// The cluster keeps the old address, and the node keeps running. Its log must name the wrong address.
 func TestANodeSaysWhyItsAddressIsRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("not in a short run")

@@ -12,7 +12,7 @@ import (
 // rpcBound is how long a message of Raft, or its answer, is waited for.
 const rpcBound = time.Second
 
-// raftPort makes a host's name an address that the API takes in a node's record.
+// raftPort is needed because the API registers a node only if its Raft address is host:port.
 const raftPort = ":81"
 
 func raftAddress(host string) raft.ServerAddress { return raft.ServerAddress(host + raftPort) }

@@ -10,13 +10,12 @@ import (
 	"fencepost/scripts/check"
 )
 
-// lateBound is how long a world may keep its followers from registering. It is short enough that
-// most of the load meets the newest log format.
+// lateBound is the longest delay of the followers' registration. It is short enough that most of
+// the load runs with the newest log format.
 const lateBound = 30 * time.Second
 
-// lateRegistration is a node's way to its peers, on which its requests to be recorded get lost
-// for a while. Until all members are recorded, the cluster writes the first log format, as it does
-// during a rolling upgrade.
+// lateRegistration is an HTTP transport that drops a node's registration requests while late is set.
+// Until all members are recorded, the cluster writes the first log format, as in a rolling upgrade.
 type lateRegistration struct {
 	*http.Transport
 	late *atomic.Bool
@@ -30,7 +29,7 @@ func (l lateRegistration) RoundTrip(q *http.Request) (*http.Response, error) {
 	return l.Transport.RoundTrip(q)
 }
 
-// registered demands that each node has had itself recorded, also one that has never led.
+// registered checks that every node has registered, including those that never led.
 func (w *world) registered() *check.Verdict {
 	v := &check.Verdict{Name: "all members are recorded"}
 	p := w.leading()

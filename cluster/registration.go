@@ -1,0 +1,77 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"fencepost/cluster/internal/await"
+)
+
+// register keeps this node's record with the others up to date: its addresses, and which commands
+// it understands. While it hears no leader, it asks whether it is still a member. Its own log
+// cannot tell: a removed node may get the entry that removes it, but does not learn that this was
+// committed.
+func (rg *registrar) register(ctx context.Context, mb *member) {
+	const problem = "the cluster does not record this node's addresses and version, so it is not ready"
+	log := problemLog{at: time.Now()} // quiet at first, while the node's own API may still be starting
+
+	pause := tendEvery / 4 // until it is known, others wait for it
+	for {
+		err := rg.registerOnce(ctx, mb)
+		_, refused := errors.AsType[joinRefusal](err)
+		switch {
+		case errors.Is(err, ErrRemoved):
+			rg.leave(mb)
+			return
+		case err == nil:
+			pause = tendEvery
+		case refused && !rg.recorded(mb) && log.due([]string{problem}):
+			rg.cfg.Logger.Warn(problem, "why", err)
+		}
+		if !await.Sleep(ctx, pause) {
+			return
+		}
+	}
+}
+
+// recorded reports whether this node's record and its address in Raft's configuration are up to date.
+func (rg *registrar) recorded(mb *member) bool {
+	self := rg.cfg.ownRecord(rg.identity.get())
+	server, member := mb.server(self.Id)
+	return registered(rg.machine, self) && member && string(server.Address) == self.RaftAddr
+}
+
+func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
+	switch {
+	case rg.recorded(mb) && mb.inTouch():
+		rg.rememberOthers()
+		return nil
+	case rg.report.Status().IsLeader:
+		err := rg.join(ctx, rg.cfg.ownRecord(rg.identity.get()))
+		if err != nil {
+			rg.cfg.Logger.Debug("registering this node failed", "error", err)
+		}
+		return err
+	}
+	return rg.askToJoin(ctx)
+}
+
+// rememberOthers stores the addresses of the other members.
+func (rg *registrar) rememberOthers() {
+	id := rg.identity.get()
+	var known []string
+	for _, m := range rg.machine.Members() {
+		if m.Id != id.ID {
+			known = append(known, rg.cfg.url(m.HttpAddr))
+		}
+	}
+	if rg.identity.dir == nil || len(known) == 0 || slices.Equal(id.Known, known) {
+		return
+	}
+	id.Known = known
+	if err := rg.identity.become(id); err != nil {
+		rg.cfg.Logger.Warn("storing the addresses of the other members failed", "error", err)
+	}
+}
