@@ -18,16 +18,31 @@ import (
 const promises = 16
 
 var (
-	promise = regexp.MustCompile(`(?m)^## (P\d+): `)
+	promise = regexp.MustCompile(`(?m)^###? (P\d+): .*`)
 	// proof is a list item, which goes on in indented lines.
 	proof  = regexp.MustCompile(`(?m)^- (Code|Tests|Planted bugs):((?:.|\n  )+)`)
 	quoted = regexp.MustCompile("`([^`]+)`")
 )
 
-// promises.md has a section for each promise, and the code, tests and planted bugs that
+// The promises and their evidence are on two pages, under the same titles.
+func TestEveryPromiseHasItsEvidence(t *testing.T) {
+	titles := func(path string) []string {
+		var found []string
+		for _, heading := range promise.FindAllString(read(t, path), -1) {
+			found = append(found, strings.TrimLeft(heading, "# "))
+		}
+		return found
+	}
+	got, want := titles("internals/evidence.md"), titles("reference/promises.md")
+	if !slices.Equal(got, want) {
+		t.Errorf("evidence.md has sections for %q, want %q", got, want)
+	}
+}
+
+// evidence.md has a section for each promise, and the code, tests and planted bugs that
 // a section names exist.
 func TestPromisesNameWhatExists(t *testing.T) {
-	page := read(t, "reference/promises.md")
+	page := read(t, "internals/evidence.md")
 	starts := promise.FindAllStringSubmatchIndex(page, -1)
 	if len(starts) != promises {
 		t.Fatalf("%d promises have a section, want %d", len(starts), promises)
