@@ -102,8 +102,10 @@
 // time.
 //
 // The client renews a lease after a third of its TTL, together with others that are nearly due.
-// One attempt takes at most a sixth of the TTL, and the next one goes to another node. So with
-// three nodes, a lease survives two nodes that hang.
+// If an attempt has no answer after a sixth of the TTL, or after [WithAttemptTimeout] if that is
+// shorter, the next one goes to another node. So with three nodes, a lease survives two nodes that
+// hang. The slow attempt stays open, and its answer counts. So a lease also survives a cluster that
+// takes half the TTL, and at most 30 seconds, for each renewal.
 //
 // # Elections and events
 //

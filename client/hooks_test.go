@@ -57,7 +57,7 @@ func TestHooksAndLog(t *testing.T) {
 		}
 		net.set(blackHole)
 		sleep(ttl)
-		want := "a acquired\na renewed\na released\nb acquired\nb failed\nb failed\nb lost: true"
+		want := "a acquired\na renewed\na released\nb acquired\nb failed\nb failed\nb failed\nb lost: true"
 		if got := hooks.all(); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}

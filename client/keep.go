@@ -129,6 +129,7 @@ func (k *keeper) lose(l *Lease, cause error) {
 func (k *keeper) drop(l *Lease, cause error) {
 	l.ended = cause
 	delete(k.leases, l)
+	l.closeRounds(0, len(l.open))
 	l.cancel(cause)
 	if cause != ErrReleased {
 		l.writes.stop(cause)
@@ -223,7 +224,7 @@ func (k *keeper) step() (next time.Duration, more bool) {
 // idleFor is how long the keeper has nothing to do for this lease.
 func (l *Lease) idleFor(now instant) time.Duration {
 	idle := min(now.until(l.deadline), max(l.ttl/lookParts, minMargin))
-	if !l.renewing {
+	if l.awaited == nil {
 		idle = min(idle, l.due.Sub(now.mono))
 	}
 	return idle

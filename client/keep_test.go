@@ -128,7 +128,7 @@ func TestHungNodeCostsOneAttempt(t *testing.T) {
 // renewal that was answered, less the margin, to the millisecond.
 func TestP7_LostBeforeTheTTLFromTheLastSending(t *testing.T) {
 	for name, f := range map[string]fault{
-		"black holes": blackHole, "reset": reset, "no leader": says(noLeader), "answers lost": answerLost, "slow": slow(3 * time.Second),
+		"black holes": blackHole, "reset": reset, "no leader": says(noLeader), "answers lost": answerLost, "slow": slow(4 * time.Second),
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

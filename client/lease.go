@@ -26,9 +26,10 @@ type Lease struct {
 	ended    error // nil while it is kept
 	deadline instant
 	due      time.Time // of the next renewal
-	renewing bool
-	failures int   // attempts to renew in a row
-	last     error // of them
+	open     []*round  // whose answers could extend it, the oldest first
+	awaited  *round    // the newest, until it ends or is overdue
+	failures int       // attempts to renew in a row
+	last     error     // of them
 	hooks    hookQueue
 	denied   bool // its permission is missing, so it is renewed apart from the others
 	gone     bool // the cluster has answered that the token holds nothing

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,12 +19,15 @@ import (
 const (
 	// What one request renews at most: a node takes 1 MiB of JSON.
 	maxBatch, maxBatchBytes = 1000, 1_000_000
-	// attemptParts: one attempt takes at most a sixth of the TTL. Renewals begin
-	// after a third and the margin is a tenth, so two nodes may be silent, and a
-	// third still has a quarter of the TTL to answer in.
+	// attemptParts: an attempt is overdue after at most a sixth of the TTL, and the next one
+	// starts. Renewals begin after a third and the margin is a tenth, so two nodes may be
+	// silent, and a third still has a quarter of the TTL to answer in.
 	attemptParts = 6
 	minAttempt   = 20 * time.Millisecond
 	pauseParts   = 12 // a pause between attempts is at most a twelfth of the TTL
+	// maxOpenRounds bounds the open attempts of one lease: each is closed after so many times its
+	// limit. By default that is 32 s, and a node answers within 30.
+	maxOpenRounds = 16
 )
 
 // granted notes what the cluster has granted to a request that was sent then.
@@ -45,24 +49,47 @@ func (l *Lease) band() int {
 	return bits.Len64(uint64(l.ttl))
 }
 
-// round is one attempt to renew some leases.
+// round is one attempt to renew some leases. When it is overdue, the next one starts,
+// but it stays open for as long as its answer could extend one of its leases.
 type round struct {
 	leases []*Lease
-	bytes  int // of the request, at most
-	limit  time.Duration
+	bytes  int           // of the request, at most
+	limit  time.Duration // after which it is overdue
+
+	// Guarded by the keeper's mutex.
+	wanted int // by so many leases, which have it among their open rounds
+	cancel context.CancelFunc
+}
+
+// roundResult has the results of a round's leases, in order. Those that were not answered are empty.
+type roundResult struct {
+	results []wire.RenewResult
+	sent    instant
+	err     error
+}
+
+// closeRounds gives up the open rounds from i to before j. The caller has the keeper's mutex.
+func (l *Lease) closeRounds(i, j int) {
+	for _, r := range l.open[i:j] {
+		r.wanted--
+		if r.wanted == 0 {
+			r.cancel()
+		}
+	}
+	l.open = slices.Delete(l.open, i, j)
 }
 
 // begin starts the rounds that are due. The caller has the mutex.
 func (k *keeper) begin(now instant) {
 	due := make(map[int]bool)
 	for l := range k.leases {
-		if !l.renewing && !l.due.After(now.mono) {
+		if l.awaited == nil && !l.due.After(now.mono) {
 			due[l.band()] = true
 		}
 	}
 	rounds := make(map[int]*round)
 	for l := range k.leases {
-		if l.renewing || !due[l.band()] || l.due.Sub(now.mono) > l.ttl/pullParts {
+		if l.awaited != nil || !due[l.band()] || l.due.Sub(now.mono) > l.ttl/pullParts {
 			continue
 		}
 		r := rounds[l.band()]
@@ -74,54 +101,101 @@ func (k *keeper) begin(now instant) {
 			r = &round{limit: k.c.attempt}
 			rounds[l.band()] = r
 		}
-		l.renewing = true
+		l.awaited = r
+		l.open = append(l.open, r)
+		r.wanted++
 		r.leases = append(r.leases, l)
 		r.bytes += size
-		r.limit = min(r.limit, l.attemptBound(now))
+		r.limit = min(r.limit, max(l.ttl/attemptParts, minAttempt))
 	}
 	for _, r := range rounds {
 		k.launch(r)
 	}
 }
 
-// attemptBound is a part of the TTL; the last attempt that fits gets all the time
-// that is left, since a slow answer is better than none.
-func (l *Lease) attemptBound(now instant) time.Duration {
-	bound, left := max(l.ttl/attemptParts, minAttempt), now.until(l.deadline)
-	if left < 2*bound {
-		return left
-	}
-	return bound
+// launch sends a round in the background. The caller has the mutex.
+func (k *keeper) launch(r *round) {
+	ctx, cancel := context.WithCancel(k.life)
+	r.cancel = cancel
+	k.c.errand.Go(func() {
+		defer cancel()
+		k.renew(ctx, r)
+	})
 }
 
-func (k *keeper) launch(r *round) { k.c.errand.Go(func() { k.renew(r) }) }
-
 // renew is one round: a request, and what it says about each lease.
-func (k *keeper) renew(r *round) {
-	results, sent, err := k.ask(r)
-	if failed := k.note(r, results, sent, err); failed > 0 {
-		k.c.logger().Info("renewal failed", "leases", len(r.leases), "attempts", failed, "error", err)
+func (k *keeper) renew(ctx context.Context, r *round) {
+	n := k.c.pick()
+	ended := make(chan roundResult, 1)
+	k.c.errand.Go(func() { ended <- k.ask(ctx, r, n) })
+	var got roundResult
+	select {
+	case got = <-ended:
+	case <-time.After(r.limit):
+		k.c.left(n, true)
+		overdue := fmt.Errorf("no answer from %s within %s: %w", n.base, r.limit.Round(time.Millisecond), context.DeadlineExceeded)
+		k.logFailure(r, k.noteOverdue(r, overdue), overdue)
+		got = <-ended
 	}
+	k.logFailure(r, k.note(r, got), got.err)
+}
+
+func (k *keeper) logFailure(r *round, failures int, err error) {
+	if failures > 0 {
+		k.c.logger().Info("renewal failed", "leases", len(r.leases), "attempts", failures, "error", err)
+	}
+}
+
+// noteOverdue has the next round start beside this one. It returns the same as note.
+func (k *keeper) noteOverdue(r *round, err error) (worst int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, l := range r.leases {
+		if l.awaited == r && l.ended == nil {
+			l.awaited = nil
+			worst = max(worst, k.failed(l, err))
+		}
+	}
+	if worst > 0 {
+		k.again(r, worst)
+	}
+	k.nudge()
+	return worst
+}
+
+// failed counts a failed attempt, and returns how many there were in a row.
+func (k *keeper) failed(l *Lease, err error) int {
+	l.failures++
+	l.last = err
+	if f := k.c.hooks.RenewFailed; f != nil {
+		k.hook(l, func() { f(l, err) }, true)
+	}
+	return l.failures
 }
 
 // note is what becomes of the leases of a round; the most failures in a row that
 // one of them now has.
-func (k *keeper) note(r *round, results []wire.RenewResult, sent instant, err error) (worst int) {
+func (k *keeper) note(r *round, got roundResult) (worst int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.c.clocks()
 	for i, l := range r.leases {
-		l.renewing = false
-		if k.expire(l, now); l.ended != nil {
-			continue // also if it was renewed: what is lost stays lost
+		k.expire(l, now) // also if it was renewed: what is lost stays lost
+		at := slices.Index(l.open, r)
+		if at < 0 {
+			continue // the lease has ended, or a newer round has renewed it
 		}
-		if failed := k.settle(l, results[i], sent, err); failed != nil {
-			l.failures++
-			l.last = failed
-			worst = max(worst, l.failures)
-			if f := k.c.hooks.RenewFailed; f != nil {
-				k.hook(l, func() { f(l, failed) }, true)
-			}
+		awaited := l.awaited == r
+		if awaited {
+			l.awaited = nil
+		}
+		l.closeRounds(at, at+1)
+		switch err := k.settle(l, got.results[i], got.sent, got.err); {
+		case l.ended != nil:
+		case err == nil:
+			l.closeRounds(0, at) // older ones can't extend it any more
+		case awaited: // else it was counted when it became overdue
+			worst = max(worst, k.failed(l, err))
 		}
 	}
 	if worst > 0 {
@@ -174,16 +248,15 @@ func (k *keeper) again(r *round, failures int) {
 	}
 }
 
-// ask sends the round's request once. The results are those of its leases, in
-// order, and empty for what was not answered.
-func (k *keeper) ask(r *round) (results []wire.RenewResult, sent instant, err error) {
-	results = make([]wire.RenewResult, len(r.leases))
+// ask sends the round's request once.
+func (k *keeper) ask(ctx context.Context, r *round, n *endpoint) (got roundResult) {
+	got.results = make([]wire.RenewResult, len(r.leases))
 	defer func() {
 		if p := recover(); p != nil {
 			// Of a transport of the program's own: no answer, like any other. The
 			// deadlines do not depend on it.
 			k.c.logger().Error("a renewal panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			err = fmt.Errorf("the renewal panicked: %v", p)
+			got.err = fmt.Errorf("the renewal panicked: %v", p)
 		}
 	}()
 	renewals := make([]wire.Renewal, len(r.leases))
@@ -192,30 +265,33 @@ func (k *keeper) ask(r *round) (results []wire.RenewResult, sent instant, err er
 	}
 	q, err := jsonCall("renew", "/v1/renew", wire.RenewManyRequest{Leases: renewals})
 	if err != nil {
-		return results, sent, err
+		got.err = err
+		return got
 	}
 	// Without a key: a renewal only ever counts from its own sending.
-	n := k.c.pick()
-	a, _, _, err := k.c.try(k.life, r.limit, n, q, q.body, "")
+	a, _, _, err := k.c.try(ctx, maxOpenRounds*r.limit, n, q, q.body, "")
 	if e, ok := errors.AsType[*Error](err); ok && e.Code == wire.CodeForbidden && len(r.leases) > 1 {
-		k.findDenied(r, n)
+		k.findDenied(ctx, r, n)
 	}
 	if err != nil {
-		return results, sent, err
+		got.err = err
+		return got
 	}
-	var got wire.RenewedMany
-	if err := json.Unmarshal(a.body, &got); err != nil {
-		return results, sent, fmt.Errorf("answer is not the API's: %w", err)
+	var renewed wire.RenewedMany
+	if err := json.Unmarshal(a.body, &renewed); err != nil {
+		got.err = fmt.Errorf("answer is not the API's: %w", err)
+		return got
 	}
-	copy(results, got.Results)
-	return results, a.sent, nil
+	copy(got.results, renewed.Results)
+	got.sent = a.sent
+	return got
 }
 
 // findDenied asks a node that has refused a round which of its leases lack the permission.
-func (k *keeper) findDenied(r *round, n *endpoint) {
+func (k *keeper) findDenied(ctx context.Context, r *round, n *endpoint) {
 	var caller wire.Caller
 	q := &call{what: "whoami", method: http.MethodGet, path: "/v1/whoami", read: true}
-	if a, _, _, err := k.c.try(k.life, r.limit, n, q, nil, ""); err != nil || json.Unmarshal(a.body, &caller) != nil {
+	if a, _, _, err := k.c.try(ctx, maxOpenRounds*r.limit, n, q, nil, ""); err != nil || json.Unmarshal(a.body, &caller) != nil {
 		return // it is asked again after the next refusal
 	}
 	k.mu.Lock()

@@ -1,0 +1,141 @@
+package client
+
+import (
+	"fmt"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+
+	"fencepost/scripts/bubble"
+)
+
+// late delays the request, which is lost if the client gives up meanwhile.
+func late(d time.Duration) fault {
+	return func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		select {
+		case <-time.After(d):
+			node.ServeHTTP(w, r)
+		case <-r.Context().Done():
+		}
+	}
+}
+
+// openRequests counts the requests that are inside a fault.
+type openRequests struct {
+	mu        sync.Mutex // guards the counts
+	now, most int
+}
+
+func (o *openRequests) add(n int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.now += n
+	o.most = max(o.most, o.now)
+}
+
+func (o *openRequests) counts() (now, most int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.now, o.most
+}
+
+func (o *openRequests) in(f fault) fault {
+	return func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		o.add(1)
+		defer o.add(-1)
+		f(w, r, node)
+	}
+}
+
+func TestSlowRenewalsKeepTheLease(t *testing.T) {
+	for _, test := range []struct{ ttl, delay time.Duration }{
+		{10 * time.Second, 2200 * time.Millisecond},
+		{10 * time.Second, 5500 * time.Millisecond},
+		{time.Second, 500 * time.Millisecond},
+		{time.Minute, 25 * time.Second},
+	} {
+		for name, f := range map[string]fault{"answers": slow(test.delay), "requests": late(test.delay)} {
+			t.Run(fmt.Sprintf("TTL %s, %s take %s", test.ttl, name, test.delay), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					_, nodes := newCluster(t)
+					c, net := connect(t, nodes)
+					leases := []*Lease{mustAcquire(t, c, "a", TTL(test.ttl)), mustAcquire(t, c, "b", TTL(test.ttl))}
+					net.set(only("/v1/renew", f))
+					for range 100 {
+						sleep(test.ttl / 20)
+						for _, l := range leases {
+							mustHold(t, l)
+							// No answer is younger than the delay.
+							if left, most := time.Until(l.Deadline()), test.ttl*9/10-test.delay; left > most && len(net.requests("/v1/renew")) > 20 {
+								t.Fatalf("%s left, want at most %s: the TTL counts from the sending", left, most)
+							}
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+// The first attempt is answered while the second is open, so the lease is not about to end.
+func TestSlowRenewalCountsFromItsSending(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes)
+		start := time.Now()
+		l := mustAcquire(t, c, "a", TTL(12*time.Second))
+		net.set(only("/v1/renew", blackHole))
+		net.set(only("/v1/renew", slow(3*time.Second)), "n1")
+		sleep(7 * time.Second)
+		if got, want := l.Deadline().Sub(start), (4000+12000-1200)*time.Millisecond; got != want {
+			t.Errorf("the deadline is %s after the start, want %s", got, want)
+		}
+	})
+}
+
+func TestOpenRenewalsAreBoundedAndEndWhenUseless(t *testing.T) {
+	for name, end := range map[string]func(*Client, *network, *Lease){
+		"released": func(_ *Client, _ *network, l *Lease) { l.Release(l.Context()) },
+		"lost":     func(_ *Client, _ *network, l *Lease) { <-l.Lost() },
+		"closed":   func(c *Client, _ *network, _ *Lease) { c.Close() },
+		"renewed":  func(_ *Client, net *network, _ *Lease) { net.set(nil); sleep(3 * time.Second) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				_, nodes := newCluster(t)
+				c, net := connect(t, nodes)
+				l := mustAcquire(t, c, "a", TTL(5*time.Minute))
+				var open openRequests
+				net.set(only("/v1/renew", open.in(blackHole)))
+				sleep(4 * time.Minute)
+				end(c, net, l)
+				sleep(0)
+				if now, most := open.counts(); now != 0 || most < 2 || most > 16 {
+					t.Errorf("%d renewals are open, and at most %d were; want none, and 2 to 16", now, most)
+				}
+			})
+		})
+	}
+}
+
+// One lease of a batch is released. The slow answer still renews the other one.
+func TestSlowBatchOutlivesOneOfItsLeases(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes)
+		a := mustAcquire(t, c, "a", TTL(12*time.Second))
+		b := mustAcquire(t, c, "b", TTL(12*time.Second))
+		net.set(only("/v1/renew", blackHole))
+		net.set(only("/v1/renew", late(5*time.Second)), "n1")
+		sleep(7 * time.Second)
+		if err := a.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		sleep(5 * time.Second)
+		mustHold(t, b)
+		if err := a.Err(); err != ErrReleased {
+			t.Errorf("after the late refusal: got %v, want ErrReleased", err)
+		}
+	})
+}
