@@ -26,11 +26,16 @@ type version struct{ name, commit, source, module, program string }
 var (
 	// format1 came before 0.1.0. Its data moves through a backup.
 	format1 = &version{name: "2ad92b1", commit: "2ad92b1c0082d5d847ccb5eb286b05b004a69610"}
-	// releases are upgraded node by node.
-	releases = []*version{{name: "28f7d6a", commit: "28f7d6ae82104d1a4321868c75f1c198bb43e082"}}
+	v010    = &version{name: "28f7d6a", commit: "28f7d6ae82104d1a4321868c75f1c198bb43e082"}
+	v020    = &version{name: "90f1772", commit: "90f177254a181252384ae801ca39ac292c09df70"}
+	// releases are upgraded node by node. The oldest comes first.
+	releases = []*version{v010, v020}
 	older    = append([]*version{format1}, releases...)
 	current  = &version{name: "current"}
 )
+
+// since returns the releases from first on, for a check of something that first introduced.
+func since(first *version) []*version { return releases[slices.Index(releases, first):] }
 
 func TestMain(m *testing.M) {
 	if err := buildAndRun(m); err != nil {
@@ -60,7 +65,11 @@ func buildAndRun(m *testing.M) (err error) {
 	}
 	for _, v := range append([]*version{current}, older...) {
 		fmt.Println("building", v.name)
-		if err := v.build(filepath.Join(dir, v.name)); err != nil {
+		parent := dir
+		if v == current {
+			parent = temp // several working trees may share COMPAT_DIR
+		}
+		if err := v.build(filepath.Join(parent, v.name)); err != nil {
 			return fmt.Errorf("building %s: %w", v.name, err)
 		}
 	}
@@ -78,7 +87,11 @@ func (v *version) build(dir string) error {
 		v.source = dir
 		steps = [][]string{{"git", "-C", current.source, "archive", "-o", dir + ".tar", v.commit}, {"tar", "xf", dir + ".tar"}}
 	}
-	for _, step := range append(steps, []string{"go", "build", "-buildvcs=false", "-o", v.program, "./cmd/fencepost"}) {
+	steps = append(steps, []string{"go", "build", "-buildvcs=false", "-o", v.program, "./cmd/fencepost"})
+	if _, err := os.Stat(v.program); err == nil {
+		steps = nil // an earlier run has built this commit
+	}
+	for _, step := range steps {
 		if _, err := output(command(context.Background(), v.source, step[0], step[1:]...)); err != nil {
 			return err
 		}

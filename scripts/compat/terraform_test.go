@@ -61,7 +61,9 @@ func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
 		c.terraform(n1, "POST", "?ID=run5", states[0], 200) // a repetition of what the release has saved
 		run(n2, 1<<20)
 		c.terraform(n1, "LOCK", "", `{"ID":"across","Who":"w"}`, 200)
-		c.terraform(n1, "POST", "?ID=across", randomText(100, 5<<20), 413)
+		if v == v010 { // it could not read a large state
+			c.terraform(n1, "POST", "?ID=across", randomText(100, 5<<20), 413)
+		}
 		c.terraform(n1, "POST", "?ID=across", "small", 200)
 		states = slices.Insert(states, 0, "small")
 		c.transfer(n2) // the release reads what the current version wrote, and knows its lock
