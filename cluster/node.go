@@ -109,9 +109,9 @@ func newNode(settings Config) *Node {
 	n.closeOnce = sync.OnceValue(n.shutDown)
 	lead := newLeadership(life, cfg.LeaderLease)
 	var waiting *waits.Waits // made last: it needs the machine and the proposer, which both tell it of decisions
-	m := machine.New(func(term uint64, decided []fsm.Decision) {
-		if lead.committed(term) && len(decided) > 0 {
-			waiting.NoteGrants(decided)
+	m := machine.New(func(term uint64, grant *machine.Grant) {
+		if lead.committed(term) && grant != nil {
+			waiting.NoteGrant(grant.Cancel, grant.Token, grant.Waited)
 		}
 	}, cfg.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers), n.newHistory())
 	p := &proposer{cfg: cfg, life: life, machine: m, lead: lead, gate: gate.New(gate.Slots), schema: ownSchema(), commitSeconds: n.metrics.commit}

@@ -31,9 +31,9 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire
 	if err == nil && reply.Outcome.Code == fsmpb.Code_CODE_QUEUED {
 		Queued(ctx)
 		reply, err = n.awaitGrant(ctx, ended, w, reply.Index, received)
-		if gone, ok := ctx.Value(goneKey{}).(func() bool); ok && howLeft(ctx, reply.Outcome, err) == waits.Answered && gone() {
-			reply, err = Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: the client has disconnected", ErrOutcomeUnknown)
-		}
+	}
+	if gone, ok := ctx.Value(goneKey{}).(func() bool); ok && howLeft(ctx, reply.Outcome, err) == waits.Answered && gone() {
+		reply, err = Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: the client has disconnected", ErrOutcomeUnknown)
 	}
 	how := howLeft(ctx, reply.Outcome, err)
 	if how == waits.Answered && ctx.Value(forwarded{}) != nil {
@@ -52,7 +52,7 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire
 
 type goneKey struct{}
 
-// WithDisconnectCheck makes a context for Acquire, which calls gone just before it answers a waiter
+// WithDisconnectCheck makes a context for Acquire, which calls gone just before it answers
 // with the lease. If gone returns true, Acquire acts as if ctx had ended. Earlier checks stay.
 func WithDisconnectCheck(ctx context.Context, gone func() bool) context.Context {
 	if earlier, ok := ctx.Value(goneKey{}).(func() bool); ok {
@@ -234,6 +234,9 @@ func (n *Node) Renew(ctx context.Context, rs []*fsmpb.Renewal) (Reply[[]*fsmpb.O
 	}
 	if len(call.renewals) == 0 {
 		return answer, nil
+	}
+	if !n.waits.Renewing(call.renewals) {
+		return none, fmt.Errorf("%w: a lease is being cancelled, because its acquire was abandoned", ErrOverloaded)
 	}
 	Queued(ctx)
 	reply, err := n.proposer.proposeShared(ctx, time.Now(), n.renewals, call.leftMS, batch.RenewalsOf(call.renewals))

@@ -25,9 +25,9 @@ type Machine struct {
 	replica *fsm.Replica
 	decoder fsm.Decoder // only Apply uses it
 
-	// committed is called after each entry, with its term and what it decided. mu is not held, and nobody has
-	// been told of the entry yet.
-	committed func(term uint64, decided []fsm.Decision)
+	// committed is called after each entry, with its term and its grant, if that has an idempotency key.
+	// mu is held, so that nobody knows of the entry yet. It must not block, nor use the Machine.
+	committed func(term uint64, grant *Grant)
 	// WaitWritten waits until an entry is in this node's own log.
 	WaitWritten func(index uint64) error
 	// broken ends the node: it could not apply an entry, and would differ from the others.
@@ -61,7 +61,14 @@ type Applied struct {
 	Decided []fsm.Decision // of requests that had waited
 }
 
-func New(committed func(uint64, []fsm.Decision), broken func(error), feed *feed.Feed, past *history.Store) *Machine {
+// A Grant is the lease that an entry has granted.
+type Grant struct {
+	Cancel *fsmpb.Cancel // the command that would end it
+	Token  uint64
+	Waited bool // it went to the head of a queue
+}
+
+func New(committed func(uint64, *Grant), broken func(error), feed *feed.Feed, past *history.Store) *Machine {
 	return &Machine{
 		replica: fsm.NewReplica(fsm.New()), committed: committed, broken: broken, Feed: feed, History: past,
 		WaitWritten: func(uint64) error { return nil },
@@ -84,7 +91,6 @@ func (m *Machine) Apply(l *raft.Log) any {
 		return nil
 	}
 	m.Entries.Add(1)
-	m.committed(l.Term, a.Decided)
 	return a
 }
 
@@ -100,6 +106,8 @@ func (m *Machine) apply(l *raft.Log) (Applied, error) {
 		return Applied{}, err
 	}
 	index := m.replica.Index()
+	decided := decisions(events)
+	m.committed(l.Term, grantOf(index, c, o, decided))
 	m.noteDeadlines()
 	m.Index.Store(index)
 	m.Clock.Store(m.replica.ClockMS())
@@ -109,7 +117,22 @@ func (m *Machine) apply(l *raft.Log) (Applied, error) {
 	if c.GetSetNode() != nil || c.GetRemoveNode() != nil {
 		m.nodes.Store(new(m.replica.Nodes()))
 	}
-	return Applied{o, index, decisions(events)}, nil
+	return Applied{o, index, decided}, nil
+}
+
+// grantOf returns what the entry at index has granted to a request with an idempotency key, or nil.
+// An entry grants at most one lease (P2). A repeated acquire has the token of an earlier entry.
+func grantOf(index uint64, c *fsmpb.Command, o *fsmpb.Outcome, decided []fsm.Decision) *Grant {
+	for _, d := range decided {
+		if d.Outcome.Code == fsmpb.Code_CODE_OK {
+			return &Grant{Cancel: d.Cancel(), Token: index, Waited: true}
+		}
+	}
+	a := c.GetAcquire()
+	if a.GetRequest() == nil || o.Code != fsmpb.Code_CODE_OK || o.Token != index {
+		return nil
+	}
+	return &Grant{Cancel: &fsmpb.Cancel{Name: a.Name, Principal: a.Principal, Request: a.Request}, Token: index}
 }
 
 // decisions are those that events made about requests which had waited.

@@ -36,10 +36,11 @@ type Waits struct {
 
 	mu         sync.Mutex // guards what follows
 	byKey      map[string]*Wait
-	departures []departure   // requests that nobody was attached to any more, in order
-	notBefore  time.Time     // nothing is given up before this
-	ended      chan struct{} // closed when the term is over
-	wake       chan struct{} // buffer of one: there are departures
+	byToken    map[uint64]*Wait // those of byKey whose grant this leader has applied
+	departures []departure      // requests that nobody was attached to any more, in order
+	notBefore  time.Time        // nothing is given up before this
+	ended      chan struct{}    // closed when the term is over
+	wake       chan struct{}    // buffer of one: there are departures
 }
 
 // Wait is one acquisition, with all attempts at it that came to this leader. The mutex of waits
@@ -53,8 +54,9 @@ type Wait struct {
 	decided   *Decision     // the latest
 	changed   chan struct{} // closed at the next decision
 	abandoned bool          // an attempt ended without an answer
-	answered  bool          // an attempt was answered with a lease: it is never cancelled
-	granted   bool          // this leader saw the lease granted
+	answered  bool          // an attempt was answered with a lease, or the lease was renewed: it is never cancelled
+	token     uint64        // of the grant, if this leader has applied it in its term
+	waited    bool          // the grant came from the queue
 	cancelled uint64        // the latest attempt that a Cancel was proposed for
 	claimed   []uint64      // attempts that other nodes are answering with the lease
 }
@@ -78,16 +80,29 @@ type Decision struct {
 
 // New makes Waits that read the state with view, and cancel with propose.
 func New(grace time.Duration, view func(func(*fsm.State)), propose func(context.Context, *fsmpb.Command) error) *Waits {
-	return &Waits{grace: grace, view: view, propose: propose, byKey: map[string]*Wait{}, ended: make(chan struct{}), wake: make(chan struct{}, 1)}
+	return &Waits{grace: grace, view: view, propose: propose, byKey: map[string]*Wait{}, byToken: map[uint64]*Wait{}, ended: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
 // Reset ends a term. Attached clients learn that the outcome is unknown here, and repeat their
-// request at the next leader.
+// request at the next leader. An attached attempt may still be proposed and answered in a later
+// term, so its Wait stays, but knows nothing: another leader may deliver the lease meanwhile.
 func (q *Waits) Reset() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	close(q.ended)
-	q.byKey, q.departures, q.ended = map[string]*Wait{}, nil, make(chan struct{})
+	q.ended = make(chan struct{})
+	q.departures = nil
+	clear(q.byToken)
+	for key, w := range q.byKey {
+		if w.attached == 0 {
+			delete(q.byKey, key)
+			continue
+		}
+		w.token = 0
+		w.waited = false
+		w.abandoned = false
+		w.decided = nil
+	}
 	q.notBefore = time.Now().Add(NewLeaderGrace)
 }
 
@@ -124,6 +139,11 @@ func (q *Waits) add(c *fsmpb.Cancel) *Wait {
 	return w
 }
 
+func (q *Waits) remove(w *Wait) {
+	delete(q.byKey, w.key)
+	delete(q.byToken, w.token)
+}
+
 // Leaving is how an attempt ended.
 type Leaving uint8
 
@@ -143,18 +163,18 @@ func (q *Waits) Detach(w *Wait, how Leaving) (unclaimed bool) {
 	w.attached--
 	if how == PassedOn {
 		how = Answered
-		if unclaimed = w.granted && !w.delivered() && q.byKey[w.key] == w; unclaimed {
+		if unclaimed = w.waited && !w.delivered(); unclaimed {
 			how = Unanswered
 		}
 	}
 	w.abandoned = w.abandoned || how == Unanswered
 	w.answered = w.answered || how == Answered
 	switch {
-	case w.attached > 0 || q.byKey[w.key] != w: // others wait, or the term is over
+	case w.attached > 0: // others wait
 	case w.abandoned && !w.delivered():
 		q.startGrace(w)
 	default:
-		delete(q.byKey, w.key)
+		q.remove(w)
 	}
 	return unclaimed
 }
@@ -165,7 +185,7 @@ func (q *Waits) Claim(c *fsmpb.Acquire, attempt uint64) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w := q.byKey[waitKey(c.Principal, c.Request)]
-	if w == nil || !w.granted || attempt <= w.cancelled {
+	if w == nil || !w.waited || attempt <= w.cancelled {
 		return false
 	}
 	w.claimed = append(w.claimed, attempt)
@@ -186,6 +206,24 @@ func (q *Waits) Unclaim(c *fsmpb.Acquire, attempt uint64) {
 	}
 }
 
+// Renewing counts the leases as delivered: a client can also learn its token from a read or a
+// watch. It returns false if one of them is being cancelled, so that its renewal could not be kept.
+func (q *Waits) Renewing(renewals []*fsmpb.Renewal) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, r := range renewals {
+		w := q.byToken[r.Token]
+		if w == nil {
+			continue
+		}
+		if w.cancelled != 0 && !w.delivered() {
+			return false
+		}
+		w.answered = true
+	}
+	return true
+}
+
 // startGrace begins the time after which a request without an attached client is cancelled.
 func (q *Waits) startGrace(w *Wait) {
 	w.expiring, w.until = true, time.Now().Add(q.grace)
@@ -196,27 +234,25 @@ func (q *Waits) startGrace(w *Wait) {
 	await.Signal(q.wake)
 }
 
-// NoteGrants takes the grants of an entry. It is called in the order of the log, before any later
-// attempt can have been answered. A grant that no client waits for is cancelled after the grace.
-func (q *Waits) NoteGrants(decided []fsm.Decision) {
+// NoteGrant takes a grant of this leader's term. It is called when the entry is applied, before
+// anybody can know of it. A grant that no client waits for is cancelled after the grace.
+func (q *Waits) NoteGrant(c *fsmpb.Cancel, token uint64, waited bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, d := range decided {
-		if d.Outcome.Code != fsmpb.Code_CODE_OK {
-			continue
-		}
-		c := d.Cancel()
-		w := q.byKey[waitKey(c.Principal, c.Request)]
-		if w == nil {
-			w = q.add(c)
-			q.startGrace(w)
-		}
-		w.granted = true
+	w := q.byKey[waitKey(c.Principal, c.Request)]
+	if w == nil {
+		w = q.add(c)
+		w.abandoned = true
+		q.startGrace(w)
 	}
+	delete(q.byToken, w.token)
+	q.byToken[token] = w
+	w.token = token
+	w.waited = waited
 }
 
 // Deliver gives the decisions of an entry to the clients that wait for them. It may be called later
-// than NoteGrants, and out of order.
+// than NoteGrant, and out of order.
 func (q *Waits) Deliver(decided []fsm.Decision, index uint64, stamped time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -274,13 +310,13 @@ func (q *Waits) adopt(c *fsmpb.Acquire) *Wait {
 }
 
 // mayCancel begins a Cancel if surely nobody was answered with what the request had at this
-// attempt. That is so for a place in the queue, for a lease that this leader saw granted to a
-// waiter, and for the lease of the first attempt if that came here and was abandoned. Any other
-// lease may have been the answer to an attempt that this leader has forgotten or never saw.
+// attempt. That is so for a place in the queue, and for a lease whose Wait has existed since this
+// leader applied the grant. Any other lease may have been the answer to an attempt that this leader
+// has forgotten or never saw.
 func (q *Waits) mayCancel(w *Wait, attempt uint64, queued bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	may := q.byKey[w.key] == w && w.attached == 0 && !w.delivered() && (queued || w.granted || w.abandoned && attempt == 1)
+	may := q.byKey[w.key] == w && w.attached == 0 && !w.delivered() && (queued || w.token != 0)
 	if may {
 		w.cancelled = max(w.cancelled, attempt)
 	}
@@ -292,7 +328,7 @@ func (q *Waits) forget(w *Wait) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w.attached == 0 && !w.expiring && q.byKey[w.key] == w {
-		delete(q.byKey, w.key)
+		q.remove(w)
 	}
 }
 

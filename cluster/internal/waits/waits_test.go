@@ -19,7 +19,7 @@ func acquireOf(key string) *fsmpb.Acquire {
 func TestP7_AClaimAndACancelExcludeEachOther(t *testing.T) {
 	q, c := New(time.Second, nil, nil), acquireOf("k")
 	w, _ := q.Attach(c)
-	w.granted = true
+	q.NoteGrant(w.cancel, 7, true)
 	if !q.Detach(w, PassedOn) || !q.mayCancel(w, 1, false) {
 		t.Fatal("nobody has claimed it, and it may not be cancelled")
 	}
@@ -31,6 +31,56 @@ func TestP7_AClaimAndACancelExcludeEachOther(t *testing.T) {
 	}
 	if !q.Claim(c, 2) || q.mayCancel(w, 2, false) {
 		t.Error("the repetition can't claim it, or it may be cancelled all the same")
+	}
+}
+
+// An attempt that began under an earlier term is answered in this one, with a lease that was granted in between.
+func TestP7_AnAttemptFromAnEarlierTermCountsAsDelivery(t *testing.T) {
+	q, c := New(time.Second, nil, nil), acquireOf("k")
+	w, _ := q.Attach(c)
+	q.Reset()
+	q.NoteGrant(w.cancel, 7, true)
+	noted := q.byKey[w.key]
+
+	whileAttached := q.mayCancel(noted, 2, false)
+	q.Detach(w, Answered)
+
+	if whileAttached || q.mayCancel(noted, 2, false) {
+		t.Error("the lease may be cancelled, though an attempt is answered with it")
+	}
+	if len(q.byKey) != 0 || len(q.byToken) != 0 {
+		t.Errorf("%d requests and %d tokens are remembered, want none", len(q.byKey), len(q.byToken))
+	}
+}
+
+// Another leader may have delivered the lease since.
+func TestP7_AGrantOfAnEarlierTermIsNotCancelled(t *testing.T) {
+	q, c := New(time.Second, nil, nil), acquireOf("k")
+	w, _ := q.Attach(c)
+	q.NoteGrant(w.cancel, 7, false)
+	q.Reset()
+	q.Detach(w, Unanswered)
+
+	if q.mayCancel(w, 1, false) {
+		t.Error("the lease may be cancelled")
+	}
+}
+
+func TestP7_ARenewalAndACancelExcludeEachOther(t *testing.T) {
+	renewal := []*fsmpb.Renewal{{Name: "db", Token: 7}}
+	abandoned := func() (*Waits, *Wait) {
+		q := New(time.Second, nil, nil)
+		w, _ := q.Attach(acquireOf("k"))
+		q.NoteGrant(w.cancel, 7, false)
+		q.Detach(w, Unanswered)
+		return q, w
+	}
+
+	if q, w := abandoned(); !q.Renewing(renewal) || q.mayCancel(w, 1, false) {
+		t.Error("the renewal came first, and did not win")
+	}
+	if q, w := abandoned(); !q.mayCancel(w, 1, false) || q.Renewing(renewal) {
+		t.Error("the cancel came first, and did not win")
 	}
 }
 

@@ -48,11 +48,6 @@ func (s *Service) Acquire(ctx context.Context, c *Caller, q Acquire) (r Result[*
 	if err := (asked{c, q.Name, key}).verdict(reply, err); err != nil {
 		return r, s.explainBlock(ctx, q.Name, err)
 	}
-	if reply.Waited > 0 && command.Request != nil { // without one it was in no queue, and can't be cancelled
-		if err := s.stillMayHave(ctx, c, command); err != nil {
-			return r, err
-		}
-	}
 	s.reviewName(c, q.Name)
 	o := reply.Outcome
 	r.Value = &wire.Acquired{
@@ -62,9 +57,10 @@ func (s *Service) Acquire(ctx context.Context, c *Caller, q Acquire) (r Result[*
 	return r, nil
 }
 
-// acquireWhileAllowed takes a waiter out of the queue as soon as it is revoked.
+// acquireWhileAllowed takes a waiter out of the queue as soon as it is revoked. A caller that is
+// revoked before the answer gets no lease, but keeps one that an earlier attempt has delivered (P7).
 func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received time.Time, a *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
-	if a.WaitMs == 0 || !c.revocable() {
+	if !c.revocable() {
 		return s.node.Acquire(ctx, received, a)
 	}
 	wait := c.Waiting(ctx, a.Name)
@@ -133,21 +129,6 @@ func (l *Limits) CheckAcquire(q *wire.AcquireRequest) error {
 	}
 	if err == nil && size > l.MetadataBytes {
 		return problem.TooLarge("metadata", l.MetadataBytes)
-	}
-	return err
-}
-
-// giveBackBound is how long it may take to cancel a grant that the caller must not have.
-const giveBackBound = 2 * time.Second
-
-// stillMayHave looks at the permissions again when a lease was waited for. If they were taken
-// away, the lease is given back.
-func (s *Service) stillMayHave(ctx context.Context, c *Caller, a *fsmpb.Acquire) error {
-	err := c.May(access.Acquire, a.Name)
-	if err != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), giveBackBound)
-		defer cancel()
-		_, _ = s.node.Cancel(ctx, time.Now(), &fsmpb.Cancel{Name: a.Name, Principal: a.Principal, Request: a.Request}) // or it expires
 	}
 	return err
 }

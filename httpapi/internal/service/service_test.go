@@ -7,11 +7,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/document"
@@ -128,34 +126,5 @@ func TestATurnAtAKeyLeavesNothingBehind(t *testing.T) {
 	end()
 	if turns.yield(t.Context(), []*fsmpb.WriteOp{{Key: "k"}}); len(turns.keys) > 0 || turns.users.Load() != 0 {
 		t.Errorf("turns are left: %v", turns.keys)
-	}
-}
-
-// revokingNode takes the caller's permissions away while an acquire is in the log.
-type revokingNode struct {
-	Node
-	caller *Caller
-}
-
-func (n revokingNode) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
-	reply, err := n.Node.Acquire(ctx, received, c)
-	n.caller.Principal, reply.Waited = "bob", time.Millisecond
-	return reply, err
-}
-
-// P10: a refusal leaves no lease behind. Terraform's locks have no key by which they could be cancelled.
-func TestARefusedAcquireLeavesNoLease(t *testing.T) {
-	for _, key := range []Key{{}, Unremembered()} {
-		s, as, _ := newService(t)
-		c, q := as("alice"), Acquire{Attempt{AtLeader: true, Key: key}, "jobs/a", s.limits.AcquireDefaults()}
-		s.node, q.Holder = revokingNode{s.node, c}, "h"
-		_, refused := s.Acquire(t.Context(), c, q)
-		l, err := s.GetLease(t.Context(), as("alice"), Read{Attempt: q.Attempt, Name: q.Name})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if l.Value.Held != (refused == nil) || l.Value.Held != key.unremembered {
-			t.Errorf("with %+v: held %t after the answer %v", key, l.Value.Held, refused)
-		}
 	}
 }
