@@ -32,6 +32,7 @@ var faults = []fault{
 	{"N7 two nodes cannot reach each other", 3, cutPair},
 	{"N8 links are slow", 3, slowLinks},
 	{"N5 a client is cut off", 4, cutClient},
+	{"N9 answered acquires are repeated during a stall, and given up", 4, repeatAnswered},
 	{"N11 the leader's disk is slow", 3, slowDisk},
 	{"N12 the leader's disk hangs", 2, hangDisk},
 	{"N15 power fails while the leader writes", 5, crashWriting},

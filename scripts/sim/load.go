@@ -28,7 +28,7 @@ type load struct {
 	end      context.CancelFunc
 	wg       sync.WaitGroup
 	mischief *mischief
-	reader   http.RoundTripper // of stale reads
+	reader   http.RoundTripper // of requests that no client has a method for
 	urls     []string
 	raw      map[string]*http.Transport // by client
 	rawMu    sync.Mutex

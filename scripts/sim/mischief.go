@@ -36,6 +36,13 @@ func (m *mischief) stop() {
 	m.wg.Wait()
 }
 
+// count notes for the report that something has happened to a request.
+func (m *mischief) count(what string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.counts[what]++
+}
+
 type prone struct {
 	m    *mischief
 	next http.RoundTripper

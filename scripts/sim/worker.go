@@ -51,8 +51,10 @@ func (k *worker) step(ctx context.Context) {
 		k.read(ctx)
 	case n < 85:
 		k.writeStale(ctx)
-	case n < 93:
+	case n < 91:
 		k.repeat(ctx)
+	case n < 94:
+		k.cancelAttempt(ctx)
 	default:
 		k.cancel(ctx)
 	}

@@ -174,7 +174,7 @@ func newWorld(opts Options) *world {
 		w.hosts = append(w.hosts, h)
 		w.voters[h.id] = string(raftAddress(h.name))
 	}
-	w.config.DiskBound = 2 * time.Second
+	w.config.DiskBound = []time.Duration{2 * time.Second, 5 * time.Second}[w.rng.IntN(2)]
 	w.config.TrailingEntries = 256
 	w.config.SnapshotEntries = []uint64{300, 3000, 1 << 40}[w.rng.IntN(3)]
 	w.restores = w.rng.IntN(3) == 0

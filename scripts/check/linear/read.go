@@ -96,6 +96,13 @@ func (r *reader) promise(q *request, token, ms uint64) {
 	}
 }
 
+// spared says whether a cancel named an attempt, and left a later one its lease.
+func spared(q *request) bool {
+	var asked wire.CancelRequest
+	var a wire.Cancelled
+	return json.Unmarshal(q.Body, &asked) == nil && asked.Attempt > 0 && q.answered(&a) && !a.Cancelled
+}
+
 // leaseCall takes all else that is done with leases.
 func (r *reader) leaseCall(q *request) {
 	switch q.verb {
@@ -126,7 +133,7 @@ func (r *reader) leaseCall(q *request) {
 	case "POST cancel":
 		if g := r.acquired[q.name+"\x00"+q.Key]; g != nil {
 			g.letGo = min(g.letGo, q.Start)
-			if q.Status == http.StatusOK {
+			if q.Status == http.StatusOK && !spared(q) {
 				r.onLease(q.name, q.Start, q.End, operation{kind: retired, token: g.token, exchange: q.ID})
 			}
 		}

@@ -43,7 +43,7 @@ func (p *honoured) see(e check.Entry, o *fsmpb.Outcome, events []model.Event) {
 		switch {
 		case ev.Kind == model.Expired:
 			p.end(ev.PreviousToken, e.Index, "ended as expired")
-		case ev.Kind == model.Released && e.Command.GetCancel().GetAttempt() > 0:
+		case ev.Kind == model.Released && cancelByLeader(e.Command):
 			p.end(ev.PreviousToken, e.Index, "cancelled by the cluster")
 		}
 	}

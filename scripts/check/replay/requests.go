@@ -27,7 +27,7 @@ func clientRequest(c *fsmpb.Command) (r *fsmpb.Request, ofClient bool) {
 	case *fsmpb.Command_Write:
 		return op.Write.Request, true
 	case *fsmpb.Command_Cancel:
-		return op.Cancel.Request, op.Cancel.Attempt == 0
+		return op.Cancel.Request, !cancelByLeader(c)
 	}
 	return nil, false
 }

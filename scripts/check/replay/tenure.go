@@ -50,7 +50,7 @@ func (t *tenure) see(e check.Entry, m *model.Machine, events []model.Event, deci
 			t.sent = max(t.sent, a.Start)
 		}
 	}
-	if t.follows && e.Command.GetCancel().GetAttempt() > 0 {
+	if t.follows && cancelByLeader(e.Command) {
 		t.cancel(e, events)
 	}
 	if t.punctual > 0 {
