@@ -48,11 +48,12 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-func TestReadmeLinksToEveryPage(t *testing.T) {
-	readme := read(t, "../README.md")
+func TestIndexLinksToEveryPage(t *testing.T) {
+	index := read(t, "README.md")
 	for _, file := range sources(t) {
-		if page := mention.FindString(file); page != "" && !strings.Contains(readme, "("+page+")") {
-			t.Errorf("README.md does not link to %s", page)
+		page := strings.TrimPrefix(mention.FindString(file), "docs/")
+		if page != "" && page != "README.md" && !strings.Contains(index, "("+page+")") {
+			t.Errorf("the index, docs/README.md, does not link to %s", page)
 		}
 	}
 }

@@ -88,7 +88,8 @@ func prepareFor(t *testing.T, page string) string {
 	t.Helper()
 	name := filepath.Base(page)
 	ownCluster := slices.ContainsFunc(pasted(t, page), func(b block) bool { return strings.Contains(b.commands, "make cluster") })
-	if testing.Short() && (ownCluster || name == "databases.md" || name == "terraform.md" || name == "go.md" || name == "partitions.md") {
+	slow := []string{"databases.md", "django.md", "testing.md", "terraform.md", "go.md", "partitions.md"}
+	if testing.Short() && (ownCluster || slices.Contains(slow, name)) {
 		t.Skip("slow: starts several servers, or the compiler")
 	}
 	switch {
@@ -96,9 +97,13 @@ func prepareFor(t *testing.T, page string) string {
 		return setPath
 	case name == "databases.md":
 		return startOneNode + startPostgres(t)
+	case name == "django.md":
+		return startOneNode + startDjango(t)
+	case name == "testing.md": // it continues in the project of django.md
+		return startOneNode + startDjango(t) + commandsOf(t, "docs/guide/django.md")
 	case name == "terraform.md":
 		return startOneNode + copyTerraform(t)
-	case name == "python.md":
+	case name == "python.md" || name == "election.md":
 		testtools.Need(t, "python3")
 	case name == "systemd-timer.md":
 		testtools.Need(t, "systemd-analyze")
@@ -131,6 +136,25 @@ as_postgres() { (cd / && setpriv --reuid=postgres --regid=postgres --clear-group
 as_postgres initdb -D "$PGHOST/data" -A trust --no-sync
 as_postgres pg_ctl -D "$PGHOST/data" -o "-k $PGHOST -c listen_addresses=" -w -l "$PGHOST/log" start
 `, filepath.Dir(servers[len(servers)-1]))
+}
+
+// startDjango is startPostgres for a page that also needs Django.
+func startDjango(t *testing.T) string {
+	t.Helper()
+	if err := exec.Command("/usr/bin/python3", "-c", "import django, psycopg2").Run(); err != nil {
+		testtools.Missing(t, "needs python3-django and python3-psycopg2")
+	}
+	return startPostgres(t)
+}
+
+// commandsOf joins all commands of a page.
+func commandsOf(t *testing.T, page string) string {
+	t.Helper()
+	var commands strings.Builder
+	for _, b := range pasted(t, page) {
+		commands.WriteString(b.commands)
+	}
+	return commands.String()
 }
 
 // copyTerraform has the shell find Terraform, or else OpenTofu, in a directory that inNamespace doesn't hide.
