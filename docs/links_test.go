@@ -15,6 +15,7 @@ var (
 	fenced  = regexp.MustCompile("(?ms)^```.*?^```")
 	link    = regexp.MustCompile(`\]\(([^):\s#]*)(?:#([^)\s]+))?\)`)
 	mention = regexp.MustCompile(`\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
+	foreign = regexp.MustCompile(`\]\(https://[^)\s]+\)`) // a link to another project, whose path may look like ours
 	dropped = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
@@ -31,7 +32,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	for _, file := range sources(t) {
 		text := read(t, file)
 		if strings.Contains(text, "docs/") {
-			for _, m := range mention.FindAllStringSubmatch(text, -1) {
+			for _, m := range mention.FindAllStringSubmatch(foreign.ReplaceAllString(text, ""), -1) {
 				check(file, "../"+m[1], m[2])
 			}
 		}
