@@ -20,6 +20,10 @@ import (
 // wanted the processor at once, Raft's heartbeats would wait behind them.
 const wokenAtOnce = 32
 
+// renewalPatience is how long renewals wait for the entry before them. The cluster clock goes on
+// meanwhile, and a lease is renewed only if it has time left when its entry is stamped (P7).
+const renewalPatience = 100 * time.Millisecond
+
 // A Batcher collects commands of one kind while an entry of theirs is in flight, and puts them
 // into the next one together. Nothing else delays a command: with no entry in flight, it is proposed at once.
 type Batcher struct {
@@ -35,6 +39,10 @@ type Batcher struct {
 	waiting  []*Proposal // by rank
 	inFlight int         // entries
 	more     bool        // the last entry had no room for all that waited, so the next one may begin at once
+
+	// Of renewals only; the timer is nil until the first entry.
+	patience *time.Timer // runs from the beginning of the last entry
+	overdue  bool        // it has run out, so the next entry may begin at once
 }
 
 // A Proposal is a command that can share its entry.
@@ -83,7 +91,7 @@ func (s *Batcher) add(p *Proposal) (now bool) {
 		return 1
 	})
 	s.waiting = slices.Insert(s.waiting, at, p)
-	return s.inFlight == 0
+	return s.inFlight == 0 || s.overdue
 }
 
 // take removes what the next entry carries, and makes its command; nothing if no entry may begin. more: something is left.
@@ -102,11 +110,31 @@ func (s *Batcher) take() (taken []*Proposal, c *fsmpb.Command, more bool) {
 	}
 	s.waiting = slices.Clone(s.waiting[n:])
 	s.more = len(s.waiting) > 0
+	if c.GetRenew() != nil {
+		s.restartPatience()
+	}
 	return taken, c, s.more
 }
 
+// restartPatience is called with the lock held.
+func (s *Batcher) restartPatience() {
+	s.overdue = false
+	if s.patience != nil {
+		s.patience.Reset(renewalPatience)
+		return
+	}
+	s.patience = time.AfterFunc(renewalPatience, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.overdue = true
+		if len(s.waiting) > 0 {
+			await.Signal(s.wake)
+		}
+	})
+}
+
 // mayBegin says the same as due. The caller has the lock.
-func (s *Batcher) mayBegin() bool { return s.more || s.inFlight == 0 }
+func (s *Batcher) mayBegin() bool { return s.more || s.overdue || s.inFlight == 0 }
 
 // ended says that an entry is over.
 func (s *Batcher) ended() {
@@ -136,7 +164,7 @@ func (s *Batcher) Withdraw(p *Proposal) bool {
 }
 
 // Run proposes what waits until ctx ends. An entry waits for the ones before it, unless
-// more waits than it can carry.
+// more waits than it can carry, or renewals have waited for renewalPatience.
 func (s *Batcher) Run(ctx context.Context) {
 	for {
 		select {
