@@ -59,7 +59,7 @@ func TestAClockThatStandsIsNotReady(t *testing.T) {
 		if err := l.Ready(); err != nil {
 			t.Fatal(err)
 		}
-		resume := l.store.stall()
+		resume := s.stallCommits(l)
 		time.Sleep(3*time.Second + tickEvery)
 		if err := l.Ready(); err == nil {
 			t.Error("nothing has committed for three seconds, and the leader is ready")

@@ -148,7 +148,7 @@ func TestP7_StallExpiresNoLiveHolder(t *testing.T) {
 			}
 		}()
 		time.Sleep(1500 * time.Millisecond)
-		resume := l.store.stall()
+		resume := s.stallCommits(l)
 		time.Sleep(4500 * time.Millisecond) // under the watchdog's bound
 		resume()
 		time.Sleep(time.Second)

@@ -158,8 +158,8 @@ func TestP14_AnUnknownEntryStopsTheNode(t *testing.T) {
 	})
 }
 
-// The followers may have an entry before the leader's own disk does. But if the leader then died, and one
-// of them with it, the third node could not know of the entry.
+// One follower may have an entry before the leader's own disk does. But if the leader then died, and
+// that follower with it, the third node could not know of the entry.
 func TestP9_ALeaderAnswersOnceItsOwnDiskHasTheEntry(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
@@ -169,6 +169,7 @@ func TestP9_ALeaderAnswersOnceItsOwnDiskHasTheEntry(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)  // a Tick follows
 		const disk = 500 * time.Millisecond // the next Tick comes a second later
 		l.store.each.Store(int64(disk))
+		s.followers(l)[0].store.each.Store(int64(2 * disk))
 		began := time.Now()
 		o, err := l.put("k", token, "after")
 		took := time.Since(began)

@@ -28,16 +28,19 @@ func (n *simNode) attempts(key string) (count uint64) {
 	return count
 }
 
-// abandonDuringStall sends an acquire of "db" while the leader's disk stalls, and gives it up after a
-// second. Other acquires are sent before it: with enough of them, Raft takes no more entries.
+// abandonDuringStall sends an acquire of "db" while the disks stall, and gives it up after a
+// second. If other acquires are sent before it, Raft takes no more entries after them.
 func (n *simNode) abandonDuringStall(key string, stall time.Duration, others int) {
 	n.s.t.Helper()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	time.AfterFunc(stall, n.store.stall())
+	time.AfterFunc(stall, n.s.stallCommits(n))
 	for i := range others {
 		wg.Go(func() { _, _ = n.acquire(fmt.Sprint("other", i), time.Hour, "") })
 		time.Sleep(10 * time.Millisecond)
+	}
+	if others > 0 {
+		n.life.member.Load().raft.Barrier(0) // Raft waits until the disk has it
 	}
 	ctx, cancel := context.WithTimeout(n.s.t.Context(), time.Second)
 	defer cancel()

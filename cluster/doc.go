@@ -26,6 +26,7 @@
 //	parts.go       what Raft stands on: disk and network, or what a simulation has instead
 //	compaction.go  snapshots, and how much of the log stays behind them
 //	fitness.go     when a node should not lead (its disk is full, a certificate expires), and gives way
+//	slowdisk.go    a leader whose disk is much slower than its followers' hands over
 //	status.go      what a node knows of itself and of the others; metrics.go what it tells Prometheus
 //
 // Members:

@@ -52,6 +52,7 @@ type leaderWork struct {
 func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 	stop := func() {}
 	defer func() { stop() }()
+	notifyOfStepDown(mb)
 	for {
 		select {
 		case <-ctx.Done():
@@ -73,6 +74,20 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 			stop = func() { cancel(); serving.Wait() }
 		}
 	}
+}
+
+// notifyOfStepDown reports the end of leadership at once. Raft first stores the new term and its
+// vote, and on a slow disk this node's waiters would lose their places at the next leader meanwhile.
+func notifyOfStepDown(mb *member) {
+	mb.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+		if state, ok := o.Data.(raft.RaftState); ok && state == raft.Follower {
+			select {
+			case mb.notify <- false: // on Raft's main goroutine, so in order with its own reports
+			default:
+			}
+		}
+		return false
+	}))
 }
 
 // serve does a leader's work until its term ends.

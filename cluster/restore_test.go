@@ -332,7 +332,7 @@ func TestP10_P11_RestoreRepeatedWhileItRuns(t *testing.T) {
 		l := s.leader()
 		l.mustWrite(l.mustAcquire("a", time.Hour).Token, "k", "v", 3)
 		saved := l.backedUp()
-		resume := l.store.stall()
+		resume := s.stallCommits(l)
 		type answer struct {
 			Restored
 			error
@@ -391,7 +391,7 @@ func TestP10_P11_RestoreRepeatedOnADiskThatItFilled(t *testing.T) {
 			t.Errorf("another restore under that key: %v", err)
 		}
 		room.Store(1 << 40)
-		resume := l.store.stall()
+		resume := s.stallCommits(l)
 		first := make(chan error, 1)
 		go func() {
 			_, err := l.restore(t.Context(), saved, restoreUnder("third", 1))
@@ -562,7 +562,7 @@ func TestRestoresAreOneAtATime(t *testing.T) {
 		l := s.leader()
 		l.mustWrite(l.mustAcquire("a", time.Hour).Token, "k", "v", 3)
 		saved := l.backedUp()
-		resume := l.store.stall()
+		resume := s.stallCommits(l)
 		first := make(chan error, 1)
 		go func() {
 			_, err := l.restore(t.Context(), saved, RestoreOptions{})

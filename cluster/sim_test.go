@@ -104,6 +104,12 @@ func (s *simStore) stall() (resume func()) {
 	}
 }
 
+// stallCommits hangs the disks of a leader and one follower, so that no majority stores anything.
+func (s *sim) stallCommits(l *simNode) (resume func()) {
+	leader, follower := l.store.stall(), s.followers(l)[0].store.stall()
+	return func() { leader(); follower() }
+}
+
 // inSim runs a test on a cluster of three in fake time, and checks at its end
 // that the replicas are equal.
 func inSim(t *testing.T, run func(t *testing.T, s *sim)) { inSimOn(t, func(*sim) {}, run) }

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/cluster/storage"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -94,13 +95,18 @@ func (tr *transfers) handOverToAny(ctx context.Context, mb *member) error {
 }
 
 // successor chooses the voter to hand leadership to. It prefers those that say they are healthy,
-// then those that were tried less often, then the one that has applied most. It never chooses one
-// that should not lead.
+// then those that were tried less often, then those that acknowledge entries quickly, then the one
+// that has applied most. It never chooses one that should not lead.
 //
 // If none is healthy, it takes one that does not answer, but gets heartbeats: a leader whose own
 // certificate has expired may be unable to ask anybody. It takes the next one in the order of the
 // configuration. So leadership goes round until it reaches a node that is fit.
 func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string]int) (to Member, ok bool) {
+	return tr.successorAmong(ctx, mb, tried, func(Member) bool { return true })
+}
+
+// successorAmong is successor for the members that eligible accepts.
+func (tr *transfers) successorAmong(ctx context.Context, mb *member, tried map[string]int, eligible func(Member) bool) (to Member, ok bool) {
 	list := tr.roster.Members(ctx)
 	servers, self := mb.configuration().Servers, tr.identity.get().ID
 	at := func(id string) int {
@@ -108,14 +114,19 @@ func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string
 	}
 	next := func(m Member) int { return (at(m.ID) - at(self) + len(servers)) % len(servers) }
 	list = slices.DeleteFunc(list, func(m Member) bool {
-		return !m.Voter || m.Unfit || m.ID == self || at(m.ID) < 0 || !mb.health.healthy(m.ID)
+		return !m.Voter || m.Unfit || m.ID == self || at(m.ID) < 0 || !mb.health.healthy(m.ID) || !eligible(m)
 	})
 	if len(list) == 0 {
 		return Member{}, false
 	}
 	rank := map[bool]int{true: 0, false: 1}
+	quick := func(m Member) bool {
+		took, _ := mb.transport.AppendTime(raft.ServerID(m.ID))
+		return took < storage.SlowFlush
+	}
 	return slices.MinFunc(list, func(a, b Member) int {
-		return cmp.Or(cmp.Compare(rank[a.Healthy], rank[b.Healthy]), cmp.Compare(tried[a.ID], tried[b.ID]), cmp.Compare(b.AppliedIndex, a.AppliedIndex), cmp.Compare(next(a), next(b)))
+		return cmp.Or(cmp.Compare(rank[a.Healthy], rank[b.Healthy]), cmp.Compare(tried[a.ID], tried[b.ID]),
+			cmp.Compare(rank[quick(a)], rank[quick(b)]), cmp.Compare(b.AppliedIndex, a.AppliedIndex), cmp.Compare(next(a), next(b)))
 	}), true
 }
 

@@ -216,7 +216,7 @@ func TestAGrantToAClientThatLeftBeforeTheAnswer(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		time.Sleep(waits.NewLeaderGrace) // which all have at first
-		resume := l.store.stall()
+		resume := s.stallCommits(l)
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		if _, err := l.ask(ctx, "db", "k", time.Hour, 0); !errors.Is(err, ErrOutcomeUnknown) {
@@ -264,7 +264,7 @@ func TestP7_AnAnsweredGrantIsNotCancelled(t *testing.T) {
 		}
 		held("after an earlier attempt broke off")
 		// A duplicate of the request, whose sender does not wait for the answer.
-		resume := l.store.stall()
+		resume := s.stallCommits(l)
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		if _, err := l.ask(ctx, "db", "k", time.Hour, time.Hour); !errors.Is(err, ErrOutcomeUnknown) {
@@ -458,7 +458,7 @@ func TestP7_RepetitionsDoNotCancelWhatWasAnswered(t *testing.T) {
 		l := s.leader()
 		cut := func(name string, digest string) {
 			t.Helper()
-			resume := l.store.stall()
+			resume := s.stallCommits(l)
 			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 			defer cancel()
 			_, err := l.Acquire(ctx, time.Now(), &fsmpb.Acquire{

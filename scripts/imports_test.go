@@ -18,12 +18,13 @@ import (
 var layers = map[string][]string{
 	"fsm": {},
 
-	"cluster/internal/await": {},
+	"cluster/internal/await":   {},
+	"cluster/internal/latency": {},
 
 	"cluster/datadir":   {},
 	"cluster/certs":     {},
-	"cluster/transport": {"cluster/internal/await", "cluster/certs"},
-	"cluster/storage":   {"cluster/internal/await", "cluster/datadir", "fsm"},
+	"cluster/transport": {"cluster/internal/await", "cluster/internal/latency", "cluster/certs"},
+	"cluster/storage":   {"cluster/internal/await", "cluster/internal/latency", "cluster/datadir", "fsm"},
 	"cluster/backup":    {"fsm"},
 	"cluster/recovery":  {"cluster/storage", "cluster/datadir", "fsm"},
 	"cluster/feed":      {"cluster/internal/await", "fsm"},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -27,7 +28,7 @@ const (
 // earlier ones with its index or a higher one. So deleting the end of the log writes nothing. After a
 // crash, deleted entries may be back at either end, but there is never a gap.
 //
-// StoreLogs and hasRoom have one caller at a time. The other methods may be called from any goroutine,
+// StoreLogs has one caller at a time. The other methods may be called from any goroutine,
 // but not after close.
 type journal struct {
 	files         journalFiles
@@ -36,6 +37,7 @@ type journal struct {
 	appendSeconds prometheus.Observer // may be nil
 	progress      func()              // called when the disk has done a part of a write
 	buf           []byte              // of the next record
+	room          atomic.Int64        // bytes left in the active file after the last append
 
 	filesMu sync.Mutex // guards what follows: which files there are
 	list    []*journalFile
@@ -198,6 +200,7 @@ func (j *journal) append(logs []*raft.Log) (err error) {
 		return err
 	}
 	j.disk.written.Add(uint64(len(j.buf)))
+	j.room.Store(j.active.size - j.active.at)
 	if j.progress(); len(j.buf) > newestBytes {
 		j.buf = nil
 	}
@@ -225,8 +228,14 @@ func (j *journal) follows(index uint64) bool {
 }
 
 // hasRoom says that the entries fit into the active file, so that writing them cannot find the disk
-// full.
-func (j *journal) hasRoom(logs []*raft.Log) bool { return j.active.fitting(logs) == len(logs) }
+// full. They may take three records: the one being written, the one queued behind it, and a new one.
+func (j *journal) hasRoom(logs []*raft.Log) bool {
+	need := int64(3 * (recordHeadSize + journalPage))
+	for _, l := range logs {
+		need += int64(len(l.Data) + len(l.Extensions) + logBytes)
+	}
+	return need <= j.room.Load()
+}
 
 // rotate goes on with the next file, and has the one behind that made before an append needs it.
 func (j *journal) rotate() error {

@@ -90,7 +90,7 @@ func (s *Store) stack(logs raft.LogStore, stable raft.StableStore, hasRoom func(
 	s.watched = watchStore(logs, stable)
 	s.watched.fail = s.disk.fail
 	s.AsyncLog = newAsyncLog(s.watched, s.watched, hasRoom, s.disk.exit)
-	s.newest = &newestSnapshot{SnapshotStore: s.Snapshots}
+	s.newest = &newestSnapshot{SnapshotStore: snapshotsAfterLog{s.Snapshots, s.AsyncLog}}
 	s.Snapshots = s.newest
 }
 

@@ -23,6 +23,8 @@ type watchedStore struct {
 	// main goroutine, compaction from the snapshot goroutine.
 	append, compact, stable slot
 
+	flushes flushMeter
+
 	cut  atomic.Bool                  // the log's end was deleted, and nothing stored since
 	fail func(what string, err error) // ends the process; nil: nobody does
 }
@@ -48,16 +50,15 @@ func (s *watchedStore) timed(sl *slot, bytes int, write func() error) error {
 	return write()
 }
 
-func (s *watchedStore) StoreLog(l *raft.Log) error {
-	return s.checkReplaced(s.timed(&s.append, len(l.Data), func() error { return s.LogStore.StoreLog(l) }))
-}
+func (s *watchedStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 func (s *watchedStore) StoreLogs(ls []*raft.Log) error {
 	bytes := 0
 	for _, l := range ls {
 		bytes += len(l.Data)
 	}
-	return s.checkReplaced(s.timed(&s.append, bytes, func() error { return s.LogStore.StoreLogs(ls) }))
+	write := func() error { return s.LogStore.StoreLogs(ls) }
+	return s.checkReplaced(s.timed(&s.append, bytes, func() error { return s.flushes.time(bytes, write) }))
 }
 
 // checkReplaced ends the process if the end of the log was deleted and what replaces it cannot be

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"fencepost/cluster/internal/latency"
 )
 
 // follower is what a leader has seen of another node. The library keeps its own record private.
@@ -16,6 +18,15 @@ type follower struct {
 	refused  time.Time          // when it last could not store entries
 	matched  uint64             // its log equals the leader's up to here
 	failures int                // appends in a row without an answer
+
+	sent    time.Time      // when the entries that it has yet to acknowledge were first sent; zero: none
+	appends latency.Recent // how long it took to acknowledge entries, retries included
+}
+
+func (f *follower) noteSending() {
+	if f.sent.IsZero() {
+		f.sent = time.Now()
+	}
 }
 
 func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
@@ -25,6 +36,10 @@ func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.Append
 	}
 	if !resp.Success {
 		return
+	}
+	if !f.sent.IsZero() {
+		f.appends.Add(time.Since(f.sent))
+		f.sent = time.Time{}
 	}
 	f.matched = args.PrevLogEntry + uint64(len(args.Entries))
 	if f.matched+CaughtUp >= args.LeaderCommitIndex {
@@ -78,6 +93,12 @@ func (t *Transport) Matched(id raft.ServerID, term uint64) uint64 {
 		return f.matched
 	}
 	return 0
+}
+
+// AppendTime returns how long a node usually takes to acknowledge entries: a round trip and a flush.
+// It returns false if the node has acknowledged none in this term.
+func (t *Transport) AppendTime(id raft.ServerID) (time.Duration, bool) {
+	return t.followers.get(id).appends.Median()
 }
 
 // Replicates says that entries or a snapshot have lately reached the node, even if it refused them.

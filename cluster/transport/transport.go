@@ -47,6 +47,11 @@ const (
 	contactLook = 10 * time.Millisecond
 	// reportedFailures is how many failed appends in a row Raft gets to see, and logs.
 	reportedFailures = 3
+	// patientAttempts is how often an append may time out before it counts as failed. With the
+	// default timeout, that outlasts the default bound of a flush.
+	patientAttempts = 3
+	// longAttempt tells an append that has timed out from one that was refused.
+	longAttempt = 500 * time.Millisecond
 	// retryPause replaces Raft's backoff.
 	retryPause = 100 * time.Millisecond
 	// messageBytes limits the entries of one message, which has to arrive within a fixed timeout.
@@ -135,9 +140,12 @@ func firstMessage(entries []*raft.Log) []*raft.Log {
 
 // replicate sends one message of entries.
 func (t *Transport) replicate(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if len(args.Entries) > 0 {
+		t.followers.update(id, args.Term, (*follower).noteSending)
+	}
 	for {
 		began := time.Now()
-		err := t.Network.AppendEntries(id, to, args, resp)
+		err := t.appendPatiently(id, to, args, resp)
 		if err == nil {
 			break
 		}
@@ -154,6 +162,23 @@ func (t *Transport) replicate(id raft.ServerID, to raft.ServerAddress, args *raf
 		resp.NoRetryBackoff = t.pause(id, args.Term, retryPause)
 	}
 	return nil
+}
+
+// appendPatiently repeats an append that has timed out at a node that answers heartbeats: its flush
+// may take longer than the timeout. Raft would repeat it with further entries, which need another
+// flush, so none would ever be acknowledged.
+func (t *Transport) appendPatiently(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	for attempt := 1; ; attempt++ {
+		began := time.Now()
+		err := t.Network.AppendEntries(id, to, args, resp)
+		if err == nil || attempt == patientAttempts || time.Since(began) < longAttempt {
+			return err
+		}
+		f := t.followers.get(id)
+		if time.Since(f.heard) > longAttempt || f.addr != to || t.hasResigned(args.Term) || !t.node.Leads(args.Term, id) {
+			return err
+		}
+	}
 }
 
 func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
@@ -204,7 +229,7 @@ func (t *Transport) pause(id raft.ServerID, term uint64, d time.Duration) (waite
 	return !t.hasResigned(term) && t.node.Leads(term, id) && await.Sleep(t.ctx, d)
 }
 
-// commitLimiter announces no commit beyond what this node has written itself (see
+// commitLimiter announces no commit beyond what is on a majority's disks (see
 // storage.AsyncLog).
 type commitLimiter struct {
 	Network
