@@ -4,10 +4,14 @@ BIN := bin/fencepost
 NODES ?= 3
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # Tests that drive Terraform, git or Debian's tools: `make integrations` runs them.
-TOOL_TESTS := ^Test(Terraform|TerraformSavesALargeStateWhileLeadersAreKilled|TerraformReportsAStateAboveTheLimit|TerraformStateEncryptedByOpenTofu|P4_TerraformWhileLeadersAreKilled|DebianPackage|ReleaseIsReproducible|ModulesInstallOutsideTheCheckout)$$
+TOOL_TESTS := ^Test(BuildShowsItsCommit|Terraform|TerraformSavesALargeStateWhileLeadersAreKilled|TerraformReportsAStateAboveTheLimit|TerraformStateEncryptedByOpenTofu|P4_TerraformWhileLeadersAreKilled|DebianPackage|ReleaseIsReproducible|ModulesInstallOutsideTheCheckout)$$
 # Build tags of the suites that have their own target.
 TAGS := compat,conformance,deployments,edges,partitions,python,typescript
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
+# The commit that the program shows. Without a clone it is empty, unless the caller sets it.
+# The test of .git keeps a source archive from taking the commit of a repository around it.
+SOURCE_COMMIT ?= $(shell test -e .git && commit=$$(git rev-parse -q --verify HEAD 2>/dev/null) && \
+	if test -z "$$(git status --porcelain)"; then echo $$commit; else echo $$commit.modified; fi)
 
 .PHONY: help build run cluster kill-leaders test test-long race lint lint-all fuzz bench pgo chaos generate module clean cuts sim planted databases deb release integrations edges compat conformance partitions deployments cross
 
@@ -15,8 +19,13 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # The profile is not named default.pgo: Go would then use it for tests too, and compile every package twice.
+# -buildvcs=false makes a clone and a source archive of one commit give the same bytes.
 build: ## build bin/fencepost
-	CGO_ENABLED=0 $(GO) build -trimpath -pgo=cmd/fencepost/cpu.pgo -ldflags=-s -o $(BIN) ./cmd/fencepost
+	CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -pgo=cmd/fencepost/cpu.pgo -ldflags='-s -X main.sourceCommit=$(SOURCE_COMMIT)' -o $(BIN) ./cmd/fencepost
+
+.PHONY: source-commit
+source-commit: # for scripts/version.sh
+	@echo '$(SOURCE_COMMIT)'
 
 run: build ## run a three-node cluster in one process, on 127.0.0.1:7001 to 7003
 	$(BIN) dev

@@ -5,10 +5,10 @@ program=$(realpath "${1:?deb.sh: name the program: deb.sh bin/fencepost}")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 umask 022
 
-VERSION=$(sed -n 's/^const version = "\(.*\)"$/\1/p' cmd/fencepost/version.go)
+VERSION=$(scripts/version.sh debian)
 ARCH=$(go version -m "$program" | sed -n 's/^\tbuild\tGOARCH=//p')
-# The same sources make the same bytes: all files have the date of the release.
-SOURCE_DATE_EPOCH=$(date -u -d "$(sed -n "s/^## \[$VERSION\] - //p" CHANGELOG.md)" +%s)
+# The same sources make the same bytes: all files have the date of the newest release.
+SOURCE_DATE_EPOCH=$(date -u -d "$(scripts/version.sh date)" +%s)
 STAGE=$(mktemp -d)
 trap 'rm -rf "$STAGE"' EXIT
 export VERSION ARCH SOURCE_DATE_EPOCH STAGE PROGRAM=$program MAINTAINER=${MAINTAINER:-fencepost <root@localhost>}

@@ -45,7 +45,8 @@ release() {
     echo "The module has no public address, so there is nothing to do."
     return
   fi
-  version=v$(sed -n 's/^const version = "\(.*\)"$/\1/p' cmd/fencepost/version.go)
+  version=v$(scripts/version.sh program)
+  [[ $version != *-dev* ]] || fail "$version is no release: set the version first, as CONTRIBUTING.md says"
   [[ $version == v[01].* ]] || fail "Go needs new module paths for $version, which this script can't make"
   go mod edit -require="$old@$version" -replace="$old=.." integrations/go.mod
   rm -f integrations/go.work integrations/go.work.sum

@@ -55,6 +55,7 @@ func TestModulesInstallOutsideTheCheckout(t *testing.T) {
 	runExamples(fromGit(), repository, cluster.URLs()[0])
 	getIntegrations(fromGit(), "latest", "v0.0.0-")
 
+	owner.run("sed", "-i", `/^const version/s/-dev//`, "cmd/fencepost/version.go")
 	owner.run("scripts/module.sh", "--release")
 	version := owner.run("go", "list", "-C", "integrations", "-m", "-f", "{{.Version}}", publicName)
 	owner.run("git", "add", "-A")

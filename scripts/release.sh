@@ -4,8 +4,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 umask 022
-version=$(sed -n 's/^const version = "\(.*\)"$/\1/p' cmd/fencepost/version.go)
-date=$(sed -n "s/^## \[$version\] - //p" CHANGELOG.md)
+version=$(scripts/version.sh program)
+date=$(scripts/version.sh date)
 rm -rf dist
 for arch in amd64 arm64; do
   name=fencepost_${version}_linux_$arch

@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -31,12 +30,15 @@ func TestReleaseIsReproducible(t *testing.T) {
 	if sums[0] != sums[1] {
 		t.Errorf("the first time:\n%s, the second time:\n%s", sums[0], sums[1])
 	}
-	v := newestVersion(t)
+	v := sourceVersion(t)
+	deb := strings.Replace(v, "-", "~", 1)
 	var names []string
 	for _, line := range strings.Split(strings.TrimSpace(sums[0]), "\n") {
 		names = append(names, strings.Fields(line)[1])
 	}
-	want := []string{"fencepost_" + v + "_amd64.deb", "fencepost_" + v + "_arm64.deb", "fencepost_" + v + "_linux_amd64.tar.gz", "fencepost_" + v + "_linux_arm64.tar.gz"}
+	want := []string{"fencepost_" + deb + "_amd64.deb", "fencepost_" + deb + "_arm64.deb", "fencepost_" + v + "_linux_amd64.tar.gz", "fencepost_" + v + "_linux_arm64.tar.gz"}
+	slices.Sort(names)
+	slices.Sort(want)
 	if !slices.Equal(names, want) {
 		t.Errorf("a release has %q, want %q", names, want)
 	}
@@ -54,28 +56,4 @@ func TestReleaseIsReproducible(t *testing.T) {
 			t.Errorf("%s is for %v and needs %q, %v", name, program.Machine, libraries, err)
 		}
 	}
-}
-
-// The newest version in CHANGELOG.md is what the program calls itself, and what Kubernetes runs.
-func TestVersionIsThatOfTheChangelog(t *testing.T) {
-	v := newestVersion(t)
-	for path, want := range map[string]string{
-		"../cmd/fencepost/version.go":      `const version = "` + v + `"`,
-		"../deploy/kubernetes.yaml":        "image: fencepost:" + v + "\n",
-		"../deploy/kubernetes-backup.yaml": "image: fencepost:" + v + "\n",
-	} {
-		if !strings.Contains(file(t, path), want) {
-			t.Errorf("%s does not say %s", path, want)
-		}
-	}
-}
-
-// newestVersion is that of the first heading with a version in CHANGELOG.md.
-func newestVersion(t *testing.T) string {
-	t.Helper()
-	m := regexp.MustCompile(`(?m)^## \[(\S+)\] - \d{4}-\d\d-\d\d$`).FindStringSubmatch(file(t, "../CHANGELOG.md"))
-	if m == nil {
-		t.Fatal("CHANGELOG.md has no version")
-	}
-	return m[1]
 }

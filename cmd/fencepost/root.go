@@ -77,7 +77,7 @@ environment overrides the file:
   kv:
     put:
       guard: held`,
-		Version:       version,
+		Version:       describeBuild().Version,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		Args:          isCommand,

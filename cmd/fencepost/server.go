@@ -39,7 +39,8 @@ changes who is a member.`,
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
-			cfg.Version, s.HTTPTLS.Cert, s.HTTPTLS.Key, s.HTTPTLS.CA = version, env.tls.Cert, env.tls.Key, env.tls.CA
+			cfg.Version = describeBuild().Version
+			s.HTTPTLS.Cert, s.HTTPTLS.Key, s.HTTPTLS.CA = env.tls.Cert, env.tls.Key, env.tls.CA
 			return server.Run(ctx, s, env.stderr)
 		},
 	}
@@ -88,7 +89,7 @@ const (
 )
 
 func newDevCommand(env *environment) *cobra.Command {
-	cfg := server.DevConfig{Nodes: 3, Port: devHTTPPort, WatchHistory: cluster.DefaultConfig().WatchHistory, Version: version}
+	cfg := server.DevConfig{Nodes: 3, Port: devHTTPPort, WatchHistory: cluster.DefaultConfig().WatchHistory, Version: describeBuild().Version}
 	c := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a whole cluster in one process on this machine, for trying things out",

@@ -3,12 +3,22 @@ package main
 import (
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
 
-// version is that of this release, or of the next one. CHANGELOG.md says what is in it.
-const version = "0.1.0"
+// version is that of this release. Between releases, it is the next one's, followed by "-dev".
+const version = "0.3.0-dev"
+
+// sourceCommit is the commit that 'make build' passes to the linker. It ends in modifiedSuffix
+// if the working tree had changes.
+var sourceCommit string
+
+const (
+	modifiedSuffix    = ".modified"
+	shortCommitLength = 7
+)
 
 type buildDescription struct {
 	Version  string `json:"version"`
@@ -19,20 +29,43 @@ type buildDescription struct {
 }
 
 func describeBuild() buildDescription {
-	b := buildDescription{Version: version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	commit, modified := strings.CutSuffix(sourceCommit, modifiedSuffix)
+	if commit == "" {
+		commit, modified = commitFromBuildInfo()
+	}
+	return buildDescription{
+		Version: fullVersion(version, commit, modified), Commit: commit, Modified: modified,
+		Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
+	}
+}
+
+// commitFromBuildInfo returns what a plain 'go build' in a clone has recorded, if anything.
+func commitFromBuildInfo() (commit string, modified bool) {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
-		return b
+		return "", false
 	}
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":
-			b.Commit = s.Value
+			commit = s.Value
 		case "vcs.modified":
-			b.Modified = s.Value == "true"
+			modified = s.Value == "true"
 		}
 	}
-	return b
+	return commit, modified
+}
+
+// fullVersion adds the commit to a version between releases, which many builds share.
+func fullVersion(version, commit string, modified bool) string {
+	if commit == "" || !strings.HasSuffix(version, "-dev") {
+		return version
+	}
+	version += "+" + commit[:min(len(commit), shortCommitLength)]
+	if modified {
+		version += modifiedSuffix
+	}
+	return version
 }
 
 func newVersionCommand(env *environment) *cobra.Command {

@@ -13,10 +13,16 @@ import (
 	"fencepost/guard/outbox"
 )
 
-// released is a file of the commit 28f7d6a.
+// releases are the commits of the releases, the oldest first.
+var releases = []string{
+	"28f7d6ae82104d1a4321868c75f1c198bb43e082", // 0.1.0
+	"90f177254a181252384ae801ca39ac292c09df70", // 0.2.0
+}
+
+// released is a file of 0.1.0. The tests in this file are about that release.
 func released(t *testing.T, path string) string {
 	t.Helper()
-	text, err := exec.Command("git", "show", "28f7d6ae82104d1a4321868c75f1c198bb43e082:"+path).Output()
+	text, err := exec.Command("git", "show", releases[0]+":"+path).Output()
 	if err != nil {
 		t.Fatalf("reading the released %s needs the git history: %v", path, err)
 	}

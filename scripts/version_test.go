@@ -1,0 +1,99 @@
+package scripts
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// sourceVersion is the version in cmd/fencepost/version.go, which all other files follow.
+func sourceVersion(t *testing.T) string {
+	t.Helper()
+	m := regexp.MustCompile(`(?m)^const version = "(\d+\.\d+\.\d+(?:-dev)?)"$`).FindStringSubmatch(file(t, "../cmd/fencepost/version.go"))
+	if m == nil {
+		t.Fatal("cmd/fencepost/version.go has no version of the form 1.2.3 or 1.2.3-dev")
+	}
+	return m[1]
+}
+
+// A release is a section of the changelog. Its commit is empty until the commit after the release.
+type release struct{ version, commit string }
+
+// changelogReleases returns the releases, the newest first.
+func changelogReleases(t *testing.T) (releases []release) {
+	t.Helper()
+	section := regexp.MustCompile(`(?m)^## \[(\S+)\] - \d{4}-\d\d-\d\d\n\n(?:.*[Cc]ommit ` + "`" + `([0-9a-f]{7}))?`)
+	for _, m := range section.FindAllStringSubmatch(file(t, "../CHANGELOG.md"), -1) {
+		releases = append(releases, release{version: m[1], commit: m[2]})
+	}
+	if len(releases) == 0 {
+		t.Fatal("CHANGELOG.md has no release")
+	}
+	return releases
+}
+
+func versionNumbers(t *testing.T, version string) (numbers []int) {
+	t.Helper()
+	for part := range strings.SplitSeq(version, ".") {
+		n, err := strconv.Atoi(part)
+		if err != nil {
+			t.Fatalf("version %s: %v", version, err)
+		}
+		numbers = append(numbers, n)
+	}
+	return numbers
+}
+
+func wantInFile(t *testing.T, path, want string) {
+	t.Helper()
+	if !strings.Contains(file(t, "../"+path), want) {
+		t.Errorf("%s does not contain %q", path, want)
+	}
+}
+
+func TestVersionIsTheSameEverywhere(t *testing.T) {
+	version := sourceVersion(t)
+	wantInFile(t, "client/python/pyproject.toml", "\nversion = \""+strings.Replace(version, "-dev", ".dev0", 1)+"\"\n")
+	wantInFile(t, "client/typescript/package.json", `"version": "`+version+`"`)
+	wantInFile(t, "client/typescript/package-lock.json", "\"name\": \"fencepost\",\n  \"version\": \""+version+`"`)
+	wantInFile(t, "client/typescript/package-lock.json", "\"name\": \"fencepost\",\n      \"version\": \""+version+`"`)
+	wantInFile(t, "deploy/kubernetes.yaml", "image: fencepost:"+version+"\n")
+	wantInFile(t, "deploy/kubernetes-backup.yaml", "image: fencepost:"+version+"\n")
+	wantInFile(t, "SECURITY.md", "The newest release is "+changelogReleases(t)[0].version+" ")
+}
+
+// Only a release calls itself one. Every later build has a greater version.
+func TestVersionFollowsTheChangelog(t *testing.T) {
+	newest := changelogReleases(t)[0].version
+	version, betweenReleases := strings.CutSuffix(sourceVersion(t), "-dev")
+	if betweenReleases {
+		if slices.Compare(versionNumbers(t, version), versionNumbers(t, newest)) <= 0 {
+			t.Errorf("version %s-dev is not later than release %s", version, newest)
+		}
+		return
+	}
+	if version != newest {
+		t.Errorf("the version is %s, but the newest release in CHANGELOG.md is %s", version, newest)
+	}
+	unreleased, _, _ := strings.Cut(file(t, "../CHANGELOG.md"), "## ["+newest+"]")
+	if strings.Contains(unreleased, "\n- ") {
+		t.Errorf("CHANGELOG.md has changes since %s, so the version must be a later one with -dev", newest)
+	}
+}
+
+func TestVersionsThatAreReleasedHaveUpgradeNotesAndChecks(t *testing.T) {
+	for _, r := range changelogReleases(t) {
+		if r.version == sourceVersion(t) {
+			continue // a commit can't contain its own hash
+		}
+		if r.commit == "" {
+			t.Errorf("CHANGELOG.md does not name the commit of %s in the first line of its section", r.version)
+			continue
+		}
+		wantInFile(t, "docs/operations/upgrades.md", "\n## From "+r.version+"\n")
+		wantInFile(t, "scripts/compat/builds_test.go", `"`+r.commit)
+		wantInFile(t, "guard/databases/compat_test.go", `"`+r.commit)
+	}
+}
