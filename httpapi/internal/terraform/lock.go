@@ -6,6 +6,7 @@ import (
 
 	"fencepost/fsm"
 	"fencepost/httpapi/access"
+	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
@@ -17,7 +18,7 @@ type LockedError struct{ Lock wire.TerraformLock }
 func (e *LockedError) Error() string { return "locked by " + e.Lock.Who }
 
 // Lock locks a state. Terraform repeats a LOCK that was refused, and that is a new try. A duplicate,
-// which has the same body, is refused after the lock's end: nobody would unlock it.
+// which has the same body with the same time, is refused after the lock's end: nobody would unlock it.
 func (b *Backend) Lock(ctx context.Context, c *service.Caller, q Request, lock *wire.TerraformLock, body []byte, ttlMS uint64) (r service.Result[*wire.TerraformLock], err error) {
 	r.Value = lock
 	if lock.ID == "" {
@@ -56,15 +57,23 @@ func (b *Backend) tryLock(ctx context.Context, c *service.Caller, q Request, loc
 	case live: // the first answer was lost. Without the repetition, the leader would cancel the grant
 		var ok bool
 		if q.Key, ok = grantKey(last, lock.ID); !ok {
-			return meta, nil
+			return b.confirm(ctx, c, q, last.Token)
 		}
 	case held != nil:
 		return meta, lockedBy(last, held)
 	}
 	got, err := b.service.Acquire(ctx, c, service.Acquire{Attempt: q.Attempt, Name: q.Name, AcquireRequest: ask})
 	if live && codeOf(err) == wire.CodeKeyReused { // the same lock, with another TTL or label
-		err = nil
+		return b.confirm(ctx, c, q, last.Token)
 	}
+	return service.Meta{Index: got.Index}, err
+}
+
+// confirm renews a lock whose acquire can't be repeated. That, too, tells the leader that the grant has
+// reached its client, so it is not cancelled.
+func (b *Backend) confirm(ctx context.Context, c *service.Caller, q Request, token uint64) (service.Meta, error) {
+	renewal := document.Renew{RenewRequest: wire.RenewRequest{Token: token}}
+	got, err := b.service.Renew(ctx, c, service.Renew{Attempt: q.unremembered(), Name: q.Name, Renew: renewal})
 	return service.Meta{Index: got.Index}, err
 }
 

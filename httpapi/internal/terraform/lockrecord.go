@@ -4,6 +4,9 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"strings"
+	"time"
+
+	"github.com/go-json-experiment/json"
 
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -16,6 +19,9 @@ import (
 //
 // But a refusal is remembered too, and Terraform tries again with the same body. That is why a lock
 // has several keys, and only uses one if the lease is free.
+//
+// A body without a time does not identify a lock, because a script may send it in every run. Such a
+// lock gets a new key each time.
 const (
 	// lockKeys is how many Idempotency-Keys a lock has.
 	lockKeys = 8
@@ -48,6 +54,8 @@ type lockRecord struct {
 	token  uint64 // of its newest grant; 0: none is on record
 	unused service.Key
 
+	reusable bool // its body has no time, so its grants are not looked up
+
 	// An older leader grants without a key. Terraform's UNLOCK has the body of its LOCK, so the
 	// UNLOCK of such a lock takes firstUnlock as its key, and that record stands in.
 	firstUnlock service.Key
@@ -58,6 +66,11 @@ func findLock(s *fsm.State, c *service.Caller, name, id string, body []byte) loc
 	prefix := lockPrefix(name, id, body)
 	r := lockRecord{unused: service.Unremembered(), firstUnlock: keyOf(prefix, "unlock")}
 	r.unlocked = service.ReleasedUnder(s, c, name, r.firstUnlock)
+	if !hasTime(body) {
+		r.reusable = true
+		r.unused = keyOf(prefix+"at-", s.Index()) // an acquire under this key raises the index
+		return r
+	}
 	for i := lockKeys - 1; i >= 0; i-- {
 		switch o := service.AcquiredUnder(s, c, name, keyOf(prefix, i)); {
 		case o == nil:
@@ -69,8 +82,19 @@ func findLock(s *fsm.State, c *service.Caller, name, id string, body []byte) loc
 	return r
 }
 
+// hasTime says whether the body of a LOCK or UNLOCK has a time in Created, other than a zero value.
+func hasTime(body []byte) bool {
+	var lock struct {
+		Created time.Time `json:"Created"`
+	}
+	return json.Unmarshal(body, &lock) == nil && lock.Created.Unix() > 0
+}
+
 // ended says that the lock was granted, and can no longer save a state. last may be nil.
 func (r lockRecord) ended(last *fsm.Holder) bool {
+	if r.reusable {
+		return false
+	}
 	return r.unlocked || r.token != 0 && (last == nil || last.Token != r.token)
 }
 

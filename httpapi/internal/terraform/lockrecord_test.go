@@ -12,7 +12,8 @@ import (
 func TestAnIDLocksAnyNumberOfTimes(t *testing.T) {
 	t.Parallel()
 	first := newLeader(t, nil)
-	next, bodyOf := newLeader(t, first.Cluster), func(n int) []byte { return fmt.Append(nil, n) }
+	next := newLeader(t, first.Cluster)
+	bodyOf := func(n int) []byte { return fmt.Appendf(nil, `{"Created":"2026-01-02T03:04:05.%09dZ"}`, n) }
 	lock := func(l *leader, n int) error {
 		_, err := l.backend.Lock(t.Context(), l.caller, l.q, &wire.TerraformLock{ID: "script", Who: "w"}, bodyOf(n), 3_600_000)
 		return err
