@@ -15,6 +15,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/cluster/feed"
 	"fencepost/fsm"
+	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/internal/forward"
 	"fencepost/httpapi/internal/problem"
@@ -212,7 +213,7 @@ func (s *stream) run(ctx context.Context) error {
 func (s *stream) entry(e *feed.Entry) error {
 	events := e.Events
 	last := len(events) - 1
-	for last >= 0 && !s.x.query.selects(&events[last]) {
+	for last >= 0 && !s.shows(&events[last]) {
 		last--
 	}
 	at := ""
@@ -220,7 +221,7 @@ func (s *stream) entry(e *feed.Entry) error {
 		at = e.Time.UTC().Format(wire.TimeFormat)
 	}
 	for i := range last + 1 {
-		if !s.x.query.selects(&events[i]) {
+		if !s.shows(&events[i]) {
 			continue
 		}
 		s.appendEvent(&events[i], at, i == last)
@@ -231,6 +232,21 @@ func (s *stream) entry(e *feed.Entry) error {
 		}
 	}
 	return nil
+}
+
+// shows says whether the watch asks for an event, and its caller may see it.
+func (s *stream) shows(e *fsm.Event) bool {
+	if !s.x.query.selects(e) {
+		return false
+	}
+	switch kindsOf(e.Kind) {
+	case keyEvents:
+		return !s.x.caller.KeyHidden(access.Watch, e.Name)
+	case refusals:
+		refusal := eventDocument(e)
+		return !s.x.caller.RefusalHidden(&refusal)
+	}
+	return true
 }
 
 func (q *query) selects(e *fsm.Event) bool {

@@ -72,6 +72,7 @@ func Read(ctx context.Context, node Node, c *service.Caller, q Query) (r service
 			return t.State == wire.TenureUnknown && !missing(h.Gaps, t.Token)
 		})
 	}
+	h.Refusals = slices.DeleteFunc(h.Refusals, func(e wire.Event) bool { return c.RefusalHidden(&e) })
 	finish(h, q.Limit)
 	for i := range h.Refusals {
 		c.Redact(&h.Refusals[i])

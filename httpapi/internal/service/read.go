@@ -37,7 +37,10 @@ type Page[T any] struct {
 
 // GetKey reads a key. Value is nil if it is not on record, and may be without a value.
 func (s *Service) GetKey(ctx context.Context, c *Caller, q Read) (r Result[*fsm.Key], err error) {
-	if err := s.allow(c, access.Read, "key", q.Name); err != nil {
+	if err := s.limits.CheckName("key", q.Name); err != nil {
+		return r, err
+	}
+	if err := c.May(access.Read, PermissionName(q.Name)); err != nil {
 		return r, err
 	}
 	r.Meta, err = s.Read(ctx, q.Attempt, q.Stale, func(s *fsm.State) { r.Value, _ = s.Key(q.Name) })
@@ -57,7 +60,7 @@ func (s *Service) ListKeys(ctx context.Context, c *Caller, q List) (r Result[Pag
 	if err := c.May(access.Read, q.Prefix); err != nil {
 		return r, err
 	}
-	r.Meta, err = s.Read(ctx, q.Attempt, q.Stale, func(s *fsm.State) { r.Value.Items, r.Value.More = s.Keys(q.Prefix, q.After, q.Limit) })
+	r.Meta, err = s.Read(ctx, q.Attempt, q.Stale, func(s *fsm.State) { r.Value = c.readableKeys(s, q) })
 	return r, err
 }
 

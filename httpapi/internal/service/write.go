@@ -145,7 +145,7 @@ func mayWrite(c *Caller, name string, w *fsmpb.Write) error {
 		if op.Kind == fsmpb.WriteOp_KIND_CHECK {
 			action = access.Read
 		}
-		err := c.May(action, op.Key)
+		err := c.May(action, PermissionName(op.Key))
 		if err == nil && op.Force {
 			err = c.May(access.Admin, "")
 		}
