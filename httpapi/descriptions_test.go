@@ -203,14 +203,14 @@ func descriptions() []described {
 		{
 			operation: route(http.MethodDelete, terraformPath+"{name}"),
 			id:        "deleteState", tag: "Terraform", summary: "Delete a state and its earlier ones",
-			description: "Without ID, it takes the lock for a moment, and needs permission to acquire. 409 lease_held: somebody has the lock.",
+			description: "Without ID, it takes the lock for a moment, and needs permission to acquire. 409 lease_held: somebody has the lock. 405: the request has a body or Content-MD5, as an unlock by Terraform with unlock_method set to DELETE has.",
 			answer:      wire.Deleted{Key: "tf/network", Deleted: true, Watermark: 41},
 			problems:    append([]wire.Code{wire.CodeLeaseHeld, wire.CodeLeaseLost, wire.CodeSlotsDiffer}, fenced...),
 		},
 		{
 			operation: route(methodLock, terraformPath+"{name}"),
 			id:        "lockState", tag: "Terraform", summary: "Lock a state",
-			description: "The lock is the lease tf/{name}. 423, with the lock of whoever has it: somebody else has. Repeated with the same ID it succeeds while the lock lasts. For ten minutes after its end, the same body gets 423; another one, such as with a new time in Created, is a new lock.",
+			description: "The lock is the lease tf/{name}. 423, with the lock of whoever has it: somebody else has. Repeated with the same ID it succeeds while the lock lasts. If the body has an RFC 3339 time in Created, as Terraform sends, the same body gets 423 for ten minutes after the lock has ended. Any other body locks again.",
 			request:     lock, answer: lock, problems: []wire.Code{wire.CodeSlotsDiffer, wire.CodeQuotaReached},
 		},
 		{

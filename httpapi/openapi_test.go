@@ -106,7 +106,7 @@ var headers = []struct{ name, statuses, schema, description string }{
 	{"X-Request-Id", "", anyText, "The client's, if it had up to 64 safe characters, else made."},
 	{"Fencepost-Clock-Ms", "101", anyNumber, "The cluster clock."},
 	{"Location", "307", anyText, "The same path and query at the leader."},
-	{"Retry-After", "429 503", anyNumber, "In seconds."},
+	{"Retry-After", "429 503", anyNumber, "In seconds. Absent under /tf/, so that Terraform uses its own backoff."},
 	{"Idempotency-Key", "504", anyText, "Key to repeat the request with: the client's, or one that the server made, which can be used for at least 30 s more. Absent for renewals and joins, which may be repeated freely."},
 }
 
@@ -237,6 +237,9 @@ func (d *description) operation(o described) object {
 	codes := append([]wire.Code{wire.CodeInvalidRequest, wire.CodeUnauthenticated, wire.CodeForbidden, wire.CodeInternal, wire.CodeNoLeader, wire.CodeShuttingDown, wire.CodeOverloaded, wire.CodeNotReady, wire.CodeTooManyRequests}, o.problems...)
 	if o.method != http.MethodGet {
 		codes = append(codes, wire.CodeTooLarge, wire.CodeOutcomeUnknown)
+	}
+	if o.tag == "Terraform" && (o.method == http.MethodGet || o.method == http.MethodDelete) {
+		codes = append(codes, wire.CodeMethod)
 	}
 	if o.id == "stream" {
 		delete(responses, "200")

@@ -17,6 +17,10 @@ type recorder struct {
 	until time.Time     // the deadline of the piece that is being written
 	began time.Time     // when an answer began that goes on for long; zero: it is none
 	low   admission.LowTurn
+
+	// ownBackoff drops Retry-After, also from an answer that another node has made. Terraform would wait
+	// that long in place of its exponential backoff, and so use up its retries within seconds.
+	ownBackoff bool
 }
 
 const (
@@ -30,6 +34,9 @@ const (
 
 func (w *recorder) WriteHeader(code int) {
 	w.code = code
+	if w.ownBackoff {
+		delete(w.Header(), "Retry-After")
+	}
 	w.extend()
 	w.ResponseWriter.WriteHeader(code)
 }

@@ -91,6 +91,10 @@ func (rt *router) find(r *http.Request, answer http.Header, l *service.Limits) (
 	path, _ := forward.RawTarget(r)
 	if name = path[len(p.prefix):]; p.prefix == terraformPath {
 		name = path[1:]
+		if err := checkTerraformMethod(r); err != nil {
+			answer["Allow"] = []string{p.allowed()}
+			return rt.unrouted, "", err
+		}
 	}
 	call := r.Method
 	switch {

@@ -93,7 +93,10 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 		return r, nil
 	}
 	if ended != nil {
-		s.reportLate(ctx, have)
+		if p, ok := errors.AsType[*problem.Error](ended); ok && s.token == 0 {
+			p.Detail += ". If it was a lock of another state, make lock_address the same as address, without a suffix such as /lock"
+		}
+		s.reportLate(ctx, have, ended)
 		return r, ended
 	}
 	u, err := newUpload(s.writer, have, len(s.state))
@@ -140,8 +143,8 @@ func (s *saving) savedBefore(have *inventory, decided ...*fsmpb.Outcome) *wire.P
 
 // reportLate has the log refuse a write with the token of the ended lock. So a late state is in the
 // metrics and events of all nodes, like any other late write.
-func (s *saving) reportLate(ctx context.Context, have *inventory) {
-	s.backend.log.Warn("a late Terraform state was refused", "name", s.Name, "lock", s.lock, "principal", s.caller.Principal, "from", s.caller.From)
+func (s *saving) reportLate(ctx context.Context, have *inventory, why error) {
+	s.backend.log.Warn("a late Terraform state was refused", "name", s.Name, "lock", s.lock, "principal", s.caller.Principal, "from", s.caller.From, "error", why)
 	if s.counted {
 		return
 	}
