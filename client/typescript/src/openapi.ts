@@ -92,7 +92,7 @@ export interface paths {
         post: operations["putState"];
         /**
          * Delete a state and its earlier ones
-         * @description Without ID, it takes the lock for a moment, and needs permission to acquire. 409 lease_held: somebody has the lock.
+         * @description Without ID, it takes the lock for a moment, and needs permission to acquire. 409 lease_held: somebody has the lock. 405: the request has a body or Content-MD5, as an unlock by Terraform with unlock_method set to DELETE has.
          */
         delete: operations["deleteState"];
         options?: never;
@@ -1363,6 +1363,16 @@ export interface components {
             removed: boolean;
             name: string;
         };
+        /** @description Method not allowed */
+        MethodNotAllowedProblem: {
+            /** @description For people. */
+            title: string;
+            status: number;
+            /** @description For people. */
+            detail?: string;
+            /** @enum {string} */
+            code: "method_not_allowed";
+        };
         /** @description A healthy member has this name */
         NameInUseProblem: {
             /** @description For people. */
@@ -2277,6 +2287,20 @@ export interface components {
                 "application/problem+json": components["schemas"]["LeaseLostProblem"] | components["schemas"]["LeaseHeldProblem"];
             };
         };
+        /** @description Method not allowed. */
+        MethodNotAllowed: {
+            headers: {
+                "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
+                "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                "Fencepost-Node": components["headers"]["Fencepost-Node"];
+                "X-Request-Id": components["headers"]["X-Request-Id"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["MethodNotAllowedProblem"];
+            };
+        };
         /** @description A healthy member has this name. The node was removed from the cluster. The member does not answer at these addresses. The node is of another cluster. */
         NameInUseOrRemovedOrUnprovenAddressOrWrongCluster: {
             headers: {
@@ -2612,7 +2636,7 @@ export interface components {
         "Idempotency-Key": string;
         /** @description The same path and query at the leader. */
         Location: string;
-        /** @description In seconds. */
+        /** @description In seconds. Absent under /tf/, so that Terraform uses its own backoff. */
         "Retry-After": number;
         /** @description The client's, if it had up to 64 safe characters, else made. */
         "X-Request-Id": string;
@@ -2779,6 +2803,7 @@ export interface operations {
             401: components["responses"]["Unauthenticated"];
             403: components["responses"]["Forbidden"];
             404: components["responses"]["NotFound"];
+            405: components["responses"]["MethodNotAllowed"];
             429: components["responses"]["TooManyRequests"];
             500: components["responses"]["Internal"];
             503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
@@ -2915,6 +2940,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthenticated"];
             403: components["responses"]["Forbidden"];
+            405: components["responses"]["MethodNotAllowed"];
             409: components["responses"]["LeaseHeldOrLeaseLostOrSlotsDiffer"];
             410: components["responses"]["KeyExpired"];
             412: components["responses"]["StaleTokenOrWrongLeaseOrVersionMismatch"];
