@@ -14,6 +14,7 @@ import (
 
 	"github.com/invopop/jsonschema"
 
+	"fencepost/httpapi/access"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testdocs"
 )
@@ -64,16 +65,21 @@ func (p apiPage) index() {
 	if len(needs) != len(descriptions()) {
 		p.t.Fatalf("operations.go has %d permissions for %d calls", len(needs), len(descriptions()))
 	}
-	words := strings.NewReplacer("everybody", "none", "known", "any principal", "each", "checked for each name", "backingup", "backup, or admin", "releasing", "acquire, or admin", "nodes", "a node, or admin")
+	words := strings.NewReplacer("everybody", "none", "known", "any principal", "each", "checked for each name", "backingup", "backup, or admin", "lookingback", "read, or watch", "releasing", "acquire, or admin", "nodes", "a node, or admin")
 	punctuation := regexp.MustCompile(`[^a-z0-9-]`)
 	seen := map[string]int{}
-	p.Table("call", "purpose", "[permission](../operations/security.md)")
+	p.Table("call", "purpose", "[permission](permissions.md#what-a-principal-may-do)")
 	for i, o := range descriptions() {
 		anchor := punctuation.ReplaceAllString(strings.ToLower(o.method+"-"+o.path), "")
 		if seen[anchor]++; seen[anchor] > 1 {
 			anchor += "-" + strconv.Itoa(seen[anchor]-1)
 		}
-		p.Row(fmt.Sprintf("[`%s %s`](#%s)", o.method, o.path, anchor), o.summary, words.Replace(strings.ToLower(needs[i][1])))
+		function := strings.ToLower(needs[i][1])
+		permission := words.Replace(function)
+		if permission == function && !slices.Contains(access.Actions(), access.Action(function)) {
+			p.t.Errorf("%s %s needs %s, which is no permission: add words for it above", o.method, o.path, needs[i][1])
+		}
+		p.Row(fmt.Sprintf("[`%s %s`](#%s)", o.method, o.path, anchor), o.summary, permission)
 	}
 }
 
@@ -188,7 +194,7 @@ func (p apiPage) documents() {
 			}
 			kind, meaning := describeSchema(field.Value), field.Value.Description
 			switch {
-			case field.Key == "reason" && len(field.Value.Enum) > 0:
+			case field.Key == "reason" && len(field.Value.Enum) > 0 && name != "Gap": // a gap has reasons of its own
 				kind, meaning = "string", "See the [reasons](#error-codes)."
 			case name == "Event" && field.Key == "kind":
 				kind, meaning = "string", "See the [events](#events)."

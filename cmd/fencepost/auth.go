@@ -24,7 +24,7 @@ func newAuthCommand(env *environment) *cobra.Command {
 	c.Long = `Manage who may use the cluster.
 
 The file has the programs and people that may use the cluster (principals), the hashes
-of their tokens, and their permissions. Every node needs the same file, and reads it
+of their auth tokens, and their permissions. Every node needs the same file, and reads it
 again when it changes:
 
   fencepost auth add payroll --acquire payroll --write salary/ --read salary/
@@ -32,14 +32,12 @@ again when it changes:
   fencepost server --auth-file auth.yaml ...
 
 Permissions are for all names that begin with what you give, and '' is all names. What
-is not allowed is refused. An admin manages members and backups. A fencing token works
-only for the principal that has acquired the lease.
+is not allowed is refused. An admin manages members and backups, and can also end anybody's
+lease and delete any keys. A fencing token works only for the principal that has acquired
+the lease. The file's format is in docs/reference/permissions.md.
 
 The file also has a secret by which nodes recognize each other. Keep it private.
-Changes keep its owner, group, mode and comments, so you can make them as root.
-
-Upgrade all nodes before you use rotate, rotate-secret, --expires or --backup: a node of
-0.1.0 rejects such a file.`
+Changes keep its owner, group, mode and comments, so you can make them as root.`
 	for _, sub := range c.Commands() {
 		sub.Flags().StringVar(&path, "auth-file", "auth.yaml", "the file with principals and permissions")
 		sub.PreRunE = func(*cobra.Command, []string) error {
@@ -84,7 +82,7 @@ func permissionFlags(c *cobra.Command, p *access.Principal) {
 	f.StringArrayVar(&p.Acquire, "acquire", nil, "may acquire leases that begin with this")
 	f.StringArrayVar(&p.Write, "write", nil, "may write keys that begin with this")
 	f.StringArrayVar(&p.Watch, "watch", nil, "may watch events of leases and keys that begin with this")
-	f.BoolVar(&p.Admin, "admin", false, "may change the members of the cluster, and save and restore backups")
+	f.BoolVar(&p.Admin, "admin", false, "may change the members and the leader, save and restore backups, unblock names, end anybody's lease or wait, delete any keys by prefix, and force the move of a key that it may write")
 	f.BoolVar(&p.Backup, "backup", false, "may save backups, which have all keys, but not restore them")
 }
 
@@ -107,12 +105,12 @@ func newAuthAddCommand(env *environment, path *string) *cobra.Command {
 	one := &access.Principal{}
 	var expires permissions.Deadline
 	c := &cobra.Command{
-		Use: "add NAME", Short: "Add a principal, and print its token", Args: arguments(1, "NAME"),
-		Long: `Add a principal, and print its token. The token is shown only once: the file has its
-hash. Adding a principal that exists replaces its tokens and permissions. To change
+		Use: "add NAME", Short: "Add a principal, and print its auth token", Args: arguments(1, "NAME"),
+		Long: `Add a principal, and print its auth token. It is shown only once: the file has its
+hash. Adding a principal that exists replaces its auth tokens and permissions. To change
 only one of these, use rotate, or grant and revoke.
 
-With --certificate it needs no token, but a client certificate with that common name.`,
+With --certificate it needs no auth token, but a client certificate with that common name.`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			name, token, replaced := args[0], "", false
 			switch {
@@ -141,15 +139,15 @@ With --certificate it needs no token, but a client certificate with that common 
 		},
 	}
 	permissionFlags(c, one)
-	c.Flags().StringVar(&one.Certificate, "certificate", "", "common name of the client certificate that it uses in place of a token")
-	c.Flags().Var(&expires, "expires", "when the token stops working: a duration such as 90d, a date, or a time in RFC 3339")
+	c.Flags().StringVar(&one.Certificate, "certificate", "", "common name of the client certificate that it uses in place of an auth token")
+	c.Flags().Var(&expires, "expires", "when the auth token stops working: a duration such as 90d, a date, or a time in RFC 3339")
 	return c
 }
 
 func newAuthGrantCommand(env *environment, path *string) *cobra.Command {
 	return changingPermissions(env, path, &cobra.Command{
 		Use: "grant NAME", Short: "Give a principal more permissions",
-		Long: `Give a principal more permissions. Its tokens stay as they are.
+		Long: `Give a principal more permissions. Its auth tokens stay as they are.
 
   fencepost auth grant payroll --read bonus/ --write bonus/`,
 	}, func(name string, to, more *access.Principal) ([]string, error) {
@@ -161,7 +159,7 @@ func newAuthGrantCommand(env *environment, path *string) *cobra.Command {
 func newAuthRevokeCommand(env *environment, path *string) *cobra.Command {
 	return changingPermissions(env, path, &cobra.Command{
 		Use: "revoke NAME", Short: "Take permissions from a principal",
-		Long: `Take permissions from a principal. Its tokens stay as they are.
+		Long: `Take permissions from a principal. Its auth tokens stay as they are.
 
 Give each prefix as it was granted. If one was not, nothing is changed. A warning says
 what another prefix still allows.
@@ -196,7 +194,7 @@ func changingPermissions(env *environment, path *string, c *cobra.Command, chang
 	return c
 }
 
-const rotateHelp = `Print a new token for a principal. The old one works, too, until you drop it:
+const rotateHelp = `Print a new auth token for a principal. The old one works, too, until you drop it:
 
   fencepost auth rotate payroll > new.token   # copy the file to all nodes
   fencepost auth wait                         # then give the clients the new token
@@ -209,7 +207,7 @@ func newAuthRotateCommand(env *environment, path *string) *cobra.Command {
 	var r permissions.Rotation
 	var finish bool
 	c := &cobra.Command{
-		Use: "rotate NAME", Short: "Print a new token, and keep the old one working", Args: arguments(1, "NAME"), Long: rotateHelp,
+		Use: "rotate NAME", Short: "Print a new auth token, and keep the old one working", Args: arguments(1, "NAME"), Long: rotateHelp,
 		RunE: func(_ *cobra.Command, args []string) error {
 			name, token := args[0], ""
 			if finish && r != (permissions.Rotation{}) {
@@ -240,10 +238,10 @@ func newAuthRotateCommand(env *environment, path *string) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.Var(&r.Expires, "expires", "when the new token stops working: a duration such as 90d, a date, or a time in RFC 3339")
-	f.Var(&r.KeepOld, "keep-old", "when the old token stops working, in the same forms")
-	f.BoolVar(&r.ReplaceNew, "replace-new", false, "replace the new token of an unfinished rotation, for example because it was lost")
-	f.BoolVar(&finish, "finish", false, "drop the old token")
+	f.Var(&r.Expires, "expires", "when the new auth token stops working: a duration such as 90d, a date, or a time in RFC 3339")
+	f.Var(&r.KeepOld, "keep-old", "when the old auth token stops working, in the same forms")
+	f.BoolVar(&r.ReplaceNew, "replace-new", false, "replace the new auth token of an unfinished rotation, for example because it was lost")
+	f.BoolVar(&finish, "finish", false, "drop the old auth token")
 	return c
 }
 

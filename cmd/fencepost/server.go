@@ -57,7 +57,7 @@ changes who is a member.`,
 	options.Duration(f, &cfg.Election, "election-timeout", 50*time.Millisecond, time.Minute, "start another election if one takes longer than this")
 	options.Duration(f, &cfg.LeaderLease, "leader-lease", 20*time.Millisecond, time.Minute, "time without a quorum after which a leader steps down")
 	options.Duration(f, &cfg.DiskBound, "disk-bound", 100*time.Millisecond, time.Hour, "exit if a write to the log takes longer than this")
-	options.Number(f, &cfg.SnapshotEntries, "snapshot-entries", 1, wire.MaxNumber, "compact the log after half to all of this many entries; checked every 5s")
+	options.Number(f, &cfg.SnapshotEntries, "snapshot-entries", 1, wire.MaxNumber, "write a Raft snapshot and compact the log after at most this many entries; each node picks a random number between half of this and all of it, and checks every 5s")
 	options.Number(f, &cfg.SnapshotBytes, "snapshot-bytes", 1, wire.MaxNumber, "compact the log after this many bytes, or three times the size of the last snapshot if that is more")
 	options.Number(f, &cfg.TrailingEntries, "trailing-entries", 0, wire.MaxNumber, "entries that a compaction leaves in the log: at least 256, and beyond those at most 32 MiB or the size of the snapshot")
 	options.Number(f, &cfg.MaxLeases, "max-leases", 1, options.MaxCount, "maximum number of leases, including those that ended in the last ten minutes")

@@ -13,7 +13,7 @@ const (
 // Why a history has a gap.
 const (
 	GapNotRecorded = "not_recorded" // no node that answered has recorded it
-	GapDropped     = "dropped"      // it has given way to newer records
+	GapDropped     = "dropped"      // it was deleted to make room for newer records
 	GapLimit       = "limit"        // it is kept, but beyond the limit of the request
 )
 
@@ -48,10 +48,10 @@ type Tenure struct {
 	Holder string `json:"holder"`
 	Token  uint64 `json:"token"`
 	State  string `json:"state" enum:"Tenure"`
-	// Absent if it was in a gap.
+	// When the lease was granted. Absent if that time falls in a gap of the history.
 	Granted string `json:"granted,omitzero" jsonschema:"format=date-time"`
 	Ended   string `json:"ended,omitzero" jsonschema:"format=date-time"`
-	// Of the entry that ended it.
+	// Index of the log entry that ended it.
 	EndedIndex uint64 `json:"ended_index,omitzero"`
 }
 

@@ -14,7 +14,7 @@ type Deleted struct {
 	Key string `json:"key"`
 	// false: there was no value.
 	Deleted bool `json:"deleted"`
-	// It stays.
+	// The key's watermark, which a delete does not remove.
 	Watermark uint64 `json:"watermark"`
 }
 
@@ -35,7 +35,7 @@ type Key struct {
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
 	// Greatest token that was recorded for the key. It never falls.
 	Watermark uint64 `json:"watermark"`
-	// As stored; empty: none was given.
+	// The stored Content-Type; empty if none was given.
 	ContentType string `json:"content_type"`
 	// The lease that the key belongs to: only it can change the key. Empty: any lease can.
 	Lease string `json:"lease"`
@@ -92,7 +92,7 @@ type TxnOp struct {
 
 // Txn is the answer to a transaction that was applied.
 type Txn struct {
-	// Of all values that it put.
+	// The version of all values that the transaction put.
 	Version uint64      `json:"version" jsonschema:"minimum=1"`
 	Results []TxnResult `json:"results"`
 }
@@ -101,7 +101,7 @@ type Txn struct {
 type TxnResult struct {
 	Op  string `json:"op" enum:"Op"`
 	Key string `json:"key"`
-	// Of the value afterwards; 0: there is none.
+	// The key's version after the transaction; 0 if it has no value.
 	Version   uint64 `json:"version"`
 	Deleted   bool   `json:"deleted"`
 	Watermark uint64 `json:"watermark"`

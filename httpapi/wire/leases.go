@@ -2,7 +2,7 @@ package wire
 
 // AcquireRequest is the body of POST /v1/leases/{name}/acquire.
 type AcquireRequest struct {
-	// A label for people, without control characters. It is no identity: that is the token.
+	// A label for people, without control characters. It need not be unique, because the fencing token identifies the holder.
 	Holder string `json:"holder" jsonschema:"minLength=1,maxLength=256"`
 	// How long the lease outlives its last renewal, in milliseconds.
 	TTLMS uint64 `json:"ttl_ms,omitzero" jsonschema:"minimum=100,maximum=86400000,default=10000"`
@@ -27,9 +27,9 @@ type Acquired struct {
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
 	TTLMS uint64 `json:"ttl_ms" jsonschema:"minimum=100"`
 	// The lease is held for at least this long, counted from when the client sent the request, plus
-	// waited_ms (P7).
+	// waited_ms.
 	ExpiresInMS uint64 `json:"expires_in_ms"`
-	// How long the leader had held the request when it stamped the entry that this answer rests on.
+	// How long the request waited at the leader before expires_in_ms began to count. Add it to expires_in_ms.
 	WaitedMS uint64 `json:"waited_ms"`
 	// Token that was issued for this name before; 0: none on record. If it is your own last token, nobody
 	// held the lease in between.
@@ -54,7 +54,7 @@ type Renewed struct {
 	Name  string `json:"name"`
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
 	TTLMS uint64 `json:"ttl_ms" jsonschema:"minimum=100"`
-	// The lease is held for at least this long, counted from when the client sent the request (P7).
+	// The lease is held for at least this long, counted from when the client sent the request.
 	ExpiresInMS uint64 `json:"expires_in_ms"`
 }
 
@@ -62,7 +62,7 @@ type Renewed struct {
 type CancelRequest struct {
 	// The place in the queue to give up, in place of the acquire's Idempotency-Key.
 	Ticket uint64 `json:"ticket,omitzero" jsonschema:"minimum=1"`
-	// With the key: nothing is cancelled if the acquire has been received more often than this. So a retry keeps its lease.
+	// With an Idempotency-Key: cancel only if the acquire has been received at most this many times. So cancelling an early attempt doesn't end the lease that a retry got.
 	Attempt uint64 `json:"attempt,omitzero" jsonschema:"minimum=1"`
 }
 
@@ -85,7 +85,7 @@ type Released struct {
 	Detail string `json:"detail,omitzero"`
 }
 
-// Lease is a lease on record. Of several holders, holder to metadata are those of the one that ends first.
+// Lease is a lease that is held, or has ended recently. If it has several holders, the fields from holder through metadata describe the one whose lease ends first.
 type Lease struct {
 	Name   string `json:"name"`
 	Held   bool   `json:"held"`
@@ -93,7 +93,7 @@ type Lease struct {
 	// 0: nobody holds it.
 	Token uint64 `json:"token"`
 	TTLMS uint64 `json:"ttl_ms"`
-	// 0 may still be held.
+	// The time that is left. It can be 0 while held is still true.
 	ExpiresInMS uint64            `json:"expires_in_ms"`
 	Renewals    uint64            `json:"renewals"`
 	Metadata    map[string]string `json:"metadata"`

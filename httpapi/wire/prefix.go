@@ -16,7 +16,7 @@ type DeletePrefixRequest struct {
 type DeletedPrefix struct {
 	// How many keys were deleted, or would be.
 	Count uint64 `json:"count"`
-	// Of their values.
+	// The total size of their values.
 	Bytes uint64 `json:"bytes"`
 	// How many keys were kept, because they were written after as_of.
 	Kept   uint64 `json:"kept"`
@@ -32,7 +32,7 @@ type DeletedPrefix struct {
 type MatchedKey struct {
 	Key     string `json:"key"`
 	Version uint64 `json:"version" jsonschema:"minimum=1"`
-	// Of the value.
+	// The size of the value.
 	Bytes uint64 `json:"bytes"`
 	// The lease that the key belongs to. Empty: it is open.
 	Lease string `json:"lease"`

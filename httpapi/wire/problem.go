@@ -31,16 +31,16 @@ type Problem struct {
 	// How many wait for the lease.
 	QueueLength *uint64 `json:"queue_length,omitzero" codes:"lease_held"`
 	WaitedMS    *uint64 `json:"waited_ms,omitzero" codes:"lease_held"`
-	// In place of a holder: for how long nobody is granted the lease, because it has expired.
+	// If the lease has expired and is in its grace period: for how many more milliseconds nobody gets it.
 	GraceMS *uint64 `json:"grace_ms,omitzero" codes:"lease_held?"`
-	// Of the lease that is held.
+	// The slots of the lease that is held.
 	Slots uint64 `json:"slots,omitzero" codes:"slots_differ"`
 
 	// Greatest token that was recorded for the key.
 	Watermark *uint64 `json:"watermark,omitzero" codes:"stale_token token_not_issued? not_found?"`
-	// Of the key; 0: it has no value.
+	// The version of the key; 0 if it has no value.
 	Version *uint64 `json:"version,omitzero" codes:"version_mismatch"`
-	// Of a transaction: which operation was refused.
+	// Which operation of a transaction was refused.
 	OpIndex *int `json:"op_index,omitzero" codes:"stale_token? token_not_issued? wrong_lease? version_mismatch? not_found?"`
 	// The key that belongs to another lease. Absent if it is the token that does.
 	Key string `json:"key,omitzero" codes:"wrong_lease?"`

@@ -23,7 +23,7 @@ type Restored struct {
 	Keys uint64 `json:"keys"`
 	// As the data quota counts them.
 	DataBytes uint64 `json:"data_bytes"`
-	// So many keys of a backup from before 0.1.0 were renamed, because they began or ended with a space.
+	// How many of the backup's keys were renamed, because they began or ended with a space, which names may not.
 	// 'fencepost snapshot inspect' lists them.
 	RenamedKeys uint64 `json:"renamed_keys,omitzero"`
 }

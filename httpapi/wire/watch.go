@@ -35,17 +35,17 @@ const (
 // Event is one thing that an entry did, or refused to do. Its fields say how things are after the
 // entry, those that begin with previous how they were before. Fields that are zero or empty are left out.
 type Event struct {
-	// Of the entry.
+	// The index of the log entry.
 	Index uint64 `json:"index" jsonschema:"minimum=1"`
 	Kind  string `json:"kind" enum:"Event"`
 	// When it happened, for people: by the wall clock of the node that led then, which may be wrong.
 	Time string `json:"time,omitzero" jsonschema:"format=date-time"`
-	// Of the lease.
+	// The name of the lease.
 	Name string `json:"name,omitzero"`
 	Key  string `json:"key,omitzero"`
 	// Who holds the lease, waits for it, or writes. Nobody after released and expired.
 	Holder string `json:"holder,omitzero"`
-	// Of the holder, or of the write.
+	// The fencing token of the holder, or of the write.
 	Token uint64 `json:"token,omitzero"`
 	// Who held the lease before, or wrote the value before.
 	PreviousHolder string `json:"previous_holder,omitzero"`
@@ -66,7 +66,7 @@ type Event struct {
 	Lease string `json:"lease,omitzero"`
 	// Greatest token that was recorded for the key.
 	Watermark uint64 `json:"watermark,omitzero"`
-	// Of the value.
+	// The version of the value.
 	Version uint64 `json:"version,omitzero"`
 	// refused: as in the answer to the write, or its code if it has no reason. dequeued: why.
 	Reason string `json:"reason,omitzero"`

@@ -690,7 +690,7 @@ export interface components {
     schemas: {
         /** @description AcquireRequest is the body of POST /v1/leases/{name}/acquire. */
         AcquireRequest: {
-            /** @description A label for people, without control characters. It is no identity: that is the token. */
+            /** @description A label for people, without control characters. It need not be unique, because the fencing token identifies the holder. */
             holder: string;
             /**
              * Format: int64
@@ -740,12 +740,12 @@ export interface components {
             ttl_ms: number;
             /**
              * Format: int64
-             * @description The lease is held for at least this long, counted from when the client sent the request, plus waited_ms (P7).
+             * @description The lease is held for at least this long, counted from when the client sent the request, plus waited_ms.
              */
             expires_in_ms: number;
             /**
              * Format: int64
-             * @description How long the leader had held the request when it stamped the entry that this answer rests on.
+             * @description How long the request waited at the leader before expires_in_ms began to count. Add it to expires_in_ms.
              */
             waited_ms: number;
             /**
@@ -816,7 +816,7 @@ export interface components {
             ticket?: number;
             /**
              * Format: int64
-             * @description With the key: nothing is cancelled if the acquire has been received more often than this. So a retry keeps its lease.
+             * @description With an Idempotency-Key: cancel only if the acquire has been received at most this many times. So cancelling an early attempt doesn't end the lease that a retry got.
              */
             attempt?: number;
         };
@@ -920,7 +920,7 @@ export interface components {
             deleted: boolean;
             /**
              * Format: int64
-             * @description It stays.
+             * @description The key's watermark, which a delete does not remove.
              */
             watermark: number;
         };
@@ -933,7 +933,7 @@ export interface components {
             count: number;
             /**
              * Format: int64
-             * @description Of their values.
+             * @description The total size of their values.
              */
             bytes: number;
             /**
@@ -953,7 +953,7 @@ export interface components {
         Event: {
             /**
              * Format: int64
-             * @description Of the entry.
+             * @description The index of the log entry.
              */
             index: number;
             /**
@@ -966,14 +966,14 @@ export interface components {
              * @description When it happened, for people: by the wall clock of the node that led then, which may be wrong.
              */
             time?: string;
-            /** @description Of the lease. */
+            /** @description The name of the lease. */
             name?: string;
             key?: string;
             /** @description Who holds the lease, waits for it, or writes. Nobody after released and expired. */
             holder?: string;
             /**
              * Format: int64
-             * @description Of the holder, or of the write.
+             * @description The fencing token of the holder, or of the write.
              */
             token?: number;
             /** @description Who held the lease before, or wrote the value before. */
@@ -1013,7 +1013,7 @@ export interface components {
             watermark?: number;
             /**
              * Format: int64
-             * @description Of the value.
+             * @description The version of the value.
              */
             version?: number;
             /** @description refused: as in the answer to the write, or its code if it has no reason. dequeued: why. */
@@ -1061,7 +1061,7 @@ export interface components {
             /** @enum {string} */
             missing: "holders" | "refusals" | "both";
             /**
-             * @description not_recorded: no node that answered has recorded it. dropped: it has given way to newer records. limit: it is kept, but beyond the limit of the request.
+             * @description not_recorded: no node that answered has recorded it. dropped: it was deleted to make room for newer records. limit: it is kept, but beyond the limit of the request.
              * @enum {string}
              */
             reason: "not_recorded" | "dropped" | "limit";
@@ -1178,7 +1178,7 @@ export interface components {
              * @description Greatest token that was recorded for the key. It never falls.
              */
             watermark: number;
-            /** @description As stored; empty: none was given. */
+            /** @description The stored Content-Type; empty if none was given. */
             content_type: string;
             /** @description The lease that the key belongs to: only it can change the key. Empty: any lease can. */
             lease: string;
@@ -1209,7 +1209,7 @@ export interface components {
             /** @description The parameter after of the next page; empty: this is the last. */
             next: string;
         };
-        /** @description Lease is a lease on record. Of several holders, holder to metadata are those of the one that ends first. */
+        /** @description Lease is a lease that is held, or has ended recently. If it has several holders, the fields from holder through metadata describe the one whose lease ends first. */
         Lease: {
             name: string;
             held: boolean;
@@ -1223,7 +1223,7 @@ export interface components {
             ttl_ms: number;
             /**
              * Format: int64
-             * @description 0 may still be held.
+             * @description The time that is left. It can be 0 while held is still true.
              */
             expires_in_ms: number;
             /** Format: int64 */
@@ -1289,7 +1289,7 @@ export interface components {
             waited_ms: number;
             /**
              * Format: int64
-             * @description In place of a holder: for how long nobody is granted the lease, because it has expired.
+             * @description If the lease has expired and is in its grace period: for how many more milliseconds nobody gets it.
              */
             grace_ms?: number;
         };
@@ -1352,7 +1352,7 @@ export interface components {
             version: number;
             /**
              * Format: int64
-             * @description Of the value.
+             * @description The size of the value.
              */
             bytes: number;
             /** @description The lease that the key belongs to. Empty: it is open. */
@@ -1443,7 +1443,7 @@ export interface components {
              * @description Greatest token that was recorded for the key.
              */
             watermark?: number;
-            /** @description Of a transaction: which operation was refused. */
+            /** @description Which operation of a transaction was refused. */
             op_index?: number;
         };
         /** @description The process should be restarted */
@@ -1537,12 +1537,12 @@ export interface components {
             waited_ms?: number;
             /**
              * Format: int64
-             * @description In place of a holder: for how long nobody is granted the lease, because it has expired.
+             * @description If the lease has expired and is in its grace period: for how many more milliseconds nobody gets it.
              */
             grace_ms?: number;
             /**
              * Format: int64
-             * @description Of the lease that is held.
+             * @description The slots of the lease that is held.
              */
             slots?: number;
             /**
@@ -1552,10 +1552,10 @@ export interface components {
             watermark?: number;
             /**
              * Format: int64
-             * @description Of the key; 0: it has no value.
+             * @description The version of the key; 0 if it has no value.
              */
             version?: number;
-            /** @description Of a transaction: which operation was refused. */
+            /** @description Which operation of a transaction was refused. */
             op_index?: number;
             /** @description The key that belongs to another lease. Absent if it is the token that does. */
             key?: string;
@@ -1689,7 +1689,7 @@ export interface components {
             ttl_ms: number;
             /**
              * Format: int64
-             * @description The lease is held for at least this long, counted from when the client sent the request (P7).
+             * @description The lease is held for at least this long, counted from when the client sent the request.
              */
             expires_in_ms: number;
         };
@@ -1729,7 +1729,7 @@ export interface components {
             data_bytes: number;
             /**
              * Format: int64
-             * @description So many keys of a backup from before 0.1.0 were renamed, because they began or ended with a space. 'fencepost snapshot inspect' lists them.
+             * @description How many of the backup's keys were renamed, because they began or ended with a space, which names may not. 'fencepost snapshot inspect' lists them.
              */
             renamed_keys?: number;
         };
@@ -1754,7 +1754,7 @@ export interface components {
             code: "slots_differ";
             /**
              * Format: int64
-             * @description Of the lease that is held.
+             * @description The slots of the lease that is held.
              */
             slots: number;
         };
@@ -1789,7 +1789,7 @@ export interface components {
              * @description Greatest token that was recorded for the key.
              */
             watermark: number;
-            /** @description Of a transaction: which operation was refused. */
+            /** @description Which operation of a transaction was refused. */
             op_index?: number;
             /** @description wrong_lease: the lease that the key belongs to, or else the token. stale_token: the lease that holder was granted since. */
             lease?: string;
@@ -1864,14 +1864,14 @@ export interface components {
             state: "held" | "released" | "forced" | "expired" | "restored" | "unknown";
             /**
              * Format: date-time
-             * @description Absent if it was in a gap.
+             * @description When the lease was granted. Absent if that time falls in a gap of the history.
              */
             granted?: string;
             /** Format: date-time */
             ended?: string;
             /**
              * Format: int64
-             * @description Of the entry that ended it.
+             * @description Index of the log entry that ended it.
              */
             ended_index?: number;
         };
@@ -1902,7 +1902,7 @@ export interface components {
              * @description Greatest token that was recorded for the key.
              */
             watermark?: number;
-            /** @description Of a transaction: which operation was refused. */
+            /** @description Which operation of a transaction was refused. */
             op_index?: number;
         };
         /** @description A write needs a token */
@@ -1955,7 +1955,7 @@ export interface components {
         Txn: {
             /**
              * Format: int64
-             * @description Of all values that it put.
+             * @description The version of all values that the transaction put.
              */
             version: number;
             results: components["schemas"]["TxnResult"][];
@@ -2014,7 +2014,7 @@ export interface components {
             key: string;
             /**
              * Format: int64
-             * @description Of the value afterwards; 0: there is none.
+             * @description The key's version after the transaction; 0 if it has no value.
              */
             version: number;
             deleted: boolean;
@@ -2077,10 +2077,10 @@ export interface components {
             code: "version_mismatch";
             /**
              * Format: int64
-             * @description Of the key; 0: it has no value.
+             * @description The version of the key; 0 if it has no value.
              */
             version: number;
-            /** @description Of a transaction: which operation was refused. */
+            /** @description Which operation of a transaction was refused. */
             op_index?: number;
         };
         /** @description Waiter is somebody who waits for a lease. */
@@ -2138,7 +2138,7 @@ export interface components {
              * @description lease_held: the holder's. Else the request's.
              */
             token: number;
-            /** @description Of a transaction: which operation was refused. */
+            /** @description Which operation of a transaction was refused. */
             op_index?: number;
             /** @description The key that belongs to another lease. Absent if it is the token that does. */
             key?: string;
