@@ -10,7 +10,8 @@
 //
 // # Words
 //
-// docs/reference/promises.md explains them, and the promises P1 to P16. A token is on record while
+// docs/reference/glossary.md explains them, and docs/reference/promises.md states the promises
+// P1 to P16. A token is on record while
 // its lease is live, and, of a lease with one slot, for ten minutes of cluster clock after
 // it expired, unless the name was granted again or the token released. Only tokens on
 // record can write (P6). The floor is one below the oldest token on record.

@@ -41,8 +41,8 @@ func TestOpenAPIDocumentIsUpToDate(t *testing.T) {
 	}
 }
 
-const apiDescription = "Every answer is one of: done; refused, and nothing changed; or unknown (504), it may have happened. " +
-	"503 means surely not accepted: repeat it. Followers forward to the leader; watches and stale reads are answered by the node asked. A node without a leader forwards through its peers, watches and backups too.\n\n" +
+const apiDescription = "A change has one of three outcomes. It is done; or it is refused, and nothing changed; or its outcome is unknown (504), and it may have happened. " +
+	"A 503 means that this attempt changed nothing, so retry it. Followers forward to the leader; watches and stale reads are answered by the node asked. A node that can't reach the leader forwards requests through its peers, including watches and backups.\n\n" +
 	"Paths that are not listed answer 404 not_found, methods that are not listed 405 method_not_allowed with Allow. HEAD works where GET does. " +
 	"Unknown or repeated fields and parameters, numbers that are not whole, and bytes after the document answer 400 with the field. " +
 	"So does a Connection header that names another header of the request, such as If-Match. " +
