@@ -50,6 +50,8 @@ type Report struct {
 	Committed uint64 `json:"committed"`
 	// Ignored are entries at the end of the log that surely never were committed.
 	Ignored int `json:"ignored,omitempty"`
+	// Tail says what became of an unreadable record at the end of the log.
+	Tail string `json:"tail,omitempty"`
 	// Floor is the index after the jump: tokens up to it are refused on every key.
 	Floor uint64 `json:"floor"`
 	// LongestTTLMS is the longest time for which somebody outside may believe to
@@ -148,7 +150,7 @@ func (r *Recovery) replay() error {
 		return fmt.Errorf("node %q has no log and no snapshot: there is nothing to recover from", info.Node)
 	}
 	r.term = max(info.CurrentTerm, r.log.Term)
-	r.report = Report{Node: info.Node, FormerClusterID: info.ClusterID, FormerID: info.ID, Committed: info.Committed, Ignored: r.log.Ignored}
+	r.report = Report{Node: info.Node, FormerClusterID: info.ClusterID, FormerID: info.ID, Committed: info.Committed, Ignored: r.log.Ignored, Tail: info.Tail}
 	return nil
 }
 

@@ -76,6 +76,9 @@ func readJournal(files journalFiles, fileBytes int64) (*journal, error) {
 			j.active = f
 		}
 	}
+	if err := j.checkEarlierTails(); err != nil {
+		return nil, errors.Join(err, j.close())
+	}
 	return j, nil
 }
 
@@ -118,7 +121,13 @@ func (j *journal) keepNewest(from, to int) {
 
 // begin makes a journal that was read ready for appends.
 func (j *journal) begin(d *disk) error {
+	if err := j.refuseDamagedTail(); err != nil { // before j.disk is set, so that close writes nothing
+		return adviseWipe(err)
+	}
 	j.disk = d
+	if err := j.mendTails(); err != nil {
+		return err
+	}
 	if err := j.files.removeUnlisted(listOf(j.list)); err != nil {
 		return err
 	}

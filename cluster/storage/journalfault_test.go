@@ -42,13 +42,10 @@ func TestP9_ADamagedJournalIsRefused(t *testing.T) {
 				continue
 			}
 			disk.pending[page*journalPage+at] ^= 1
-			err := b.open()
-			if last := page == 4; last != (err == nil) { // the last one may have been cut off
-				t.Errorf("damage in page %d: %v", page, err)
-			} else if !last && !errors.Is(err, errDamaged) {
+			if err := b.open(); !errors.Is(err, errDamaged) {
 				t.Errorf("damage in page %d: %v", page, err)
 			}
-			copy(disk.pending, whole) // the last record was written again, damage and all
+			copy(disk.pending, whole)
 		}
 	}
 }

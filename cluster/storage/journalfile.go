@@ -15,7 +15,7 @@ import (
 // record needs only one flush of data. It has records, each on pages of its own:
 //
 //	magic, CRC-32C of what follows, generation, number in the generation, length,
-//	log entries
+//	log entries, padding, trailer (see journaltail.go)
 //
 // The first record has no entries. To use the file again, a new generation begins there, which makes
 // all earlier records void. A generation is a random number (see newGeneration).
@@ -45,6 +45,7 @@ type journalFile struct {
 	last       int64  // where the last one is
 	generation uint64 // of the records that count
 	records    uint32 // in the generation
+	tail       *tail  // what replay found behind the last whole record, until it is mended
 }
 
 // place is where an entry is.
@@ -89,20 +90,35 @@ func (j *journalFile) fitting(logs []*raft.Log) int {
 // append writes entries as one durable record. The caller has checked with fitting that they fit. It adds
 // where they are to places, and returns buf for reuse.
 func (j *journalFile) append(logs []*raft.Log, buf []byte, places []place) ([]byte, []place, error) {
-	b := append(buf[:0], make([]byte, recordHeadSize)...)
+	head := append(buf[:0], make([]byte, recordHeadSize)...)
+	b, all := j.encode(head, logs, places)
+	if !trailerFits(len(b)) {
+		// Older versions find the next record by the length, so the entries must reach the next page. A
+		// filler does that, and the first entry replaces it. logBytes leaves room for it.
+		filler := &raft.Log{Index: logs[0].Index, Data: make([]byte, trailerSize)}
+		b, all = j.encode(appendLog(b[:recordHeadSize], filler), logs, places)
+	}
+	b, err := j.write(b)
+	return b, all, err
+}
+
+// encode adds entries to the next record, and where they are to places.
+func (j *journalFile) encode(b []byte, logs []*raft.Log, places []place) ([]byte, []place) {
 	for _, l := range logs {
 		from := len(b)
 		b = appendLog(b, l)
 		places = append(places, place{j.id, uint32(j.at) + uint32(from), uint32(len(b) - from), checksum(b[from:])})
 	}
-	b, err := j.write(b)
-	return b, places, err
+	return b, places
 }
 
 // write fills in a record's head and makes the record durable. b begins with room for the head.
 func (j *journalFile) write(b []byte) ([]byte, error) {
 	length := len(b)
 	b = append(b, make([]byte, padded(length)-int64(length))...)
+	if length > recordHeadSize {
+		copy(b[len(b)-trailerSize:], trailer(j.generation, b[recordHeadSize:length]))
+	}
 	binary.LittleEndian.PutUint32(b, recordMagic)
 	binary.LittleEndian.PutUint64(b[8:], j.generation)
 	binary.LittleEndian.PutUint32(b[16:], j.records)
@@ -133,8 +149,8 @@ func (j *journalFile) rewriteLast() error {
 
 var errDamaged = errors.New("the journal is damaged")
 
-// replay calls see with the entries of a generation. A last record that is cut off was never
-// acknowledged, and is left out. One that cannot be read although a later one can is damage.
+// replay calls see with the entries of a generation. A record that cannot be read although a later one
+// can is damage. If the last one cannot be read, j.tail says what became of it.
 func (j *journalFile) replay(generation uint64, see func(uint64, place) error) error {
 	b := make([]byte, j.size)
 	if _, err := j.f.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
@@ -146,19 +162,9 @@ func (j *journalFile) replay(generation uint64, see func(uint64, place) error) e
 		if !ok || r.generation != generation || r.number != j.records {
 			break
 		}
-		for rest := r.body; len(rest) > 0; {
-			l, behind, err := readLog(rest)
-			if err != nil {
-				return fmt.Errorf("%w: %w", errDamaged, err)
-			}
-			entry := rest[:len(rest)-len(behind)]
-			from := int(j.at) + recordHeadSize + len(r.body) - len(rest)
-			if err := see(l.Index, place{j.id, uint32(from), uint32(len(entry)), checksum(entry)}); err != nil {
-				return err
-			}
-			rest = behind
+		if err := j.replayRecord(r, see); err != nil {
+			return err
 		}
-		j.last, j.at, j.records = j.at, j.at+padded(recordHeadSize+len(r.body)), j.records+1
 	}
 	if j.records == 0 {
 		return fmt.Errorf("%w: its first record cannot be read, or is another's", errDamaged)
@@ -168,13 +174,38 @@ func (j *journalFile) replay(generation uint64, see func(uint64, place) error) e
 			return fmt.Errorf("%w: record %d cannot be read, and record %d can", errDamaged, j.records, r.number)
 		}
 	}
+	j.tail = j.inspectTail(b[j.at:])
+	if j.tail == nil || j.tail.corrected == nil {
+		return nil
+	}
+	r, _ := recordAt(j.tail.corrected)
+	return j.replayRecord(r, see)
+}
+
+// replayRecord calls see with the entries of the next record.
+func (j *journalFile) replayRecord(r record, see func(uint64, place) error) error {
+	for rest := r.body; len(rest) > 0; {
+		l, behind, err := readLog(rest)
+		if err != nil {
+			return fmt.Errorf("%w: %w", errDamaged, err)
+		}
+		entry := rest[:len(rest)-len(behind)]
+		from := int(j.at) + recordHeadSize + len(r.body) - len(rest)
+		if err := see(l.Index, place{j.id, uint32(from), uint32(len(entry)), checksum(entry)}); err != nil {
+			return err
+		}
+		rest = behind
+	}
+	j.last, j.at, j.records = j.at, j.at+padded(recordHeadSize+len(r.body)), j.records+1
 	return nil
 }
 
 // read finds an entry.
 func (j *journalFile) read(index uint64, p place) (*raft.Log, error) {
 	b := make([]byte, p.bytes)
-	if _, err := j.f.ReadAt(b, int64(p.at)); err != nil {
+	if t := j.tail; t != nil && int64(p.at) >= t.at {
+		copy(b, t.corrected[int64(p.at)-t.at:])
+	} else if _, err := j.f.ReadAt(b, int64(p.at)); err != nil {
 		return nil, err
 	}
 	if checksum(b) != p.sum {

@@ -46,6 +46,8 @@ type Info struct {
 	// Abandoned entries are on the disk and not in the log: a snapshot of the
 	// leader's took their place.
 	Abandoned int
+	// Tail says in a sentence what became of an unreadable record at the end of the log; "": there is none.
+	Tail string
 
 	Snapshot    Position // the newest
 	CurrentTerm uint64
@@ -85,7 +87,8 @@ type StoredLog struct {
 }
 
 // OpenLog opens the log in a data directory, and changes nothing on the disk. It refuses what a
-// node would refuse to start with, and a directory that a process uses.
+// node would refuse to start with, and a directory that a process uses. The exception is a damaged
+// last record, since this may be the only survivor: Info.Tail reports it.
 func OpenLog(dir string) (*StoredLog, error) {
 	f, err := openStoredFiles(dir)
 	if err != nil {
@@ -228,6 +231,7 @@ func (s *StoredLog) read() (err error) {
 	if s.info.CurrentTerm, s.info.VotedInTerm, s.info.VotedFor, err = f.vote(); err != nil {
 		return err
 	}
+	s.info.Tail = f.journal.describeTails()
 	first, last := f.journal.bounds()
 	for _, d := range snapshot.damaged {
 		if !s.covers(d, first, last) {

@@ -71,7 +71,9 @@ func TestReadLogWithATornJournal(t *testing.T) {
 	_, whole := readUnchanged(t, dir)
 	torn := copied(t, dir)
 	path, at := lastRecord(t, torn)
-	spoil(t, path, at+recordHeadSize)
+	for i := range int64(recordHeadSize) { // its first sector has something else
+		spoil(t, path, at+i)
+	}
 	info, entries := readUnchanged(t, torn)
 	if len(entries) >= len(whole) || info.Last >= whole[len(whole)-1].Index {
 		t.Fatalf("%d entries with a torn record, %d without", len(entries), len(whole))

@@ -108,6 +108,9 @@ func printRecovery(w io.Writer, r *recovery.Report) {
 	if r.Ignored > 0 {
 		fmt.Fprintf(w, "left out             %d entries that surely were not committed\n", r.Ignored)
 	}
+	if r.Tail != "" {
+		fmt.Fprintf(w, "warning              %s\n", r.Tail)
+	}
 	fmt.Fprintf(w, "floor                %d: tokens up to it are refused on every key, new ones are greater\n", r.Floor)
 	fmt.Fprintf(w, "contents             %d keys; %d leases were held\n", r.Keys, r.Held)
 	fmt.Fprintf(w, "\nWhat other nodes acknowledged after index %d is lost.\n", r.RecoveredTo)

@@ -58,6 +58,7 @@ type logInfo struct {
 	VotedFor    string           `json:"voted_for,omitempty"`
 	VotedInTerm uint64           `json:"voted_in_term,omitempty"`
 	Abandoned   int              `json:"abandoned,omitempty"`
+	Tail        string           `json:"tail,omitempty"`
 }
 
 type logEntry struct {
@@ -74,7 +75,7 @@ func writeInfoJSON(w *bufio.Writer, i storage.Info, entries uint64) {
 	d := logInfo{
 		Node: i.Node, ID: i.ID, ClusterID: i.ClusterID, First: i.First, Last: i.Last,
 		Committed: i.Committed, Snapshot: i.Snapshot, CurrentTerm: i.CurrentTerm, VotedFor: i.VotedFor,
-		VotedInTerm: i.VotedInTerm, Abandoned: i.Abandoned, Entries: entries,
+		VotedInTerm: i.VotedInTerm, Abandoned: i.Abandoned, Tail: i.Tail, Entries: entries,
 	}
 	_ = jsonLine(w, map[string]any{"info": d})
 }

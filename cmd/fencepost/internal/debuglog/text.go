@@ -27,6 +27,9 @@ func writeInfoText(w *bufio.Writer, i storage.Info, entries uint64) {
 	if i.Abandoned > 0 {
 		fmt.Fprintf(w, "; %d more that a leader's snapshot replaced", i.Abandoned)
 	}
+	if i.Tail != "" {
+		fmt.Fprintf(w, "\nwarning: %s", i.Tail)
+	}
 	fmt.Fprintf(w, "\nterm %d", i.CurrentTerm)
 	if i.VotedFor != "" {
 		fmt.Fprintf(w, ", last vote for %s in term %d", i.VotedFor, i.VotedInTerm)
