@@ -36,6 +36,8 @@ var faults = []fault{
 	{"N11 the leader's disk is slow", 3, slowDisk},
 	{"N12 the leader's disk hangs", 2, hangDisk},
 	{"N15 power fails while the leader writes", 5, crashWriting},
+	{"N15 power fails everywhere, and tears the leader's last append", 3, tearTail},
+	{"N16 a majority crashes, and a bit of a last append flips", 4, damageTail},
 	{"N17 leader is stopped in order", 6, stopLeader},
 	{"N19 leadership is handed over by command", 4, transferLeader},
 	{"N19 a member loses its disk and joins anew", 4, replaceMember},

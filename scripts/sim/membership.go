@@ -54,6 +54,12 @@ func replaceMember(w *world, r *rand.Rand) bool {
 		}
 	}
 	h.lose()
+	w.rejoin(ctx, h)
+	return true
+}
+
+// rejoin makes a node that has lost its disk a voter again.
+func (w *world) rejoin(ctx context.Context, h *host) {
 	// A node without a cluster asks over HTTP, and speaks Raft once it is taken in.
 	var why error // the last answer
 	if until(ctx, func() bool { why = w.takeIn(ctx, h); return why == nil }) {
@@ -62,11 +68,10 @@ func replaceMember(w *world, r *rand.Rand) bool {
 		w.must(h.start())
 		// The repeated join changes nothing, and succeeds once the promotion is committed.
 		if until(ctx, func() bool { return w.votes(ctx, h) && w.takeIn(ctx, h) == nil && w.votes(ctx, h) }) {
-			return true
+			return
 		}
 	}
 	w.wrong.add(fmt.Sprintf("%s lost its disk, and was no voter again %s later: %v", h.name, replaceBound, why))
-	return true
 }
 
 // remove ends a membership, by whoever leads. False: it was refused, and the node is
