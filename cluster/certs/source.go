@@ -61,7 +61,7 @@ type Source struct {
 	rejected atomic.Pointer[error]     // the result of the last reload; nil: there was none
 	reading  atomic.Pointer[time.Time] // when the running reload began; nil: none runs
 
-	looking sync.Mutex // held while they are looked at, and nobody waits for it; guards what follows
+	looking sync.Mutex // held while they are looked at, and only Reload waits for it; guards what follows
 	looked  time.Time
 	broken  [sha256.Size]byte // what was found and cannot be used; it is told once
 	warned  warning
@@ -111,6 +111,18 @@ func Open(f Files, o Options) (*Source, error) {
 // calls it by itself.
 func (s *Source) Look() { s.look() }
 
+// Reload reads the files now, and waits for that. It returns what Rejected says then.
+func (s *Source) Reload() error {
+	s.looking.Lock()
+	defer s.looking.Unlock()
+	now := s.Now()
+	s.looked = now
+	s.reading.Store(&now)
+	s.update(s.current.Load(), now)
+	s.reading.Store(nil)
+	return s.Rejected()
+}
+
 // Changed is closed when other files than the present ones are in use.
 func (s *Source) Changed() <-chan struct{} { return s.current.Load().replaced }
 
@@ -126,10 +138,10 @@ func (s *Source) Rejected() error {
 }
 
 func (s *Source) look() *set {
-	have := s.current.Load()
 	if !s.looking.TryLock() {
-		return have
+		return s.current.Load()
 	}
+	have := s.current.Load()
 	now := s.Now()
 	if since := now.Sub(s.looked); since >= 0 && since < lookEvery {
 		s.looking.Unlock()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"fencepost/cluster/certs"
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/options"
+	"fencepost/cmd/fencepost/internal/server"
 	"fencepost/cmd/fencepost/internal/stream"
 )
 
@@ -35,6 +37,8 @@ type environment struct {
 	sources   options.Sources
 	system    string // as runtime.GOOS, if it is not that
 
+	hangups <-chan os.Signal // only for a server
+
 	patience time.Duration // for how long a command tries, though no node listens
 	logJSON  bool          // warnings are part of a log in JSON
 	started  bool          // the command line was understood, and the command runs
@@ -51,6 +55,11 @@ func (e *environment) run(ctx context.Context, args []string) int {
 	e.patience = connectTimeout
 	root := newRootCommand(e)
 	root.SetArgs(args)
+	if cmd, _, _ := root.Find(args); cmd.Name() == "server" {
+		hangups, stop := server.CatchSignals() // before the configuration is read, which can take a while
+		defer stop()
+		e.hangups = hangups
+	}
 	cmd, err := root.ExecuteContextC(ctx)
 	if err != nil && !e.started {
 		err = exit.UsageError(err)

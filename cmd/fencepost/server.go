@@ -31,7 +31,9 @@ Start all nodes with the same --peers, which include the node's own URL, and the
 all of them have started.
 
 Nodes that have moved, even all at once, find each other through --peers. The flag never
-changes who is a member.`,
+changes who is a member.
+
+SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT stop the node.`,
 		Args: arguments(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("auth-file") && s.AuthFile == "" {
@@ -41,6 +43,7 @@ changes who is a member.`,
 			defer stop()
 			cfg.Version = describeBuild().Version
 			s.HTTPTLS.Cert, s.HTTPTLS.Key, s.HTTPTLS.CA = env.tls.Cert, env.tls.Key, env.tls.CA
+			s.Hangups = env.hangups
 			return server.Run(ctx, s, env.stderr)
 		},
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -77,9 +78,11 @@ type Source struct {
 	rejected atomic.Pointer[error]         // the result of the last reload; nil: there was none
 	reading  atomic.Pointer[time.Time]     // when the running reload began; nil: none runs
 	replaced atomic.Pointer[chan struct{}] // closed when the policy is
-	version  string                        // of the file that is in use
-	told     string                        // the last error
-	settle   time.Duration                 // settleTime, once Run reloads
+
+	reloading sync.Mutex    // held during a reload; guards what follows
+	version   string        // of the file that is in use
+	told      string        // the last error
+	settle    time.Duration // settleTime, once Run or Reload reloads
 }
 
 // Open reads the file. Run keeps up with its changes.
@@ -114,15 +117,25 @@ func (s *Source) Changed() <-chan struct{} { return *s.replaced.Load() }
 // Run reloads the file when it changes, until ctx ends. An invalid one is logged, and changes
 // nothing.
 func (s *Source) Run(ctx context.Context) {
-	s.settle = settleTime
 	for ticks := time.Tick(reloadEvery); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticks:
-			s.reload()
+			_ = s.Reload() // it has logged what is new
 		}
 	}
+}
+
+// Reload reads the file now. An error says why it is not in use, or not all of it.
+func (s *Source) Reload() error {
+	s.reloading.Lock()
+	defer s.reloading.Unlock()
+	s.settle = settleTime
+	if settled := s.reload(); !settled {
+		return fmt.Errorf("%s changed while it was read, and is read again within %s", s.path, reloadEvery)
+	}
+	return s.Rejected()
 }
 
 // Rejected says why the file on disk is not in use, or not all of it; nil: it is.
@@ -139,17 +152,17 @@ func (s *Source) Rejected() error {
 	return nil
 }
 
-func (s *Source) reload() {
+func (s *Source) reload() (settled bool) {
 	s.reading.Store(new(time.Now()))
 	defer s.reading.Store(nil)
 	version := versionOf(s.path)
 	if version != "" && version == s.version && s.told == "" {
-		return
+		return true
 	}
 	p, err := Load(s.path)
 	if err == nil {
 		if <-time.After(s.settle); versionOf(s.path) != version {
-			return
+			return false
 		}
 	}
 	defer s.rejected.Store(&err) // last: the warning must not clear while the old policy is in use
@@ -158,7 +171,7 @@ func (s *Source) reload() {
 			s.log.Error("the changed permissions are not valid, so the old ones stay", "error", err)
 		}
 		s.told = err.Error()
-		return
+		return true
 	}
 	s.version, s.told = version, ""
 	s.use(p)
@@ -166,6 +179,7 @@ func (s *Source) reload() {
 	if p.keepsReplacedSecret() {
 		s.log.Error(replacedSecret)
 	}
+	return true
 }
 
 // versionOf identifies the content and mode of a file; "": it can't be read. The modification time

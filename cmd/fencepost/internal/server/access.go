@@ -37,6 +37,20 @@ func (c *Config) usePermissions(ctx context.Context) (*access.Source, error) {
 	return s, nil
 }
 
+// reloaders has one for each kind of file that the node uses. Call it after useTLS.
+func (c *Config) reloaders(permissions *access.Source) (all []reloader) {
+	if s := c.Node.RaftTLS; s != nil {
+		all = append(all, reloader{s.Use, s.Reload})
+	}
+	if s := c.Node.HTTPTLS; s != nil {
+		all = append(all, reloader{s.Use, s.Reload})
+	}
+	if permissions != nil {
+		all = append(all, reloader{"permissions", permissions.Reload})
+	}
+	return all
+}
+
 // mayBeOpen refuses to serve other machines by accident where nobody has to authenticate.
 func (c *Config) mayBeOpen() error {
 	for _, port := range []struct{ address, tls, flag string }{{c.Node.HTTPAddr, c.HTTPTLS.ClientCA, "--tls-client-ca"}, {c.Node.RaftAddr, c.RaftTLS.CA, "--raft-tls-ca"}} {

@@ -40,8 +40,11 @@ type DevConfig struct {
 	Log                 Log
 }
 
-// RunDev is Run for such a cluster. It tells stdout how to use it.
+// RunDev is Run for such a cluster. It tells stdout how to use it. It has no files to reload, so
+// SIGHUP stops it.
 func RunDev(ctx context.Context, c DevConfig, stdout, stderr io.Writer) error {
+	ctx, release := stopOnHangup(ctx)
+	defer release()
 	if c.DataDir == "" {
 		tmp, err := os.MkdirTemp("", "fencepost-dev-")
 		if err != nil {

@@ -44,6 +44,7 @@ type Config struct {
 	MemoryLimit      string // such as 512MiB
 	PprofAddr        string
 	Log              Log
+	Hangups          <-chan os.Signal // see CatchSignals
 }
 
 // Log says what is logged, and how.
@@ -75,6 +76,7 @@ func Run(ctx context.Context, c Config, stderr io.Writer) error {
 	if err := c.useTLS(); err != nil {
 		return err
 	}
+	go reloadOnHangup(ctx, c.Hangups, log, c.reloaders(permissions))
 	if c.PprofAddr != "" {
 		stop, err := serveProfiles(c.PprofAddr)
 		if err != nil {
