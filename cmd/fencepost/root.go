@@ -124,8 +124,8 @@ environment overrides the file:
 	f := root.PersistentFlags()
 	endpoints := []string{"http://127.0.0.1:7001", "http://127.0.0.1:7002", "http://127.0.0.1:7003"} // of 'make run' and 'make cluster'
 	f.StringSliceVar(&env.endpoints, "endpoints", endpoints, "the nodes, separated by commas: host:port, or a URL")
-	f.StringVar(&env.authToken, "auth-token", "", "your token, if the cluster has permissions; to keep it out of the process list, set FENCEPOST_AUTH_TOKEN or use --config")
-	f.StringVar(&env.tokenFile, "auth-token-file", "", "file with your token; like the TLS files, it can be replaced while a command runs")
+	f.StringVar(&env.authToken, "auth-token", "", "your auth token, if the cluster has permissions; to keep it out of the process list, set FENCEPOST_AUTH_TOKEN or use --config")
+	f.StringVar(&env.tokenFile, "auth-token-file", "", "file with your auth token; like the TLS files, it can be replaced while a command runs")
 	f.StringVar(&env.tls.CA, "tls-ca", "", "PEM file with the CA certificates that the nodes' certificates are checked against (default: the system's)")
 	f.StringVar(&env.tls.Cert, "tls-cert", "", "PEM file with your client certificate, if the nodes require one")
 	f.StringVar(&env.tls.Key, "tls-key", "", "PEM file with the key of --tls-cert")
