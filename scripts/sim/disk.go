@@ -24,6 +24,7 @@ type disk struct {
 	boot      int // counts crashes: what an earlier boot still writes goes nowhere
 	each      time.Duration
 	hang      chan struct{} // not nil: writes hang
+	fileEnds  bool          // they hang where the journal would begin a new file
 	hung      time.Time     // since when the first of them does
 	torn      int           // appends that were under way at a crash
 	snapshots []*snapshot   // newest last
@@ -61,6 +62,7 @@ func (d *disk) stall() {
 	defer d.mu.Unlock()
 	if d.hang == nil {
 		d.hang, d.hung = make(chan struct{}), time.Time{}
+		d.fileEnds = d.rng.IntN(2) == 0
 	}
 }
 
@@ -139,6 +141,14 @@ func (m *mounted) waitUnwatched() (crashed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.boot != m.boot
+}
+
+// hasRoom is false during half of the stalls. A leader then waits for its write, as it does at the
+// end of a journal file, and Raft takes no entries meanwhile.
+func (m *mounted) hasRoom([]*raft.Log) bool {
+	m.d.mu.Lock()
+	defer m.d.mu.Unlock()
+	return m.d.hang == nil || !m.d.fileEnds
 }
 
 func (m *mounted) StoreLog(l *raft.Log) error { return m.StoreLogs([]*raft.Log{l}) }

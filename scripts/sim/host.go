@@ -14,6 +14,7 @@ import (
 
 	"fencepost/cluster"
 	"fencepost/httpapi"
+	"fencepost/scripts/memraft"
 )
 
 // maxDrift is by which part of a time a node's clock may be fast or slow.
@@ -86,8 +87,8 @@ func (h *host) start() error {
 	nodes := &http.Transport{DialContext: w.net.dialer(h.name), MaxIdleConnsPerHost: 64}
 	var err error
 	p.node, err = cluster.OpenOn(cfg, cluster.StandIns{
-		ID: h.id, ClusterID: "sim", Voters: voters, Logs: store, Stable: store, Snapshots: store,
-		Transport: &transport{p.trans, w.net, h.name, life},
+		ID: h.id, ClusterID: "sim", Voters: voters, Logs: store, Stable: store, HasRoom: store.hasRoom, Snapshots: store,
+		Transport: &transport{memraft.New(p.trans), w.net, h.name, life},
 		Peers:     lateRegistration{&http.Transport{DialContext: w.net.dialer(h.name)}, &w.late},
 		Clock:     func() time.Time { return booted.Add(time.Duration(float64(time.Since(booted)) * rate)) },
 	})

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"fencepost/scripts/memraft"
 )
 
 // rpcBound is how long a message of Raft, or its answer, is waited for.
@@ -22,7 +24,7 @@ func hostOf(a raft.ServerAddress) string         { return strings.TrimSuffix(str
 // the links of the network. A message that is held back for longer than rpcBound is
 // lost; so is an answer, and then the other side has done what it was asked.
 type transport struct {
-	*raft.InmemTransport
+	*memraft.Transport
 	net  *network
 	host string
 	life context.Context
