@@ -96,15 +96,21 @@ func (j *journalFile) nextHead(b []byte) []byte {
 func (j *journalFile) correctHead(b []byte) []byte {
 	head := j.nextHead(b)
 	stored, length := binary.LittleEndian.Uint32(head[4:]), binary.LittleEndian.Uint64(head[20:])
-	for bit := range 65 {
-		try := length ^ 1<<bit // the last round flips nothing
+	lengths, wrongBits := []uint64{length}, 0
+	if bytes.HasPrefix(b, head) { // guess only for a head of ours: each guess could match by chance
+		wrongBits = 1
+		for bit := range 64 {
+			lengths = append(lengths, length^(1<<bit))
+		}
+	}
+	for _, try := range lengths {
 		if try > uint64(len(b)-recordHeadSize) {
 			continue
 		}
 		end := recordHeadSize + int(try)
 		binary.LittleEndian.PutUint64(head[20:], try)
 		sum := checksum(head[recordSumFrom:], b[recordHeadSize:end])
-		if sum == stored || try == length && bits.OnesCount32(sum^stored) == 1 {
+		if bits.OnesCount32(sum^stored)+bits.OnesCount64(try^length) <= wrongBits {
 			binary.LittleEndian.PutUint32(head[4:], sum)
 			return slices.Concat(head, b[recordHeadSize:padded(end)])
 		}
