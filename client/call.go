@@ -44,6 +44,7 @@ type call struct {
 	waiting func(left time.Duration) ([]byte, error)
 	poll    bool // the wait goes on after this attempt
 	queued  bool // an earlier attempt has waited for long
+	stretch stretch
 
 	lane wire.Lane // of its key, unless that is the caller's
 
@@ -54,6 +55,7 @@ type call struct {
 
 // attempt is the body of the next attempt, and how long it may take.
 func (q *call) attempt(began time.Time, bound time.Duration) (body []byte, limit time.Duration, err error) {
+	bound = q.stretch.of(bound)
 	if q.waiting == nil {
 		return q.body, bound, nil
 	}
@@ -109,6 +111,8 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 	}
 	pause := backOff{next: firstBackOff, free: c.nodes.spare()}
 	began := time.Now()
+	var open hedge
+	defer open.close()
 	for {
 		if err := q.ended(ctx, o, began); err != nil {
 			return nil, err
@@ -119,7 +123,7 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 		}
 		n := c.pick()
 		o.Attempts++
-		a, v, sent, err := c.stand(ctx, limit, n, q, body, o, began)
+		a, v, sent, err := c.stand(ctx, &open, limit, n, q, body, o, began)
 		switch v {
 		case answered:
 			a.key = o.Key
@@ -147,6 +151,9 @@ func (c *Client) do(ctx context.Context, q *call) (*answer, error) {
 			continue
 		case maybe:
 			o.Unknown, o.earlier = !q.read, false
+			if q.op == wire.StreamOpAcquire {
+				q.stretch.after(err)
+			}
 		}
 		if sent || !o.connected { // what a node said tells more than that another one is down
 			o.Last = err
@@ -252,7 +259,7 @@ func (c *Client) try(ctx context.Context, limit time.Duration, n *endpoint, q *c
 	}
 	c.authorize(req)
 	if q.waiting != nil {
-		defer c.probe(bounded, cancel, n)()
+		defer c.probe(bounded, cancel, n, q.stretch.of(probeBound))()
 	}
 	start := c.clocks()
 	resp, got, err := c.exchange(n, req)

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// DefaultAttemptTimeout bounds one attempt of a call, so that a node that has
-// stopped costs a call this long and not its whole context.
+// DefaultAttemptTimeout is how long a call waits for one node before it asks another, so that
+// a node that has stopped costs a call this long and not its whole context.
 const DefaultAttemptTimeout = 2 * time.Second
 
 // DefaultConnectTimeout is how long a call tries to reach any node at all.
@@ -54,7 +54,9 @@ type Client struct {
 // An Option changes how a Client works.
 type Option func(*Client) error
 
-// WithAttemptTimeout bounds one attempt; DefaultAttemptTimeout otherwise.
+// WithAttemptTimeout sets how long a call waits for one node before it asks another;
+// DefaultAttemptTimeout otherwise. Unless the client is [WithoutRetry], a call still succeeds
+// if every answer takes up to four times as long.
 func WithAttemptTimeout(d time.Duration) Option {
 	return func(c *Client) error {
 		if d <= 0 {

@@ -70,6 +70,10 @@
 // OutcomeError ([WithIdempotencyKey]), within a minute. After an Acquire without an answer,
 // the client releases in the background what it may have got.
 //
+// An attempt that has no answer in time stays open beside the next one, and the first answer
+// counts. Only an acquire's is closed; its next attempt gets twice as long. Either way, a call succeeds
+// if each answer takes less than 8 seconds.
+//
 // The client keeps using a node that answers. It avoids one that has not answered in time
 // ([WithAttemptTimeout]) for a while. It sends requests only to the endpoints given to [New] and
 // to the members that the cluster has named, since requests carry the bearer token.
@@ -132,6 +136,7 @@
 //	leases.go, keys.go the other calls; watch.go, stream.go server-sent events
 //	documents.go       what calls take and return
 //	call.go            a call: attempts, keys, outcomes; errors.go how it ends
+//	hedge.go           slow attempts of a call
 //	requestkey.go      Idempotency-Keys and their lanes
 //	streamcall.go      when a call goes on a stream; shortcall.go which calls can
 //	pipeline.go        a stream's connection; pipelinejson.go its lines

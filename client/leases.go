@@ -52,8 +52,9 @@ func (c *Client) Grant(ctx context.Context, name string, opts ...AcquireOption) 
 func (c *Client) grant(ctx context.Context, name string, asked acquisition) (*Grant, *answer, error) {
 	key, _ := ctx.Value(keyInContext{}).(string)
 	began, wait, pause := time.Now(), asked.wait, backOff{next: firstBackOff}
+	var slow stretch // outlasts a lost place, or a slow waiter would lose each new one, too
 	for {
-		g, a, err := c.grantOnce(ctx, name, asked)
+		g, a, err := c.grantOnce(ctx, name, asked, &slow)
 		ended := errors.Is(err, ErrCancelled) || errors.Is(err, ErrHeld) && wait > longestWait
 		if key != "" || !ended {
 			return g, a, err
@@ -66,13 +67,15 @@ func (c *Client) grant(ctx context.Context, name string, asked acquisition) (*Gr
 	}
 }
 
-func (c *Client) grantOnce(ctx context.Context, name string, asked acquisition) (*Grant, *answer, error) {
+func (c *Client) grantOnce(ctx context.Context, name string, asked acquisition, slow *stretch) (*Grant, *answer, error) {
 	q, err := asked.call(name)
 	if err != nil {
 		return nil, nil, err
 	}
 	g := new(Grant)
+	q.stretch = *slow
 	a, err := c.into(ctx, q, &g.Acquired)
+	*slow = q.stretch
 	if err != nil {
 		return nil, nil, err
 	}

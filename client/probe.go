@@ -17,8 +17,9 @@ const (
 // probe looks after an attempt that waits in a queue, which is silent for as long
 // as all is well: it ends the attempt once the node no longer answers anything,
 // twice in a row. A repetition at another node keeps the place in the queue. The
-// returned function ends the probing.
-func (c *Client) probe(ctx context.Context, giveUp context.CancelFunc, n *endpoint) (stop func()) {
+// first probe may take so long, and later ones twice as long as the last answer did.
+// The returned function ends the probing.
+func (c *Client) probe(ctx context.Context, giveUp context.CancelFunc, n *endpoint, bound time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
@@ -32,23 +33,25 @@ func (c *Client) probe(ctx context.Context, giveUp context.CancelFunc, n *endpoi
 			case <-t.C:
 			}
 			c.follow()
-			if missed++; c.alive(ctx, n) {
-				missed = 0
+			began := time.Now()
+			if _, err := c.healthWithin(ctx, bound, n, "/livez"); err != nil {
+				missed++
+				continue
 			}
+			missed = 0 // whatever the node says
+			bound = min(max(probeBound, 2*time.Since(began)), maxStretch*probeBound)
 		}
 		giveUp()
 	}()
 	return func() { cancel(); <-ended }
 }
 
-// alive says whether a node answers, whatever it says.
-func (c *Client) alive(ctx context.Context, n *endpoint) bool {
-	_, err := c.health(ctx, n, "/livez")
-	return err == nil
+func (c *Client) health(ctx context.Context, n *endpoint, path string) (*http.Response, error) {
+	return c.healthWithin(ctx, probeBound, n, path)
 }
 
-func (c *Client) health(ctx context.Context, n *endpoint, path string) (*http.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, probeBound)
+func (c *Client) healthWithin(ctx context.Context, bound time.Duration, n *endpoint, path string) (*http.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.base+path, nil)
 	if err != nil {

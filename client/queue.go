@@ -37,18 +37,23 @@ type standing struct {
 	result tried // once it has ended
 }
 
-// stand is Client.try, but a short call may go on a stream. And if the wait is longer than one attempt, it sends overlapping
+// stand is Client.try, but a short call may go on a stream, and other calls than acquires are hedged. If the wait is longer than one attempt, it sends overlapping
 // attempts until one is decided, or none is open. A grant may come on either of two
 // attempts; it is the same lease, and its time counts from the attempt that brought it (P7).
 // A wait also moves to a new token in that way, since a node ends it when it drops the old one.
-func (c *Client) stand(ctx context.Context, limit time.Duration, n *endpoint, q *call, body []byte, o *OutcomeError, began time.Time) (*answer, verdict, bool, error) {
+func (c *Client) stand(ctx context.Context, h *hedge, limit time.Duration, n *endpoint, q *call, body []byte, o *OutcomeError, began time.Time) (*answer, verdict, bool, error) {
 	if o.Attempts == 1 && !c.foreign && q.fitsStream(o.Key) { // a retry does without whatever has failed
 		if t, taken := c.tryStream(ctx, n, q, o.Key); taken {
 			return t.answer, t.verdict, t.sent, t.err
 		}
 	}
 	follows := q.wait > 0 && c.files.token != nil && !c.once
-	if q.makePlain(); !q.poll && !follows {
+	q.makePlain()
+	if q.op != wire.StreamOpAcquire && !c.once {
+		t := c.tryHedged(ctx, h, limit, n, q, o.Key)
+		return t.answer, t.verdict, t.sent, t.err
+	}
+	if !q.poll && !follows {
 		return c.try(ctx, limit, n, q, body, o.Key)
 	}
 	var running sync.WaitGroup

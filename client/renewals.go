@@ -133,7 +133,7 @@ func (k *keeper) renew(ctx context.Context, r *round) {
 	case got = <-ended:
 	case <-time.After(r.limit):
 		k.c.left(n, true)
-		overdue := fmt.Errorf("no answer from %s within %s: %w", n.base, r.limit.Round(time.Millisecond), context.DeadlineExceeded)
+		overdue := noAnswerWithin(n, r.limit)
 		k.logFailure(r, k.noteOverdue(r, overdue), overdue)
 		got = <-ended
 	}

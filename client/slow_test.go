@@ -1,6 +1,7 @@
 package client
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"sync"
@@ -136,6 +137,83 @@ func TestSlowBatchOutlivesOneOfItsLeases(t *testing.T) {
 		mustHold(t, b)
 		if err := a.Err(); err != ErrReleased {
 			t.Errorf("after the late refusal: got %v, want ErrReleased", err)
+		}
+	})
+}
+
+// Every request is slower than an attempt's timeout.
+func TestSlowCallsSucceed(t *testing.T) {
+	const delay = 2200 * time.Millisecond
+	for name, f := range map[string]fault{"answers": slow(delay), "requests": late(delay)} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				cluster, nodes := newCluster(t)
+				c, net := connect(t, nodes)
+				net.set(f)
+				timed := func(what string, want error, call func() error) {
+					t.Helper()
+					began := time.Now()
+					if err := call(); !errors.Is(err, want) || time.Since(began) != delay {
+						t.Fatalf("%s: got %v after %s, want %v after %s", what, err, time.Since(began), want, delay)
+					}
+				}
+				l := mustAcquire(t, c, "a", TTL(10*time.Second))
+				create := l.Guard(Held)
+				create.IfVersion = new(uint64)
+				put := func() error { _, err := c.Put(t.Context(), "k", []byte("v"), create); return err }
+				timed("create", nil, put)
+				timed("create again", ErrMismatch, put)
+				timed("get", nil, func() error { _, err := c.Get(t.Context(), "k"); return err })
+				timed("get a missing key", ErrNotFound, func() error { _, err := c.Get(t.Context(), "none"); return err })
+				timed("renew", nil, func() error { _, err := c.Renew(t.Context(), "a", l.Token(), 0); return err })
+				timed("release", nil, func() error { return l.Release(l.Context()) })
+				if held, _ := cluster.Held(); held != 0 {
+					t.Error("the lease is still held")
+				}
+			})
+		})
+	}
+}
+
+// The probes of the waiter's node are slow, too.
+func TestSlowWaiterGetsTheLease(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		holder, _ := connect(t, nodes)
+		first := mustAcquire(t, holder, "a")
+		time.AfterFunc(time.Minute, func() { first.Release(t.Context()) })
+		c, net := connect(t, nodes)
+		net.set(late(3500 * time.Millisecond))
+		mustHold(t, mustAcquire(t, c, "a", TTL(30*time.Second), Wait(2*time.Minute)))
+	})
+}
+
+func TestOpenAttemptsOfACallAreBoundedAndEndWithIt(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes)
+		var open openRequests
+		net.set(only("/k", open.in(blackHole)))
+		if _, err := c.Put(t.Context(), "k", nil, Write{Open: true}); !errors.Is(err, ErrUnknown) {
+			t.Errorf("got %v, want ErrUnknown", err)
+		}
+		sleep(0)
+		if now, most := open.counts(); now != 0 || most != 4 {
+			t.Errorf("%d attempts are open, and at most %d were; want 0 and 4", now, most)
+		}
+	})
+}
+
+// A node may cancel the grant of an acquire whose repeat is abandoned, so no repeat may be open when a grant is taken.
+func TestAttemptsOfAnAcquireDoNotOverlap(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes)
+		var open openRequests
+		net.set(only("/acquire", open.in(slow(5*time.Second))))
+		mustHold(t, mustAcquire(t, c, "a", TTL(time.Minute)))
+		if _, most := open.counts(); most != 1 {
+			t.Errorf("%d attempts were open at once, want 1", most)
 		}
 	})
 }

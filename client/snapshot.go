@@ -29,10 +29,12 @@ type Backup struct {
 func (c *Client) Backup(ctx context.Context) (*Backup, error) {
 	o := &OutcomeError{Call: "take a backup"}
 	pause := backOff{next: firstBackOff, free: c.nodes.spare()}
+	var slow stretch
 	for {
 		n := c.pick()
 		o.Attempts++
-		b, v, err := c.backupFrom(ctx, n)
+		b, v, err := c.backupFrom(ctx, n, slow.of(c.attempt))
+		slow.after(err)
 		if v == answered {
 			return b, nil
 		}
@@ -49,9 +51,9 @@ func (c *Client) Backup(ctx context.Context) (*Backup, error) {
 	}
 }
 
-func (c *Client) backupFrom(ctx context.Context, n *endpoint) (*Backup, verdict, error) {
+func (c *Client) backupFrom(ctx context.Context, n *endpoint, limit time.Duration) (*Backup, verdict, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	late := time.AfterFunc(c.attempt, cancel) // its header comes at once, or not at all
+	late := time.AfterFunc(limit, cancel) // for its header
 	req, err := c.request(ctx, http.MethodGet, n.base+"/v1/snapshot", nil)
 	if err != nil {
 		cancel()

@@ -102,6 +102,7 @@ func (f *follower) run(ctx context.Context) error {
 	pause := backOff{next: firstBackOff, free: f.c.nodes.spare()}
 	start := time.Now()
 	gone := 0 // endpoints in a row that do not keep what comes next
+	var slow stretch
 	for {
 		if o.cause = ctx.Err(); o.cause != nil {
 			return o
@@ -113,10 +114,12 @@ func (f *follower) run(ctx context.Context) error {
 		n := f.c.pick()
 		o.Attempts++
 		began := time.Now()
-		sent, err := f.follow(ctx, n)
+		sent, err := f.follow(ctx, n, slow.of(f.c.attempt))
+		slow.after(err)
 		o.connected = o.connected || sent
 		if f.alive.After(began) {
 			gone = 0
+			slow = stretch{}
 		}
 		if f.alive.Sub(began) > maxBackOff { // it worked for a while
 			pause = backOff{next: firstBackOff, free: f.c.nodes.spare()}
@@ -161,11 +164,11 @@ func (f *follower) ends(err error, gone int) bool {
 }
 
 // follow reads one stream to its end, which always is an error. sent is as for
-// backOff.wait.
-func (f *follower) follow(ctx context.Context, n *endpoint) (sent bool, err error) {
+// backOff.wait. limit bounds the wait for its header.
+func (f *follower) follow(ctx context.Context, n *endpoint, limit time.Duration) (sent bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silent := time.AfterFunc(f.c.attempt, func() { cancel(errors.New("no answer in time")) })
+	silent := time.AfterFunc(limit, func() { cancel(errNoAnswer) })
 	defer silent.Stop()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.base+withQuery("/v1/watch", f.query()), nil)
 	if err != nil {

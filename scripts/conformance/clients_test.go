@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"fencepost/scripts/testtools"
 	"fencepost/scripts/typescript"
@@ -135,6 +136,12 @@ func cases() []testCase {
 		{"C17 a refused token is retried", refusedTokenIsRetried},
 		{"C17 a wait moves to the new token", waitMovesToTheNewToken},
 		{"C17 token, certificate and CA rotate, and the nodes restart", everythingRotates},
+		{"C18 each renewal takes 2.2 s", slowRenewals(10*time.Second, slowness)},
+		{"C18 each renewal takes half the TTL", slowRenewals(16*time.Second, 8*time.Second)},
+		{"C18 an overdue renewal counts from its sending", overdueRenewalCountsFromItsSending},
+		{"C18 slow renewals end with the lease", slowRenewalsEndWithTheLease},
+		{"C18 a slow acquire", slowAcquire},
+		{"C18 every request is slow", everyRequestIsSlow},
 	}
 }
 

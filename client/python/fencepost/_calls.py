@@ -16,6 +16,7 @@ from ._connection import Connection
 from ._credentials import authorization
 from ._endpoints import Address
 from ._errors import Compacted, Error, Held, LeaseLost, OutcomeUnknown, Refused, Unavailable, log
+from ._hedge import Attempt, Hedge
 from ._http import Response, Secret
 from ._nodes import Nodes
 
@@ -46,6 +47,8 @@ class Request:
     patience: float | None = None  # seconds for all
     queue_until: float = 0.0  # until then, the cluster may let us wait
     before: Callable[[], object] = lambda: None  # called before each attempt; its exception ends the call
+    hedge: Hedge | None = None  # the caller's, in which attempts stay open beyond the call
+    stretch: int = 1  # multiplies the timeouts of an acquire or a stream, and doubles after each timeout
 
 
 class Answer(NamedTuple):
@@ -62,6 +65,9 @@ class Call:
         self._nodes, self._request = nodes, request
         self._name = f"{request.method} {request.path}"
         self._seconds = request.attempt or limits.ATTEMPT_SECONDS
+        # An acquire is not hedged: a node may cancel a delivered grant when a repeat of its request is abandoned.
+        self._hedged = not request.stream and not request.queue_until
+        self._hedge = request.hedge or Hedge(limits.MAX_STRETCH)
         self._attempts = 0
         self._token = Secret("")  # of the last attempt
         self._give_up = 0.0
@@ -94,6 +100,8 @@ class Call:
                     await back_off(nodes)
         finally:
             self._close_previous()
+            if not request.hedge:
+                self._hedge.close()
 
     def _may_go_on(self) -> None:
         try:
@@ -109,10 +117,12 @@ class Call:
         credentials = self._nodes.credentials
         await credentials.refresh()
         self._token = credentials.token
-        request, connection, began = self._request, self._nodes.connection(address, self._seconds), time.monotonic()
-        stays_open = False
+        request, began = self._request, time.monotonic()
+        connection = self._nodes.connection(address, self._seconds * request.stretch)
+        stays_open = connected = False
         try:
             await connection.open()
+            connected = True
             self._may_go_on()  # connecting takes time
             sent, was_unknown, self.unknown = clocks(), self.unknown, True  # until an answer says otherwise
             headers = {"Idempotency-Key": request.key, **request.headers, **authorization(self._token)}
@@ -121,10 +131,16 @@ class Call:
                 self._close_previous()
                 self._previous, self._reached, stays_open = connection, True, True
                 return None
-            response = await connection.receive(large=request.method == "GET", stream=request.stream)
-            succeeded = self._succeeded(response)
-            stays_open = succeeded and request.stream
+            if self._hedged:
+                stays_open = True  # the hedge closes it
+                connection, sent, self._token = await self._hedge.first_answer(Attempt(connection, sent, self._token), self._seconds, request.method == "GET")
+                address, response = connection.address, connection.response
+            else:
+                response = await connection.receive(stream=request.stream)
+                stays_open = request.stream and self._succeeded(response)
         except OSError as e:
+            if connected and isinstance(e, socket.timeout) and not self._hedged:
+                request.stretch = min(2 * request.stretch, limits.MAX_STRETCH)
             self._failed(address, e, time.monotonic() - began if isinstance(e, socket.timeout) else 0.0)
             await credentials.refresh(limits.REREAD_SECONDS / 10)  # perhaps the handshake has failed
             return None
@@ -133,7 +149,7 @@ class Call:
                 self._close_previous()
                 connection.close()
         await credentials.note(self._token, response.status)  # it suspends only after a 401
-        if succeeded:
+        if self._succeeded(response):
             self._nodes.answered(address, response)
             return Answer(response, sent, connection)
         self.unknown = was_unknown
@@ -144,17 +160,28 @@ class Call:
         """Waits for the answer to a request in a queue. True: there is none yet, and it is time for
         the next attempt. Checks beside it that the node works, and raises an error if it does not."""
         began = time.monotonic()
-        with contextlib.closing(self._nodes.connection(connection.address, limits.CONNECT_SECONDS)) as probe:
+        with contextlib.closing(self._nodes.connection(connection.address, limits.CONNECT_SECONDS * self._request.stretch)) as probe:
             while not await connection.arrives(limits.PROBE_SECONDS):
-                if time.monotonic() >= min(self._request.queue_until + self._seconds, began + limits.QUEUE_SECONDS):
+                if time.monotonic() >= min(self._request.queue_until + connection.seconds, began + limits.QUEUE_SECONDS):
                     return True
                 if time.monotonic() >= began + limits.ATTEMPT_SECONDS:
                     self._close_previous()
                 await self._nodes.credentials.refresh()
                 if self._nodes.credentials.token != self._token:  # a node ends the wait when it drops the old token
                     return True
-                self._nodes.heard(await probe.get("/livez"))
+                try:
+                    await self._probe(probe)
+                except socket.timeout:
+                    if not await connection.arrives(limits.PROBE_SECONDS / 50):  # the answer may have come meanwhile
+                        raise
         return False
+
+    async def _probe(self, probe: Connection) -> None:
+        """Checks that the node works. The next check may take twice as long as this one did."""
+        began = time.monotonic()
+        self._nodes.heard(await probe.get("/livez"))
+        took = time.monotonic() - began
+        probe.seconds = min(max(limits.CONNECT_SECONDS, 2 * took), limits.CONNECT_SECONDS * limits.MAX_STRETCH)
 
     def _succeeded(self, response: Response) -> bool:
         """False also for a 200 of a server that is not fencepost."""

@@ -20,7 +20,7 @@ class Connection:
     def __init__(self, driver: Driver, address: Address, tls: ssl.SSLContext | None, seconds: float) -> None:
         self.address = address
         self.response = Response()  # to the last request
-        self._driver, self.tls, self._seconds = driver, tls, seconds
+        self._driver, self.tls, self.seconds = driver, tls, seconds
         self._socket: Socket | None = None
 
     async def open(self) -> None:
@@ -31,7 +31,7 @@ class Connection:
 
     async def _connected(self) -> Socket:
         if self._socket is None:
-            seconds, endpoint = min(limits.CONNECT_SECONDS, self._seconds), self.address.endpoint
+            seconds, endpoint = min(limits.CONNECT_SECONDS, self.seconds), self.address.endpoint
             self._socket = await self._driver.connect(self.address.family, self.address.target, seconds)
             if self.tls is not None and endpoint.scheme == "https":
                 await self._socket.start_tls(self.tls, endpoint.host, seconds)
@@ -44,7 +44,7 @@ class Connection:
     async def send(self, method: str, path: str, headers: Mapping[str, str], body: bytes) -> None:
         sock, self.response = await self._connected(), Response()
         with contextlib.suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):  # the node may refuse without reading all
-            await sock.send(request(self.address.endpoint, method, path, headers, body), self._seconds)
+            await sock.send(request(self.address.endpoint, method, path, headers, body), self.seconds)
 
     async def read(self, seconds: float) -> int:
         """Adds the next bytes to the response, and says how many they were."""
@@ -63,16 +63,14 @@ class Connection:
                 await self.read(seconds)
         return self.response.begun
 
-    async def receive(self, large: bool = False, stream: bool = False) -> Response:
+    async def receive(self, stream: bool = False) -> Response:
         """Reads the answer, or only the headers of a stream. All reads share one deadline, or a node that
-        trickles would never be left. A large answer earns more time with each byte."""
-        response, deadline = self.response, time.monotonic() + self._seconds
-        latest = max(deadline, time.monotonic() + limits.QUEUE_SECONDS) if large else deadline
+        trickles would never be left."""
+        response, deadline = self.response, time.monotonic() + self.seconds
         while not response.complete:
             if stream and response.status == 200:
                 return response
-            count = await self.read(min(deadline, latest) - time.monotonic())
-            deadline += count / limits.SLOWEST_BYTES_PER_SECOND
+            await self.read(deadline - time.monotonic())
         if not response.keep_alive and not stream:
             self.close()
         return response

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import math
 import os
@@ -16,6 +17,7 @@ from ._arguments import check_name, check_seconds, path_of
 from ._calls import Answer, Call, Request, clocks
 from ._config import BaseClient
 from ._errors import Error, LeaseLost, Refused, Unavailable, log
+from ._hedge import Hedge
 
 
 class BaseLease:
@@ -104,8 +106,9 @@ class BaseLease:
             left = min(max(0.0, end - time.monotonic()), limits.LONGEST_WAIT_SECONDS)
             return json.dumps({"holder": self._holder, "ttl_ms": math.ceil(self._ttl * 1000), "wait_ms": math.ceil(left * 1000)}).encode()
 
+        stretch = 1
         while True:
-            request = Request("POST", path, body, expect="token", queue_until=end)
+            request = Request("POST", path, body, expect="token", queue_until=end, stretch=stretch)
             call = Call(nodes, request)
             try:
                 return await call.run()
@@ -113,6 +116,7 @@ class BaseLease:
                 if e.code not in ("cancelled", "lease_held", "lease_lost") or time.monotonic() >= end:
                     raise
                 # We were out of touch for so long that our place, or even our lease, is gone: to the end of the queue.
+                stretch = request.stretch  # or a slow waiter would lose each new place, too
             except (Unavailable, GeneratorExit):
                 raise
             except BaseException:
@@ -134,24 +138,30 @@ class BaseLease:
     async def _renew(self, stopped_within: Callable[[float], Awaitable[bool]]) -> None:
         """Renews until the lease is lost. stopped_within waits for so many seconds, or for the end of the block."""
         due = self._renewal_due()
-        while not await self._pause(due, stopped_within):
-            due = self._ttl / 12  # if this one fails
-            try:
-                # With a sixth of the TTL for each attempt, two nodes can hang.
-                attempt = min(limits.ATTEMPT_SECONDS, self._ttl / 6)
-                answer = await self._post("renew", {"token": self.token}, expect="expires_in_ms", attempt=attempt, patience=self._ttl, before=self.check)
-            except Error as e:
-                if isinstance(e, Refused) and e.code == "lease_lost":
-                    self._end(str(e))
-                if self._loss():
-                    return
-                log.warning("lease %s was not renewed: %s", self.name, e)
-            else:
-                until = self._until(answer)
-                with self._lock:
-                    if self._left() > 0:  # a lost lease never comes back
-                        self._deadline = max(self._deadline, until)
+        with contextlib.closing(Hedge(limits.MAX_OPEN_RENEWALS)) as hedge:
+            while not await self._pause(due, stopped_within):
+                try:
+                    await self._renew_once(hedge)
+                except Error as e:
+                    if isinstance(e, Refused) and e.code == "lease_lost":
+                        self._end(str(e))
+                    if self._loss():
+                        return
+                    log.warning("lease %s was not renewed: %s", self.name, e)
+                    due = self._ttl / 12
+                    continue
                 due = self._renewal_due()
+                if due > 0:  # else the next renewal takes over the attempts that are still open
+                    hedge.close()
+
+    async def _renew_once(self, hedge: Hedge) -> None:
+        # After a sixth of the TTL, the next attempt starts beside a slow one. So two nodes can hang.
+        attempt = min(limits.ATTEMPT_SECONDS, self._ttl / 6)
+        answer = await self._post("renew", {"token": self.token}, expect="expires_in_ms", attempt=attempt, patience=self._ttl, before=self.check, hedge=hedge)
+        until = self._until(answer)
+        with self._lock:
+            if self._left() > 0:  # a lost lease never comes back
+                self._deadline = max(self._deadline, until)
 
     def _renewal_due(self) -> float:
         """In how many seconds a third of the TTL is used. A repeated acquire can get a lease that has used more."""

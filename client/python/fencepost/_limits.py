@@ -3,6 +3,8 @@
 LOCAL_CLUSTER = "http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003"  # of 'make cluster'
 CONNECT_SECONDS = 1.0  # for a connection: then the next address is asked
 ATTEMPT_SECONDS = 2.0  # for one whole answer, likewise
+MAX_STRETCH = 4  # open attempts of a call; one that is not hedged gets up to so many times ATTEMPT_SECONDS
+MAX_OPEN_RENEWALS = 16  # of one lease
 SLOWEST_BYTES_PER_SECOND = 16 << 10  # a value that arrives faster than this may take longer, up to QUEUE_SECONDS
 PATIENCE_SECONDS = 30.0  # for all attempts of a call together, beside the time in a queue
 CLEANUP_SECONDS = 10.0  # likewise for a release or a cancel, which keeps a program from ending

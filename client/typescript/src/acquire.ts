@@ -1,7 +1,8 @@
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
-import { type Cluster, post, type Reply } from "./cluster.js";
+import { ATTEMPT_MS, type Cluster, MAX_STRETCH, post, type Reply } from "./cluster.js";
 import { OutcomeUnknownError, refusedAs, warn } from "./errors.js";
+import { type Message, NetworkError, type Node } from "./node.js";
 import { stand } from "./queue.js";
 import { backoffMs, duration, sleep } from "./time.js";
 import { escape, type Schemas } from "./wire.js";
@@ -44,6 +45,21 @@ export async function acquire(cluster: Cluster, name: string, options: LeaseOpti
   const end = performance.now() + waitMs;
   const leftMs = () => Math.max(0, Math.ceil(end - performance.now()));
 
+  // An acquire is not hedged: a node may cancel a delivered grant when a repeat of its request is abandoned.
+  // Instead its timeouts double after each attempt that it gives up.
+  let stretch = 1;
+  async function exchange(node: Node, message: Message, signal: AbortSignal) {
+    const wait_ms = Math.min(leftMs(), MAX_REQUEST_WAIT_MS);
+    try {
+      if (wait_ms === 0) return await node.exchange(message, stretch * ATTEMPT_MS, signal);
+      const { body } = post("", { ...request, wait_ms });
+      return await stand(node, { ...message, body }, wait_ms, stretch, cluster.settings.credentials, signal);
+    } catch (error) {
+      if (error instanceof NetworkError && error.silent) stretch = Math.min(2 * stretch, MAX_STRETCH);
+      throw error;
+    }
+  }
+
   for (let places = 1; ; places++) {
     const key = randomUUID();
     try {
@@ -54,12 +70,7 @@ export async function acquire(cluster: Cluster, name: string, options: LeaseOpti
         key,
         signals: [signal],
         patienceMs: leftMs() + cluster.settings.patienceMs,
-        exchange(node, message, limitMs, signal) {
-          const wait_ms = Math.min(leftMs(), MAX_REQUEST_WAIT_MS);
-          if (wait_ms === 0) return node.exchange(message, limitMs, signal);
-          const { body } = post("", { ...request, wait_ms });
-          return stand(node, { ...message, body }, wait_ms, limitMs, cluster.settings.credentials, signal);
-        },
+        exchange,
       });
     } catch (error) {
       if (error instanceof OutcomeUnknownError) await cancel(cluster, name, key);

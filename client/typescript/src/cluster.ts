@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { authorization, REREAD_MS } from "./credentials.js";
 import { describe, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
+import { Hedge } from "./hedge.js";
 import { Members } from "./members.js";
 import { type Answer, type Message, NetworkError, type Node } from "./node.js";
 import { Pool } from "./pool.js";
@@ -9,6 +10,11 @@ import type { Settings } from "./settings.js";
 import { backoffMs, sleep, Stopwatch } from "./time.js";
 import { judge, type Verdict } from "./verdict.js";
 import { parse } from "./wire.js";
+
+/** How long a call waits for one node before it asks another. */
+export const ATTEMPT_MS = 2000;
+/** How many attempts of a call are open at most. One that is not hedged gets up to so many times ATTEMPT_MS. */
+export const MAX_STRETCH = 4;
 
 /** One call of the API, which is sent as often as it takes. */
 export interface Call<T> extends Message {
@@ -22,8 +28,11 @@ export interface Call<T> extends Message {
   signals?: (AbortSignal | undefined)[];
   patienceMs?: number;
   maxPauseMs?: number;
-  /** Replaces Node.exchange. The result is undefined if the request waits in a queue, and has to be sent again. */
-  exchange?: (node: Node, message: Message, limitMs: number, signal: AbortSignal) => Promise<Answer | undefined>;
+  maxAttemptMs?: number;
+  /** The caller's, in which attempts stay open beyond the call. */
+  hedge?: Hedge;
+  /** Replaces the hedge. The result is undefined if the request waits in a queue, and has to be sent again. */
+  exchange?: (node: Node, message: Message, signal: AbortSignal) => Promise<Answer | undefined>;
 }
 
 export interface Reply<T> {
@@ -32,6 +41,7 @@ export interface Reply<T> {
   sent: Stopwatch;
 }
 
+type HedgedCall<T> = Call<T> & { hedge: Hedge };
 type Failure = { verdict: Verdict | "queued" | "unsent"; error: Error; silent?: boolean };
 
 export function post(path: string, document: object): Message {
@@ -50,7 +60,7 @@ export class Cluster {
 
   /** The limit of an attempt. It doubles once each node has been silent, since the network may just be slow. */
   attemptMs(timeouts: number): number {
-    return Math.min(2000 * 2 ** Math.floor(timeouts / Math.max(3, this.pool.nodes.length)), 8000);
+    return ATTEMPT_MS * Math.min(2 ** Math.floor(timeouts / Math.max(3, this.pool.nodes.length)), MAX_STRETCH);
   }
 
   /** Whether an attempt got a 401 that a new token may yet cure. */
@@ -64,15 +74,16 @@ export class Cluster {
     const scope = new Scope(...signals);
     const unfollow = this.members.follow();
     try {
-      return await this.#retry({ ...call, key, signals, headers }, scope.signal);
+      const { hedge = new Hedge(MAX_STRETCH, scope.signal) } = call;
+      return await this.#retry({ ...call, key, signals, headers, hedge }, scope.signal);
     } finally {
       scope.abort();
       unfollow();
     }
   }
 
-  async #retry<T extends object>(call: Call<T>, signal: AbortSignal): Promise<Reply<T>> {
-    const { patienceMs = this.settings.patienceMs } = call;
+  async #retry<T extends object>(call: HedgedCall<T>, signal: AbortSignal): Promise<Reply<T>> {
+    const { patienceMs = this.settings.patienceMs, maxAttemptMs = Infinity } = call;
     const began = new Stopwatch();
     let [unknown, queued, failures, timeouts] = [false, false, 0, 0];
     let last: Failure | undefined;
@@ -82,7 +93,7 @@ export class Cluster {
         : new UnavailableError(`${call.what}: unavailable: ${describe(cause)}`, { cause });
 
     for (;;) {
-      const result = await this.#attempt(call, this.attemptMs(timeouts), signal);
+      const result = await this.#attempt(call, Math.min(this.attemptMs(timeouts), maxAttemptMs), signal);
       if ("document" in result) return result;
       const { verdict, error } = result;
       if (verdict === "refused") throw error;
@@ -108,17 +119,20 @@ export class Cluster {
     }
   }
 
-  async #attempt<T extends object>(call: Call<T>, limitMs: number, signal: AbortSignal): Promise<Reply<T> | Failure> {
+  async #attempt<T extends object>(call: HedgedCall<T>, limitMs: number, signal: AbortSignal): Promise<Reply<T> | Failure> {
     const { credentials } = this.settings;
     let node: Node | undefined;
     try {
       await credentials.refresh();
       node = await this.pool.pick(signal);
       if (call.signals?.some((s) => s?.aborted)) return { verdict: "unsent", error: new Error("aborted") };
-      const sent = new Stopwatch();
-      const { token } = credentials;
-      const message = { ...call, headers: { ...call.headers, ...authorization(token) } };
-      const answer = await (call.exchange?.(node, message, limitMs, signal) ?? node.exchange(message, limitMs, signal));
+      const attempt = { node, sent: new Stopwatch(), token: credentials.token };
+      const message = { ...call, headers: { ...call.headers, ...authorization(attempt.token) } };
+      const answered = call.exchange
+        ? { ...attempt, answer: await call.exchange(node, message, signal) }
+        : await call.hedge.exchange(attempt, message, limitMs);
+      const { answer, sent, token } = answered;
+      node = answered.node; // it may be that of an earlier attempt
       if (!answer) return { verdict: "queued", error: new Error("still waiting") };
       await credentials.note(token, answer.status);
       const document = answer.status === 200 ? parse<T>(answer.body, call.expect) : undefined;

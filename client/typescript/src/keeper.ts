@@ -1,12 +1,14 @@
 import { CLEANUP_MS, type Grant } from "./acquire.js";
-import { type Cluster, post } from "./cluster.js";
+import { ATTEMPT_MS, type Cluster, post } from "./cluster.js";
 import { LeaseLostError, RefusedError, UnavailableError, warn } from "./errors.js";
+import { Hedge } from "./hedge.js";
 import { Scope } from "./scope.js";
 import { sleep, type Stopwatch } from "./time.js";
 import { escape, type Schemas } from "./wire.js";
 
 // No timer follows the wall clock, so the deadline is checked this often.
 const CHECK_EVERY_MS = 1000;
+const MAX_OPEN_RENEWALS = 16;
 
 /** Renews a granted lease until it is released or lost. What has ended stays ended. */
 export class Keeper {
@@ -15,6 +17,7 @@ export class Keeper {
   readonly signal: AbortSignal;
   readonly #cluster: Cluster;
   readonly #life = new Scope();
+  readonly #renewals = new Hedge(MAX_OPEN_RENEWALS, this.#life.signal);
   /** The cluster holds the lease for at least `ms` after `sent`. */
   #term: { sent: Stopwatch; ms: number };
   #ended: LeaseLostError | undefined;
@@ -97,6 +100,7 @@ export class Keeper {
     while (!this.ended) {
       const dueMs = this.#term.ms - this.#term.sent.elapsedMs - (ttlMs * 2) / 3;
       if (dueMs > 0) {
+        this.#renewals.close();
         await sleep(Math.min(dueMs, CHECK_EVERY_MS), this.signal);
         continue;
       }
@@ -120,16 +124,12 @@ export class Keeper {
       signals: [this.signal],
       patienceMs: this.#lastFailure ? this.#leftMs / 2 : 0, // it returns now and then, so that a loss can name its cause
       maxPauseMs: Math.min(sixthMs / 2, 500),
-      // The last attempt that fits gets all the time that is left.
-      exchange: (node, message, limitMs, signal) =>
-        node.exchange(
-          message,
-          this.#leftMs < 2 * sixthMs ? Math.min(this.#leftMs, 4 * limitMs) : Math.min(limitMs, sixthMs),
-          signal,
-        ),
+      maxAttemptMs: Math.min(sixthMs, ATTEMPT_MS),
+      hedge: this.#renewals,
     });
     if (this.ended) return;
-    this.#term = { sent, ms: document.expires_in_ms };
+    const longer = document.expires_in_ms - sent.elapsedMs > this.#term.ms - this.#term.sent.elapsedMs;
+    if (longer) this.#term = { sent, ms: document.expires_in_ms };
     this.#lastFailure = undefined;
   }
 }

@@ -14,6 +14,8 @@ export interface Message {
   path: string;
   headers?: http.OutgoingHttpHeaders;
   body?: Buffer;
+  /** Called when the request has a connection, so that the node may read it. */
+  onConnected?: () => void;
 }
 
 export interface Answer {
@@ -82,7 +84,7 @@ export class Node {
   }
 
   /** Sends a request, and waits for the head of its answer. The signal also ends the body. */
-  open({ method, path, headers, body }: Message, signal: AbortSignal): Promise<http.IncomingMessage> {
+  open({ method, path, headers, body, onConnected }: Message, signal: AbortSignal): Promise<http.IncomingMessage> {
     return new Promise((resolve, reject) => {
       if (signal.aborted) return reject(this.failure(signal.reason, false, signal));
       let sent = false;
@@ -97,9 +99,13 @@ export class Node {
       const destroy = () => request.destroy(new Error("aborted"));
       signal.addEventListener("abort", destroy);
       request.on("close", () => signal.removeEventListener("abort", destroy));
+      const connected = () => {
+        sent = true;
+        onConnected?.();
+      };
       request.on("socket", (socket) => {
-        if (request.reusedSocket) sent = true;
-        else socket.once(this.#secure ? "secureConnect" : "connect", () => (sent = true));
+        if (request.reusedSocket) connected();
+        else socket.once(this.#secure ? "secureConnect" : "connect", connected);
       });
       request.on("error", (error: NodeJS.ErrnoException) => {
         reject(this.failure(error, sent && !CERTIFICATE_REFUSED.test(error.code ?? ""), signal));

@@ -1,0 +1,86 @@
+import { type Answer, type Message, NetworkError, type Node } from "./node.js";
+import { Scope } from "./scope.js";
+import { sleep, type Stopwatch } from "./time.js";
+
+export interface Attempt {
+  node: Node;
+  /** Started before it was sent. */
+  sent: Stopwatch;
+  token: string;
+}
+
+interface Open {
+  attempt: Attempt;
+  scope: Scope;
+  outcome: Promise<Answer | NetworkError>;
+}
+
+/** Keeps overdue attempts open beside the next one, so that a slow answer still counts. */
+export class Hedge {
+  readonly #most: number;
+  readonly #signal: AbortSignal;
+  /** The oldest first. */
+  #open: Open[] = [];
+
+  /** Beyond `most` attempts, it closes the oldest. The signal closes all. */
+  constructor(most: number, signal: AbortSignal) {
+    this.#most = most;
+    this.#signal = signal;
+  }
+
+  /** Sends an attempt, and returns the first answer to any. It throws if the new one fails or is overdue. */
+  async exchange(attempt: Attempt, message: Message, limitMs: number): Promise<Attempt & { answer: Answer }> {
+    const scope = new Scope(this.#signal);
+    let connected = false;
+    const outcome = attempt.node
+      .exchange({ ...message, onConnected: () => (connected = true) }, Infinity, scope.signal)
+      .catch((error: unknown) => {
+        if (error instanceof NetworkError) return error;
+        throw error;
+      });
+    const newest = { attempt, scope, outcome };
+    this.#open.push(newest);
+    this.#close(this.#open.slice(0, -this.#most));
+
+    const timer = new Scope();
+    const overdue = sleep(limitMs, timer.signal).then(() => undefined);
+    try {
+      for (;;) {
+        const ended = await Promise.race([...this.#open.map(async (open) => ({ open, result: await open.outcome })), overdue]);
+        if (!ended) return { ...attempt, answer: await this.#overdue(newest, connected, limitMs) };
+        const { open, result } = ended;
+        const succeeded = !(result instanceof NetworkError) && result.status === 200;
+        this.#close(succeeded ? this.#open.slice(0, this.#open.indexOf(open) + 1) : [open]); // older answers would add nothing
+        // The failure of an older attempt is no news.
+        if (result instanceof NetworkError) {
+          if (open === newest) throw result;
+        } else if (open === newest || result.status < 500) {
+          return { ...open.attempt, answer: result };
+        }
+      }
+    } finally {
+      timer.abort();
+    }
+  }
+
+  /** Closes what is open. The hedge can be used again. */
+  close(): void {
+    this.#close(this.#open);
+  }
+
+  /** An attempt that has no connection yet is closed, so that it is sure not to be applied. */
+  async #overdue(open: Open, connected: boolean, limitMs: number): Promise<Answer> {
+    const late = `no answer within ${Math.round(limitMs)} ms`;
+    if (connected) throw new NetworkError(`${open.attempt.node.toString()}: ${late}`, true, true);
+    open.scope.abort(new Error(late));
+    this.#close([open]);
+    const result = await open.outcome;
+    if (result instanceof NetworkError) throw result;
+    return result;
+  }
+
+  #close(some: Open[]): void {
+    this.#open = this.#open.filter((open) => !some.includes(open));
+    for (const open of some) open.scope.abort();
+  }
+}
