@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -109,7 +110,7 @@ func (s *operationStream) Accept(line []byte) (multiplex.Operation, error) {
 	return o.answer, nil
 }
 
-func (s *operationStream) Farewell(why error) []byte {
+func (s *operationStream) Farewell(ctx context.Context, why error) []byte {
 	switch {
 	case errors.Is(why, multiplex.ErrLineTooLong):
 		why = problem.TooLarge("line", wire.MaxStreamLine)
@@ -118,7 +119,12 @@ func (s *operationStream) Farewell(why error) []byte {
 	case errors.Is(why, multiplex.ErrClosed):
 		why = cluster.ErrShuttingDown
 	}
-	return s.appendAnswer(nil, 0, s.h.node.Status().Index, `,"problem":`, s.h.problemOf(why, false, false, s.id, wire.StreamPath))
+	p := s.h.problemOf(why, false, false, s.id, wire.StreamPath)
+	if needsPacing(p) {
+		ticket := admission.Ticket{Control: s.h.admission, Client: s.client}
+		ticket.PaceRefusal(ctx)
+	}
+	return s.appendAnswer(nil, 0, s.h.node.Status().Index, `,"problem":`, p)
 }
 
 // appendAnswer writes a wire.StreamAnswer.

@@ -260,7 +260,7 @@ func FuzzStreamLine(f *testing.F) {
 		var got, want wire.StreamRequest
 		var answer []byte
 		if run, err := s.Accept(line); err != nil {
-			answer = s.Farewell(err)
+			answer = s.Farewell(t.Context(), err)
 		} else {
 			answer = run(t.Context(), nil)
 			if err := errors.Join(document.DecodeLine(line, &got), json.Unmarshal(line, &want)); err != nil || !reflect.DeepEqual(got, want) {

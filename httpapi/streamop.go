@@ -38,7 +38,10 @@ func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
 	}
 	if err != nil {
 		p := h.problemOf(err, !read, false, s.id, route.path)
-		if status = p.Status; status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
+		status = p.Status
+		if needsPacing(p) {
+			ticket.PaceRefusal(ctx)
+		} else if status == http.StatusServiceUnavailable {
 			ticket.Pause(ctx)
 		}
 		b = s.appendAnswer(b, o.ID, o.index, `,"problem":`, p)

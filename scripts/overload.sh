@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Three nodes that share one processor, floods of requests and of streams from another, and 500 holders that
-# renew leases of 5 s. Exit 1 if one of them lost its lease, or if a flood did not land.
+# renew leases of 5 s. Exit 1 if one of them lost its lease, if the leader changed, or if a flood did not land.
 #
-#   scripts/overload.sh                       a minute
+#   scripts/overload.sh                       three minutes
 #   scripts/overload.sh -mix 10m -time 1m     how long the first flood takes, and each other
 #   scripts/overload.sh -floods streams,unread-streams    only these
+#   scripts/overload.sh -floods refused-streams -busy 1   with an endless loop on the nodes' processor
 #
 # Environment: FENCEPOST_BIN (bin/fencepost, built if missing). Needs two processors and taskset.
 set -euo pipefail

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"fencepost/client"
@@ -28,7 +29,7 @@ const (
 
 // acceptance is `chaos overload`: the nodes share one processor, the floods have another, and
 // holders renew their leases through all of it. Its exit status is 1 if one of them lost a
-// lease, or if a flood was none.
+// lease, if the leader changed, or if a flood was none.
 func acceptance(args []string) (code int, err error) {
 	s := new(settings)
 	f := flag.NewFlagSet("overload", flag.ContinueOnError)
@@ -37,6 +38,7 @@ func acceptance(args []string) (code int, err error) {
 	first := f.Duration("mix", 30*time.Second, "of the first one: writes, acquisitions, lists and watches")
 	holders := f.Int("holders", 500, "leases that are renewed")
 	only := f.String("floods", "", "which, as mix,streams; all if empty")
+	busy := f.Int("busy", 0, "how many endless loops share the nodes' processor")
 	withAuth := f.Bool("auth", false, "with permissions: the holders are one principal, and the floods another")
 	if err := f.Parse(args); err != nil {
 		return 2, err
@@ -77,6 +79,13 @@ func acceptance(args []string) (code int, err error) {
 		return 2, err
 	}
 	defer h.close()
+	for range *busy {
+		stop, err := startBusyLoop()
+		if err != nil {
+			return 2, err
+		}
+		defer stop()
+	}
 	ok, floods := true, 0
 	for _, f := range []struct {
 		kind        string
@@ -86,15 +95,16 @@ func acceptance(args []string) (code int, err error) {
 		{load.FloodMix, 4000, *first}, {load.FloodRenewals, 200, *each}, {load.FloodRenewal, 4000, *each}, {load.FloodValues, 500, *each}, {load.FloodWatches, 9000, *each},
 		{load.FloodIdle, 5000, *each}, {load.FloodHeaders, 2000, *each}, {load.FloodBodies, 1500, *each}, {load.FloodEndless, 200, *each},
 		{load.FloodStreams, 200, *each}, {load.FloodUnreadStreams, 200, *each},
+		{load.FloodRefusedStreams, 32, 2 * *each}, {load.FloodRefused, 4000, *each},
 	} {
 		if *only != "" && !slices.Contains(strings.Split(*only, ","), f.kind) {
 			continue
 		}
-		landed, err := h.under(ctx, c, f.kind, f.connections, f.time)
+		passed, err := h.under(ctx, c, f.kind, f.connections, f.time)
 		if err != nil {
 			return 2, err
 		}
-		ok, floods = ok && landed, floods+1
+		ok, floods = ok && passed, floods+1
 	}
 	if *only != "" && floods != len(strings.Split(*only, ",")) {
 		return 2, fmt.Errorf("-floods %s names an unknown flood, or one twice", *only)
@@ -108,6 +118,19 @@ func acceptance(args []string) (code int, err error) {
 		return 1, nil
 	}
 	return 0, nil
+}
+
+// startBusyLoop takes a share of the nodes' processor, as another program on their machine would.
+func startBusyLoop() (stop func(), err error) {
+	cmd := exec.Command("taskset", "-c", "0", "sh", "-c", "while :; do :; done")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	return func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait() // it was killed
+	}, nil
 }
 
 // renewers are clients that renew leases, and how long their renewals take.
@@ -212,7 +235,8 @@ func (t timed) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // under lets a flood come and go, and prints how the holders and the nodes got through it.
-func (h *renewers) under(ctx context.Context, c *testbed.Cluster, kind string, connections int, hold time.Duration) (landed bool, err error) {
+// It has passed if it landed, and the leader stayed.
+func (h *renewers) under(ctx context.Context, c *testbed.Cluster, kind string, connections int, hold time.Duration) (passed bool, err error) {
 	h.mu.Lock()
 	h.renewals, h.failed = nil, 0
 	lost := h.lost
@@ -244,7 +268,7 @@ func (h *renewers) under(ctx context.Context, c *testbed.Cluster, kind string, c
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	landed = r.Landed() >= connections
+	landed := r.Landed() >= connections
 	fmt.Printf("%s, %d connections, %s: %d answered, %d refused, %d unknown, %d held, %d broken\n", kind, connections, hold, r.Answered, r.Refused, r.Unknown, r.Held, r.Broken)
 	if !landed {
 		fmt.Println("  THE LOAD DID NOT LAND")
@@ -258,7 +282,10 @@ func (h *renewers) under(ctx context.Context, c *testbed.Cluster, kind string, c
 	for _, n := range c.Nodes {
 		fmt.Printf("  %s had %d MiB at most\n", n.Name, testbed.PeakMemory(n)>>10)
 	}
-	return landed, nil
+	if after.Term != before.Term {
+		fmt.Println("  THE LEADER CHANGED")
+	}
+	return landed && after.Term == before.Term, nil
 }
 
 // recover is how long it takes until a write takes less than 100 ms.

@@ -67,6 +67,7 @@ type Control struct {
 
 	places          map[Class]*places
 	clients         clients
+	refusals        refusals
 	bodies, answers *transfers
 	states          *transfers
 	uploads         chan struct{} // holds one for each backup that is being uploaded
@@ -84,8 +85,9 @@ func New() *Control {
 			Common: newPlaces(CommonPlaces / part), Keys: newPlaces(KeyPlaces / part), Heavy: newPlaces(HeavyPlaces),
 			Renewal: newPlaces(RenewPlaces / part), Batch: newPlaces(BatchPlaces), Ending: newPlaces(EndPlaces / part), History: newPlaces(HistoryPlaces),
 		},
-		clients: clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}},
-		bodies:  newTransfers(TransferBytes), answers: newTransfers(TransferBytes), states: newStateTransfers(), uploads: make(chan struct{}, Uploads),
+		clients:  clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}},
+		refusals: refusals{next: map[string]time.Time{}},
+		bodies:   newTransfers(TransferBytes), answers: newTransfers(TransferBytes), states: newStateTransfers(), uploads: make(chan struct{}, Uploads),
 	}
 }
 

@@ -64,7 +64,7 @@ func (c *conn) serve(lines *bufio.Reader, p Protocol) error {
 		return cause
 	}
 	// A close with unread input resets the connection, and the peer might lose what it has not read yet.
-	c.write(p.Farewell(why))
+	c.write(p.Farewell(c.ctx, why))
 	if half, ok := c.socket.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		_ = c.socket.SetReadDeadline(time.Now().Add(lingerBound))
 		_, _ = io.Copy(io.Discard, c.socket)
@@ -98,7 +98,7 @@ func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, gone bool) {
 		}
 		units := int64(1 + len(line)/UnitBytes)
 		c.awaitRoom(units)
-		run, err := p.Accept(line)
+		run, err := c.accept(p, line)
 		if err != nil {
 			return err, false
 		}
@@ -108,6 +108,17 @@ func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, gone bool) {
 		c.mu.Unlock()
 		c.server.start(job{c, run, units})
 	}
+}
+
+// accept waits until the line may start. After a success, it counts as starting until its worker runs.
+func (c *conn) accept(p Protocol, line []byte) (run Operation, err error) {
+	c.server.starting <- struct{}{}
+	defer func() {
+		if run == nil { // also after a panic, which net/http survives
+			<-c.server.starting
+		}
+	}()
+	return p.Accept(line)
 }
 
 func (c *conn) awaitRoom(units int64) {

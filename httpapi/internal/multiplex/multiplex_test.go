@@ -36,7 +36,7 @@ func (e *echo) Accept(line []byte) (Operation, error) {
 	}, nil
 }
 
-func (*echo) Farewell(why error) []byte { return []byte(why.Error() + "\n") }
+func (*echo) Farewell(_ context.Context, why error) []byte { return []byte(why.Error() + "\n") }
 
 // connect sends so many lines on a new connection, as fast as they are read.
 func connect(s *Server, e *echo, lines, size int) (peer net.Conn, ended <-chan error) {

@@ -25,6 +25,10 @@ const (
 	// at least, so that none keeps out the others.
 	ConnUnits = wire.MaxStreamUnits
 	NodeUnits = 8192
+	// MaxStarting is how many lines of all connections are being parsed, or have a worker that has not run
+	// yet. Go's scheduler serves goroutines in turn, so each of these delays Raft's heartbeats. The
+	// other operations in flight are parked, or have been admitted.
+	MaxStarting = 64
 
 	// WriteBound is how long a peer may take to make room for answers.
 	WriteBound = 10 * time.Second
@@ -55,7 +59,8 @@ type Protocol interface {
 	// Accept reads a line, which is only valid during the call. An error ends the connection.
 	Accept(line []byte) (Operation, error)
 	// Farewell is the last line. It follows the answers of all that was accepted.
-	Farewell(why error) []byte
+	// Its context ends with the server.
+	Farewell(ctx context.Context, why error) []byte
 }
 
 // A Server serves any number of connections. The caller must Close it.
@@ -64,6 +69,8 @@ type Server struct {
 	open  atomic.Int64 // connections
 	idle  atomic.Int64 // workers
 	work  chan job     // to an idle worker
+
+	starting chan struct{} // holds one for each line that counts towards MaxStarting
 
 	mu      sync.Mutex // guards the end of life against additions to running
 	life    context.Context
@@ -79,7 +86,7 @@ type job struct {
 
 // NewServer makes a Server without connections.
 func NewServer() *Server {
-	s := &Server{work: make(chan job)}
+	s := &Server{work: make(chan job), starting: make(chan struct{}, MaxStarting)}
 	s.life, s.end = context.WithCancel(context.Background())
 	return s
 }
@@ -123,6 +130,7 @@ func (s *Server) start(j job) {
 func (s *Server) worker(j job) {
 	var b []byte
 	for {
+		<-s.starting
 		b = j.conn.run(j.run, b[:0])
 		if j.conn.answer(b, j.units); cap(b) > UnitBytes {
 			b = nil

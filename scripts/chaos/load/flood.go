@@ -60,6 +60,10 @@ const (
 	FloodStreams       = "streams"
 	FloodUnreadStreams = "unread-streams" // reads, whose answers are not read
 
+	// What a node refuses without asking its log: puts without a token, and unknown calls.
+	FloodRefused        = "refused"
+	FloodRefusedStreams = "refused-streams"
+
 	// Connections that send no whole request:
 	FloodIdle    = "idle"    // nothing
 	FloodHeaders = "headers" // a header, a line a second
@@ -85,7 +89,7 @@ const FloodLease = "flood"
 func FloodMain(args []string) error {
 	f := &flood{}
 	flags := flag.NewFlagSet("flood", flag.ContinueOnError)
-	flags.StringVar(&f.kind, "kind", FloodMix, "mix, renewals, renewal, lists, values, watches, streams, unread-streams, idle, headers, bodies or endless")
+	flags.StringVar(&f.kind, "kind", FloodMix, "mix, renewals, renewal, lists, values, watches, streams, unread-streams, refused, refused-streams, idle, headers, bodies or endless")
 	flags.IntVar(&f.connections, "connections", 1000, "how many")
 	flags.Uint64Var(&f.token, "token", 0, "to write with")
 	hold := flags.Duration("time", 10*time.Second, "how long")
@@ -111,7 +115,7 @@ func FloodMain(args []string) error {
 			for try := i; ctx.Err() == nil; try++ {
 				if _, ok := held[f.kind]; ok {
 					f.hold(ctx, dial, f.urls[i%len(f.urls)])
-				} else if f.kind == FloodStreams || f.kind == FloodUnreadStreams {
+				} else if f.kind == FloodStreams || f.kind == FloodRefusedStreams || f.kind == FloodUnreadStreams {
 					f.stream(ctx, f.urls[try%len(f.urls)]) // only the leader grants one
 				} else {
 					f.send(ctx, f.urls[i%len(f.urls)])
@@ -223,6 +227,8 @@ func (f *flood) request(ctx context.Context, url string) *http.Request {
 		method, path, body = http.MethodPost, "/v1/renew", deadRenewals
 	case FloodRenewal:
 		method, path, body = http.MethodPost, "/v1/leases/"+FloodLease+"/renew", fmt.Sprintf(`{"token":%d}`, f.token)
+	case FloodRefused:
+		method, path = http.MethodPut, []string{"/v1/kv/refused", "/v1/unknown"}[rand.IntN(2)]
 	case FloodValues:
 		path = "/v1/kv?values=true&limit=1000"
 	case FloodWatches:
@@ -242,7 +248,7 @@ func (f *flood) request(ctx context.Context, url string) *http.Request {
 	if err != nil {
 		panic(err) // the address comes from us
 	}
-	if method == http.MethodPut {
+	if method == http.MethodPut && f.kind != FloodRefused {
 		r.Header.Set("Fencing-Token", fmt.Sprint(f.token))
 	}
 	testbed.Authorize(r)

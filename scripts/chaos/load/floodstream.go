@@ -77,10 +77,14 @@ func (f *flood) readAnswers(conn io.Reader, opened time.Time, window <-chan stru
 	}
 }
 
-// line is a write, an acquisition or a read, as in FloodMix.
+// line is a write, an acquisition or a read, as in FloodMix; or one that is refused.
 func (f *flood) line(id, keyUntilMS uint64) *wire.StreamRequest {
 	l := &wire.StreamRequest{ID: id, Op: wire.StreamOpGet, Name: fmt.Sprint("flood", rand.IntN(5000))}
 	switch n := rand.IntN(100); {
+	case f.kind == FloodRefusedStreams && n < 10:
+		l.Op = "unknown"
+	case f.kind == FloodRefusedStreams:
+		l.Op, l.Name = wire.StreamOpPut, "refused" // with permissions, it is also forbidden
 	case f.token == 0 || f.unread() || n < 20:
 		return l
 	case n < 60:

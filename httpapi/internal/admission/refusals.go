@@ -1,0 +1,61 @@
+package admission
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+const (
+	// RefusalsPerSecond is how many refusals a node sends without delay. Clients share that evenly.
+	RefusalsPerSecond = 1000
+	// refusalCredit is how far a client may be ahead of its share before its refusals wait.
+	refusalCredit = 250 * time.Millisecond
+	// RefusalQueue is how long a refusal waits for its turn at most. Beyond that it takes no turn, and waits
+	// up to half as long again: so those that came together are not answered together.
+	RefusalQueue = time.Second
+)
+
+// refusals paces the answers that cost a node no wait for its disk or its peers. Nothing else
+// slows down their clients, which are back at once and would take all of the processor.
+type refusals struct {
+	mu    sync.Mutex           // guards what follows
+	next  map[string]time.Time // of each client that was refused lately: when it has used up its turns
+	swept time.Time
+}
+
+// delay is how long the client's next refusal has to wait.
+func (r *refusals) delay(client string, now time.Time) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now.Sub(r.swept) > refusalCredit {
+		r.swept = now
+		maps.DeleteFunc(r.next, func(_ string, next time.Time) bool { return next.Before(now) })
+	}
+	ahead := max(0, r.next[client].Sub(now))
+	if ahead > refusalCredit+RefusalQueue {
+		return RefusalQueue + rand.N(RefusalQueue/2)
+	}
+	r.next[client] = now // so that it is counted
+	turn := time.Duration(len(r.next)) * time.Second / RefusalsPerSecond
+	r.next[client] = now.Add(ahead + min(turn, RefusalQueue))
+	return max(0, ahead-refusalCredit)
+}
+
+// PaceRefusal holds up a refusal if its client gets very many. It gives back the request's place and
+// its room for a large body first, so that valid requests don't wait for it.
+func (t *Ticket) PaceRefusal(ctx context.Context) {
+	delay := t.Control.refusals.delay(t.Client, time.Now())
+	if delay == 0 {
+		return
+	}
+	t.Leave()
+	t.Transferred()
+	t.DropState()
+	select {
+	case <-time.After(delay):
+	case <-ctx.Done():
+	}
+}
