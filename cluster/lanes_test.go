@@ -31,9 +31,8 @@ func (n *simNode) putUnder(key string, token uint64) (*fsmpb.Outcome, error) {
 // While a member understands only format 1, no entry needs more, and no request fails. A retry is applied once,
 // on whichever side of the upgrade its first attempt was.
 func TestP14_LanesAndSharedReleasesWaitForTheLastMember(t *testing.T) {
-	inSim(t, func(t *testing.T, s *sim) {
+	inMixedSim(t, 1, func(t *testing.T, s *sim, old int) {
 		l := s.leader()
-		s.announce(2, 1)
 		token := l.mustAcquire("db", time.Hour).Token
 		version := func(key string) uint64 {
 			t.Helper()
@@ -58,7 +57,7 @@ func TestP14_LanesAndSharedReleasesWaitForTheLastMember(t *testing.T) {
 			t.Errorf("with an old member: %d records of 2 writes; release: %v", added, released[2].Outcome)
 		}
 
-		s.announce(2, fsm.Understands)
+		s.announce(old, fsm.SinceLanes)
 		if again := version(before); again != first {
 			t.Errorf("the retry after the upgrade has version %d, want %d", again, first)
 		}
@@ -70,7 +69,7 @@ func TestP14_LanesAndSharedReleasesWaitForTheLastMember(t *testing.T) {
 			t.Errorf("upgraded: %d records, want one more; releases in entries %d and %d, want one", added, released[0].Index, released[2].Index)
 		}
 
-		s.announce(2, 0) // as one that is joining
+		s.announce(old, 0) // as one that is joining
 		if again := version(after); again != first {
 			t.Errorf("the retry beside a member of unknown version has version %d, want %d", again, first)
 		}

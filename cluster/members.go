@@ -45,6 +45,8 @@ type membership struct {
 	propose   proposeFunc
 	read      func(context.Context, func(*fsm.State)) (ReadInfo, error)
 	changing  chan struct{} // holds one while the members are being changed
+
+	tooOld tooOldNodes
 }
 
 // registered says that the state has a node as it is.
@@ -67,6 +69,9 @@ func (ms *membership) Join(ctx context.Context, node *fsmpb.Node) error {
 
 // admit runs a change for a node whose addresses are proven, on the leader, while no other change runs.
 func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(context.Context, *member, *fsmpb.Node) error) error {
+	if err := ms.checkFormat(ctx, node); err != nil {
+		return err
+	}
 	if err := ms.proven(ctx, node); err != nil {
 		return err
 	}
@@ -79,6 +84,7 @@ func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(c
 	if mb == nil || mb.raft.State() != raft.Leader {
 		return ErrNoLeader
 	}
+	defer ms.recordFormat(ctx) // this may be the last member to be upgraded
 	return change(ctx, mb, node)
 }
 
@@ -195,6 +201,7 @@ func (ms *membership) tendMembers(ctx context.Context, mb *member) {
 		}
 		ms.finishRemovals(ctx, mb)
 		ms.promote(ctx, mb)
+		ms.recordFormat(ctx)
 		done()
 	}
 }

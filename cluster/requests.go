@@ -189,12 +189,6 @@ func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release
 	return n.proposer.proposeShared(ctx, received, n.releases, 0, command)
 }
 
-// Unblock proposes to free names that leases from before a restore or recovery block. It needs
-// no room, so no quota refuses it.
-func (n *Node) Unblock(ctx context.Context, received time.Time, c *fsmpb.Unblock) (Reply[*fsmpb.Outcome], error) {
-	return n.proposer.propose(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}})
-}
-
 func (n *Node) mutate(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
 	if err := n.quotas.checkQuota(c); err != nil {
 		return Reply[*fsmpb.Outcome]{}, err

@@ -262,7 +262,9 @@ func (f *finder) peerProblem(mb *member, p peerAnswer) string {
 
 // Problems say, for people, why this node has no leader and what to do. There are none while
 // it has one, or an election can be expected.
-func (n *Node) Problems() []string { return n.finder.problems() }
+func (n *Node) Problems() []string {
+	return slices.Concat(n.finder.problems(), n.members.tooOld.problems(n.life.member.Load()))
+}
 
 func (f *finder) problems() []string {
 	if found := f.last.Load(); found != nil && !f.life.knowsLeader() && !f.life.removed.Load() {

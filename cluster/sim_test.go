@@ -29,6 +29,8 @@ type sim struct {
 	wire   func(Config) simTransport
 	// refuses is how a question of one node to another's API ends; nil: with the answer.
 	refuses func(asks, asked *simNode) error
+	// changeRecord may change each member's first record; nil: none is changed.
+	changeRecord func(place int, node *fsmpb.Node)
 }
 
 // simTransport is one in place of Raft's own in memory.
@@ -137,8 +139,11 @@ func inSimOn(t *testing.T, setUp func(s *sim), run func(t *testing.T, s *sim)) {
 			time.Sleep(time.Minute) // what Raft left on the way times out
 		}()
 		l := s.leader()
-		for _, server := range s.servers {
+		for i, server := range s.servers {
 			node := &fsmpb.Node{Name: server.Addr, Id: server.ID, RaftAddr: server.Addr, HttpAddr: server.Addr + ":80", Voter: true, Understands: fsm.Understands}
+			if s.changeRecord != nil {
+				s.changeRecord(i, node)
+			}
 			if _, err := l.proposer.propose(t.Context(), time.Now(), &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: "c1"}}}); err != nil {
 				t.Fatal(err)
 			}

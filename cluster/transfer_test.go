@@ -218,7 +218,7 @@ func TestP10_RemovalThatIsCutOff(t *testing.T) {
 			if err := next.Remove(t.Context(), victim.cfg.Name, true); err != nil && !errors.Is(err, ErrUnknownMember) {
 				t.Fatalf("round %d: the repetition: %v", round, err)
 			}
-			node := &fsmpb.Node{Name: victim.cfg.Name, Id: server, RaftAddr: victim.cfg.Name, HttpAddr: victim.cfg.HTTPAddr, Voter: true, Understands: 1}
+			node := &fsmpb.Node{Name: victim.cfg.Name, Id: server, RaftAddr: victim.cfg.Name, HttpAddr: victim.cfg.HTTPAddr, Voter: true, Understands: fsm.Understands}
 			if err := next.Join(t.Context(), node); err != nil {
 				t.Fatalf("round %d: join again: %v", round, err)
 			}
@@ -312,7 +312,7 @@ func TestRemovalIsFinishedByTheNextLeader(t *testing.T) {
 func TestP10_AJoinIsAcknowledgedWhenItIsCommitted(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		node := &fsmpb.Node{Name: "n4", Id: "id4", RaftAddr: "n4", HttpAddr: "n4:80", Voter: true, Understands: 1}
+		node := &fsmpb.Node{Name: "n4", Id: "id4", RaftAddr: "n4", HttpAddr: "n4:80", Voter: true, Understands: fsm.Understands}
 		set := &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{Node: node, ClusterId: "c1"}}}
 		if _, err := l.proposer.propose(t.Context(), time.Now(), set); err != nil {
 			t.Fatal(err)

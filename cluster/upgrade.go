@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -36,7 +37,7 @@ func (q *proposer) understoodByAll(mb *member, c *fsmpb.Command) error {
 	if q.schema.newest == 1 {
 		return nil // there is no member that doesn't understand the first version
 	}
-	name, lowest := q.oldestMember(mb)
+	name, lowest := oldestMember(q.machine, mb)
 	if lowest >= q.schema.newest {
 		return nil
 	}
@@ -55,21 +56,21 @@ func (q *proposer) allUnderstand(version uint32) bool {
 	if mb == nil {
 		return false
 	}
-	_, lowest := q.oldestMember(mb)
+	_, lowest := oldestMember(q.machine, mb)
 	return lowest >= version
 }
 
 // oldestMember is the one that understands least, of those that are recorded and
 // those that are only in Raft's configuration. One that has announced nothing is
 // taken to understand the first version.
-func (q *proposer) oldestMember(mb *member) (name string, lowest uint32) {
+func oldestMember(state *machine.Machine, mb *member) (name string, lowest uint32) {
 	lowest = math.MaxUint32
 	note := func(of string, understands uint32) {
 		if understands = max(understands, 1); understands < lowest {
 			name, lowest = of, understands
 		}
 	}
-	members := q.machine.Members()
+	members := state.Members()
 	for _, m := range members {
 		note(m.Name, m.Understands)
 	}

@@ -122,7 +122,9 @@ func (s *State) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, []E
 	case *fsmpb.Command_DeletePrefix:
 		o = s.deletePrefix(op.DeletePrefix)
 	case *fsmpb.Command_BackupSaved:
-		s.backupSavedMS, o = op.BackupSaved.UnixMs, &fsmpb.Outcome{}
+		o = s.backupSaved(op.BackupSaved)
+	case *fsmpb.Command_UseFormat:
+		o = s.useFormat(op.UseFormat)
 	case *fsmpb.Command_Tick:
 		o = &fsmpb.Outcome{}
 	default:

@@ -47,7 +47,7 @@ func (p *Snapshot) WriteBackup(w io.Writer, clusterID string, takenUnixMS int64)
 		Version: BackupVersion, ClusterId: clusterID, Index: s.index, TakenUnixMs: takenUnixMS,
 		Keys: uint64(s.keys.Len()), DataBytes: s.dataBytes,
 	})
-	out.keys(keyField, s.keys)
+	out.keys(keyField, s.keys, (*Key).record)
 	out.record(trailerField, &fsmpb.Trailer{Records: out.records, Digest: s.keySum})
 	if err := out.end(buffered); err != nil {
 		return out.n, fmt.Errorf("write backup: %w", err)

@@ -39,6 +39,9 @@ func (d *Decoder) Decode(b []byte) (*fsmpb.Command, error) {
 	if c.Op == nil {
 		return nil, fmt.Errorf("decode command: it is empty, or %w", ErrUnknown)
 	}
+	if err := checkFormat(c.GetUseFormat().GetFormat()); err != nil {
+		return nil, fmt.Errorf("decode command: %w", err)
+	}
 	return c, nil
 }
 

@@ -17,12 +17,15 @@ const DigestVersion = 1
 // to date by every change, so that reading it costs the same however much is
 // stored. It guards against faults, not against forgery.
 func (s *State) Digest() uint64 {
-	h := hashing().u64(s.sum+s.keySum, s.base, s.index, s.clockMS, s.floor, s.lastToken).str(s.clusterID)
+	h := hashing().u64(s.sum+s.keySum+s.ownerSum, s.base, s.index, s.clockMS, s.floor, s.lastToken).str(s.clusterID)
 	if s.restored != 0 { // a state that never jumped has the digest it always had
 		h = h.u64(s.restored)
 	}
 	if s.backupSavedMS != 0 {
 		h = h.str("backup").u64(s.backupSavedMS)
+	}
+	if s.format != 0 {
+		h = h.str("format").u64(uint64(s.format))
 	}
 	if g := s.staging; g != nil {
 		h = h.str("staging", g.id).u64(g.backupIndex, g.ttlMS, g.deadlineMS, uint64(g.keys.Len()), g.sum)
@@ -91,6 +94,14 @@ func (k *Key) digest() uint64 {
 		u64(k.Version, k.Token, k.Watermark, xxhash.Sum64(k.Value)).sum()
 }
 
+// ownerDigest is apart from digest, which is also the checksum of a key in a backup.
+func (k *Key) ownerDigest() uint64 {
+	if k.ownerToken == 0 {
+		return 0
+	}
+	return hashing().str("owner", k.Key).u64(k.ownerToken).sum()
+}
+
 func requestDigest(r *fsmpb.RequestRecord) uint64 {
 	h := hashing().str("request", r.Principal, r.Request.Path, r.Request.Key, string(r.Request.Digest)).
 		u64(r.Request.UntilMs, r.Attempt, r.GoneMs).outcome(r.Outcome)
@@ -119,6 +130,12 @@ func (h hashed) outcome(o *fsmpb.Outcome) hashed {
 	}
 	if d := o.Deletion; d != nil {
 		h = h.str(d.Next).u64(d.Keys, d.Bytes, d.Kept, d.AsOf)
+	}
+	if u := o.Unblocking; u != nil {
+		h = h.u64(u.RestoreFloor, u.Count, uint64(len(u.Names))).flag(u.More)
+		for _, n := range u.Names {
+			h = h.str(n.Name, n.Holder).u64(n.BlockedMs)
+		}
 	}
 	return h
 }

@@ -70,8 +70,9 @@ func fullRecords() []*fsmpb.Record {
 		Token: 2, LastToken: 3, PreviousToken: 4, TtlMs: 5, ExpiresInMs: 6, Metadata: pair, Released: true,
 		Watermark: 7, Version: 8, OpIndex: 9, Key: "k", Ticket: 12, Slots: 13, Take: 14, OldestToken: 15, QueueLength: 16,
 		GraceMs: 17, Attempt: 18, Cancelled: true,
-		Deletion: &fsmpb.Deletion{Keys: 1, Bytes: 2, Kept: 3, AsOf: 4, Next: "n"},
-		Ops:      []*fsmpb.OpOutcome{{Kind: fsmpb.WriteOp_KIND_PUT, Key: "k", Version: 10, Deleted: true, Watermark: 11}},
+		Deletion:   &fsmpb.Deletion{Keys: 1, Bytes: 2, Kept: 3, AsOf: 4, Next: "n"},
+		Unblocking: &fsmpb.Unblocking{RestoreFloor: 1, Count: 2, More: true, Names: []*fsmpb.FreedName{{Name: "n", Holder: "h", BlockedMs: 3}}},
+		Ops:        []*fsmpb.OpOutcome{{Kind: fsmpb.WriteOp_KIND_PUT, Key: "k", Version: 10, Deleted: true, Watermark: 11}},
 	}
 	outcome.Writes = []*fsmpb.Outcome{proto.CloneOf(outcome)}
 	holder := func(token uint64) *fsmpb.HolderRecord {
@@ -82,7 +83,7 @@ func fullRecords() []*fsmpb.Record {
 	}
 	return []*fsmpb.Record{
 		{Record: &fsmpb.Record_Header{Header: &fsmpb.Header{
-			Version: snapshotVersion, ClusterId: "c", Index: 1000, Base: 100, ClockMs: 50, Floor: 1, LastToken: 900, RestoreFloor: 1, BackupSavedUnixMs: 7,
+			Version: snapshotVersion, ClusterId: "c", Index: 1000, Base: 100, ClockMs: 50, Floor: 1, LastToken: 900, RestoreFloor: 1, BackupSavedUnixMs: 7, LogFormat: 3,
 		}}},
 		{Record: &fsmpb.Record_Node{Node: &fsmpb.Node{
 			Name: "n", Id: "i", RaftAddr: "r", HttpAddr: "h", Voter: true, Version: "v", Understands: 1,
@@ -100,6 +101,7 @@ func fullRecords() []*fsmpb.Record {
 		{Record: &fsmpb.Record_Key{Key: &fsmpb.KeyRecord{
 			Key: "k", Present: true, Value: []byte("v"), ContentType: "t", Version: 30, Token: 31, Watermark: 32,
 		}}},
+		{Record: &fsmpb.Record_Key{Key: &fsmpb.KeyRecord{Key: "m", Watermark: 33, Lease: "n", OwnerToken: 34}}},
 		{Record: &fsmpb.Record_Request{Request: &fsmpb.RequestRecord{
 			Principal: "p", Request: &fsmpb.Request{Key: "k", Path: "p", Digest: []byte("d"), UntilMs: 9},
 			Attempt: 1, Outcome: outcome, GoneMs: 40, Asked: []byte("a"),
@@ -151,8 +153,9 @@ func TestP14_EveryFieldCounts(t *testing.T) {
 // uncountedFields are not in the digest, each for a reason.
 func uncountedFields() map[string]bool {
 	return map[string]bool{
-		"header.version": true, // of the format, not of the state
-		"header.totals":  true, // counts for people: they decide nothing, and a later version may count more
+		"staged.owner_token": true, // a backup has none, and a restore ignores it
+		"header.version":     true, // of the format, not of the state
+		"header.totals":      true, // counts for people: they decide nothing, and a later version may count more
 		// Outcomes of renewals, of entries of releases, of cancels, of unblocking and of malformed requests are never remembered.
 		"request.outcome.field":               true,
 		"request.outcome.renewals":            true,

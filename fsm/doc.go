@@ -36,6 +36,7 @@
 //	advance.go   ending and removing what is due
 //	floor.go     what holds the floor down
 //	write.go     guarded writes: the fence
+//	tombstone.go how long a deleted key keeps its owner (P16)
 //	request.go   requests that are applied once (P11)
 //	lane.go      requests that follow each other, and share one record
 //	shortkey.go  how requests are told apart
@@ -47,6 +48,7 @@
 //	codec.go     commands to bytes and back
 //	refound.go   the state as another cluster's, after a recovery
 //	versions.go  which version of the program understands which command
+//	format.go    the log format that the cluster has recorded
 //	snapshot.go  the state to a stream and back
 //	frames.go    records to a stream and back, with a checksum
 //	digest.go    a number that equal states share (P14)

@@ -64,9 +64,9 @@ func (w *frameWriter) record(field protowire.Number, m proto.Message) bool {
 }
 
 // keys writes a record for each key.
-func (w *frameWriter) keys(field protowire.Number, keys *table.Table[Key]) {
+func (w *frameWriter) keys(field protowire.Number, keys *table.Table[Key], record func(*Key, *fsmpb.KeyRecord) *fsmpb.KeyRecord) {
 	var r fsmpb.KeyRecord // one message for all, as in Snapshot.WriteTo
-	keys.Scan(func(_ string, k *Key) bool { return w.record(field, k.record(&r)) })
+	keys.Scan(func(_ string, k *Key) bool { return w.record(field, record(k, &r)) })
 }
 
 // encoded writes a record whose message is encoded already.

@@ -18,3 +18,12 @@ func (g *generator) deletePrefix(t *rapid.T) *fsmpb.Command {
 func backupSavedOf(unixMS uint64) *fsmpb.Command {
 	return &fsmpb.Command{Op: &fsmpb.Command_BackupSaved{BackupSaved: &fsmpb.BackupSaved{UnixMs: unixMS}}}
 }
+
+func (g *generator) backupSaved(t *rapid.T) *fsmpb.Command {
+	c := &fsmpb.BackupSaved{UnixMs: g.nowMS, Principal: g.principal(t), Request: g.request(t, "saved", &fsmpb.BackupSaved{})}
+	return &fsmpb.Command{Op: &fsmpb.Command_BackupSaved{BackupSaved: c}}
+}
+
+func useFormatOf(format uint32) *fsmpb.Command {
+	return &fsmpb.Command{Op: &fsmpb.Command_UseFormat{UseFormat: &fsmpb.UseFormat{Format: format}}}
+}

@@ -38,6 +38,9 @@ func (g *generator) unblock(t *rapid.T) *fsmpb.Command {
 	for range rapid.IntRange(0, 3).Draw(t, "names") {
 		c.Names = append(c.Names, pick(t, "name", append([]string{"never/granted"}, g.leases...)...))
 	}
+	c.Principal = g.principal(t)
+	c.More = oneIn(t, 3, "more")
+	c.Request = g.request(t, "unblock", &fsmpb.Unblock{}) // the entries of one request have one digest
 	return &fsmpb.Command{Op: &fsmpb.Command_Unblock{Unblock: c}}
 }
 

@@ -104,7 +104,7 @@ func (g *generator) operation(t *rapid.T) *fsmpb.Command {
 	kinds := []string{
 		"acquire", "acquire", "acquire", "acquire", "acquire", "write", "write", "write", "write", "writes", "writes", "renew", "release", "release", "releases",
 		"cancel", "cancel", "advance", "advance", "advance", "tick", "node", "repeat", "repeat", "garbage", "restore", "restore", "restore", "unblock",
-		"delete prefix", "backup saved",
+		"delete prefix", "backup saved", "use format",
 	}
 	switch kind := pick(t, "kind", kinds...); {
 	case kind == "acquire":
@@ -134,7 +134,9 @@ func (g *generator) operation(t *rapid.T) *fsmpb.Command {
 	case kind == "delete prefix":
 		return g.deletePrefix(t)
 	case kind == "backup saved":
-		return backupSavedOf(g.nowMS)
+		return g.backupSaved(t)
+	case kind == "use format":
+		return useFormatOf(pick[uint32](t, "format", 4, 4, 4, 3))
 	case kind == "node":
 		return g.node(t)
 	case kind == "repeat" && len(g.past) > 0:
@@ -328,7 +330,7 @@ func (g *generator) node(t *rapid.T) *fsmpb.Command {
 		return &fsmpb.Command{Op: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Name: name, Id: id}}}
 	}
 	return &fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{
-		ClusterId: pick(t, "cluster", "c1", "c1", "c1", "c2", ""), Node: &fsmpb.Node{Name: name, Id: id},
+		ClusterId: pick(t, "cluster", "c1", "c1", "c1", "c2", ""), Node: &fsmpb.Node{Name: name, Id: id, Understands: pick[uint32](t, "understands", 4, 4, 4, 3, 0)},
 	}}}
 }
 

@@ -49,6 +49,7 @@ func NamesLane(c *fsmpb.Command) bool {
 	names := func(r *fsmpb.Request) bool { return sequenceOf(r.GetKey()) != 0 }
 	return names(c.GetAcquire().GetRequest()) || names(c.GetRelease().GetRequest()) ||
 		names(c.GetCancel().GetRequest()) || names(c.GetWrite().GetRequest()) ||
+		names(c.GetDeletePrefix().GetRequest()) || names(c.GetUnblock().GetRequest()) || names(c.GetBackupSaved().GetRequest()) ||
 		slices.ContainsFunc(c.GetWrites().GetWrites(), func(w *fsmpb.Write) bool { return names(w.GetRequest()) }) ||
 		slices.ContainsFunc(c.GetReleases().GetReleases(), func(r *fsmpb.Release) bool { return names(r.GetRequest()) })
 }

@@ -29,6 +29,28 @@ func (s *State) RememberedByPrefix(principal string, id *fsmpb.Request, limit in
 	return outcomes
 }
 
+// RememberedFor lists the principals that have a record of this request's key and path. It looks at
+// no more than limit records under the key itself, and as many of the key's lane.
+func (s *State) RememberedFor(id *fsmpb.Request, limit int) (principals []string) {
+	if !remembered(id) {
+		return nil
+	}
+	for _, prefix := range []shortKey{requestKey("", id), laneKey("", id.Key)} {
+		left := limit
+		s.requests.Ascend(prefix, func(key shortKey, r request) bool {
+			if left == 0 || !strings.HasPrefix(string(key), string(prefix)) {
+				return false
+			}
+			left--
+			if all := r.record(); all.Request.GetKey() == id.Key && all.Request.GetPath() == id.Path {
+				principals = append(principals, all.Principal)
+			}
+			return true
+		})
+	}
+	return principals
+}
+
 // AcquireKey is the Idempotency-Key that the holder's client has chosen; "": none.
 func (h *Holder) AcquireKey() string {
 	key, _, _ := strings.Cut(h.requestKey.long(), "\x00")

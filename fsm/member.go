@@ -16,6 +16,9 @@ func (s *State) setNode(c *fsmpb.SetNode) *fsmpb.Outcome {
 	if c.ClusterId == "" || s.clusterID != "" && s.clusterID != c.ClusterId {
 		return invalid("cluster_id")
 	}
+	if n.Understands < s.format {
+		return invalid("understands")
+	}
 	s.clusterID = c.ClusterId
 	s.putNode(n.Name, n)
 	return &fsmpb.Outcome{}

@@ -56,7 +56,9 @@ func (s *State) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
 	for _, k := range keys {
 		// The names are parts of the packed row, and would keep its value in memory.
 		name, lease := strings.Clone(k.Key), strings.Clone(k.Lease)
-		s.replaceKey(name, k, &Key{Key: name, Lease: lease, Watermark: k.Watermark})
+		deleted := &Key{Key: name, Lease: lease, Watermark: k.Watermark}
+		s.keepOwner(deleted)
+		s.replaceKey(name, k, deleted)
 		s.event(Event{Kind: EventDeleted, Name: name, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: lease})
 	}
 	s.remember(c.Principal, c.Request, o, false)

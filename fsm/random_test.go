@@ -29,6 +29,7 @@ func TestRandomAgainstModel(t *testing.T) {
 			g.restore.floor = s.RestoreFloor()
 			c := throughLog(t, g.next(t))
 			before := contents(s)
+			blocked, _ := s.Blocks("", MaxUnblock)
 			want, wantEvents := m.Apply(g.index, g.term, proto.CloneOf(c))
 			got, events, err := s.Apply(g.index, g.term, c)
 			if err != nil {
@@ -44,7 +45,7 @@ func TestRandomAgainstModel(t *testing.T) {
 				t.Fatalf("entry %d, %v was refused with %v, but changed the state", g.index, c, got)
 			}
 			compareWithModel(t, s, m)
-			w.unblocked(t, s, got.Unblocked)
+			w.unblocked(t, s, freedBy(got, g.index, blocked))
 			w.watch(t, s, events)
 			if oneIn(t, 15, "restore") {
 				digest := s.Digest()
@@ -63,6 +64,18 @@ func TestRandomAgainstModel(t *testing.T) {
 			}
 		}
 	})
+}
+
+// freedBy returns the names that an entry has unblocked. The outcome of a request also lists those
+// of its earlier entries, which were not blocked any more.
+func freedBy(o *fsmpb.Outcome, index uint64, blocked []Block) []string {
+	names := slices.Clone(o.Unblocked)
+	for _, n := range o.Unblocking.GetNames() {
+		if o.Index == index && slices.ContainsFunc(blocked, func(b Block) bool { return b.Name == n.Name }) {
+			names = append(names, n.Name)
+		}
+	}
+	return names
 }
 
 // TestFullAdvancesAgainstModel has more to end and to remove than one Advance does.
@@ -207,14 +220,14 @@ func throughSnapshot(t rapid.TB, s *State) *State {
 // compareWithModel compares all that both have.
 func compareWithModel(t rapid.TB, s *State, m *model.Machine) {
 	t.Helper()
-	numbers := fmt.Sprint(s.ClusterID(), s.Index(), s.ClockMS(), s.Floor(), s.RestoreFloor(), s.LastToken(), s.Totals(), s.BackupSavedUnixMS())
-	if want := fmt.Sprint(m.ClusterID, m.Index, m.Clock, m.Floor, m.RestoreFloor, m.LastGranted, m.Totals, m.BackupSaved); numbers != want {
+	numbers := fmt.Sprint(s.ClusterID(), s.Index(), s.ClockMS(), s.Floor(), s.RestoreFloor(), s.LastToken(), s.Totals(), s.BackupSavedUnixMS(), s.Format())
+	if want := fmt.Sprint(m.ClusterID, m.Index, m.Clock, m.Floor, m.RestoreFloor, m.LastGranted, m.Totals, m.BackupSaved, m.Format); numbers != want {
 		t.Fatalf("got numbers %s, want %s", numbers, want)
 	}
 	c, present := s.Counts(), 0
 	for name, want := range m.Keys {
 		k, ok := s.Key(name)
-		if !ok || (model.Key{Present: k.Present, Value: string(k.Value), ContentType: k.ContentType, Version: k.Version, Token: k.Token, Watermark: k.Watermark, Lease: k.Lease}) != *want {
+		if !ok || (model.Key{Present: k.Present, Value: string(k.Value), ContentType: k.ContentType, Version: k.Version, Token: k.Token, Watermark: k.Watermark, Lease: k.Lease, OwnerToken: k.ownerToken}) != *want {
 			t.Fatalf("key %s: got %+v, want %+v", name, k, want)
 		}
 		if want.Present {

@@ -183,6 +183,8 @@ type Key struct {
 	Token       uint64 // that put the value
 	Watermark   uint64
 	Lease       string // that the key belongs to (P16); "": it is open to any
+
+	ownerToken uint64 // see keepOwner
 }
 
 func (k *Key) bytes() uint64 {

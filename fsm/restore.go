@@ -137,6 +137,7 @@ func (s *State) restoreCommit(c *fsmpb.RestoreCommit) *fsmpb.Outcome {
 	}
 	s.keys, s.tombstones, s.keySum, s.dataBytes = g.keys, g.tombstones, g.sum, g.dataBytes
 	s.owners = g.owners
+	s.ownerSum = 0
 	s.staging = nil
 	s.event(Event{Kind: EventRestored})
 	o := &fsmpb.Outcome{}
@@ -181,7 +182,7 @@ func (g *staging) write(out *frameWriter) {
 	out.record(stagingField, &fsmpb.StagingRecord{
 		Id: g.id, BackupIndex: g.backupIndex, TtlMs: g.ttlMS, DeadlineMs: g.deadlineMS,
 	})
-	out.keys(stagedField, g.keys)
+	out.keys(stagedField, g.keys, (*Key).record)
 }
 
 func stagingOf(r *fsmpb.StagingRecord) *staging {

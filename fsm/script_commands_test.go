@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -23,8 +24,9 @@ import (
 //	advance, tick [own], set-node NAME id= cluster= [raft= http= version= understands= voter], remove-node NAME id=
 //	backup         takes one, which later restores are of
 //	restore-begin ID ttl=, restore-chunk ID, restore-commit ID [above= since= key=]    with all keys of the backup
-//	unblock NAME,NAME [floor=]
-//	delete-prefix PREFIX [after= as-of= limit= principal= key=], backup-saved at=
+//	unblock NAME,NAME [floor= principal= key= more]
+//	delete-prefix PREFIX [after= as-of= limit= principal= key=], backup-saved at= [principal= key=]
+//	use-format N
 //	clock +5s      the leader's reading moves; the next entry carries it; clock -5s moves it back
 //	term 2         Raft's term from here on
 //	lanes on       entries may open lanes from here on; or off
@@ -181,7 +183,7 @@ func (r *scriptRun) entry(l *scriptLine, below []string) *fsmpb.Command {
 		}
 		return &fsmpb.Command{Op: &fsmpb.Command_Writes{Writes: c}}
 	case "unblock":
-		c := &fsmpb.Unblock{Names: strings.Split(l.name, ","), RestoreFloor: r.s.RestoreFloor()}
+		c := &fsmpb.Unblock{Names: strings.Split(l.name, ","), RestoreFloor: r.s.RestoreFloor(), Principal: principal, Request: l.request(nil), More: l.has("more")}
 		if l.has("floor") {
 			c.RestoreFloor = l.num("floor")
 		}
@@ -191,7 +193,13 @@ func (r *scriptRun) entry(l *scriptLine, below []string) *fsmpb.Command {
 			Prefix: l.name, After: l.arg("after"), AsOf: l.num("as-of"), Limit: cmp.Or(uint32(l.num("limit")), MaxDeletionLimit), Principal: principal, Request: l.request(nil),
 		}}}
 	case "backup-saved":
-		return backupSavedOf(l.num("at"))
+		return &fsmpb.Command{Op: &fsmpb.Command_BackupSaved{BackupSaved: &fsmpb.BackupSaved{UnixMs: l.num("at"), Principal: principal, Request: l.request(nil)}}}
+	case "use-format":
+		format, err := strconv.ParseUint(l.name, 10, 32)
+		if err != nil {
+			l.fail("%v", err)
+		}
+		return useFormatOf(uint32(format))
 	case "advance":
 		return &fsmpb.Command{Op: &fsmpb.Command_Advance{Advance: &fsmpb.Advance{}}}
 	case "tick":

@@ -117,6 +117,13 @@ func outcomeWords(o *fsmpb.Outcome) string {
 	p.num("kept", o.Deletion.GetKept())
 	p.str("next", o.Deletion.GetNext())
 	p.str("unblocked", strings.Join(o.Unblocked, ","))
+	p.num("freed", o.Unblocking.GetCount())
+	for _, n := range o.Unblocking.GetNames() {
+		p.str(n.Name, n.Holder)
+	}
+	if o.Unblocking.GetMore() {
+		p.word("more")
+	}
 	return p.String()
 }
 

@@ -68,7 +68,7 @@ func (p *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	s.waiters.Scan(func(w *Waiter) bool {
 		return out.record(waiterField, w.record())
 	})
-	out.keys(keyField, s.keys)
+	out.keys(keyField, s.keys, (*Key).snapshotRecord)
 	s.requests.Scan(func(_ shortKey, r request) bool {
 		out.message = r.encoded(out.message[:0])
 		return out.encoded(requestField, out.message)
@@ -214,7 +214,9 @@ func (p *loader) record(rec *fsmpb.Record, first bool) error {
 		}
 		s.setWaiter(w)
 	case *fsmpb.Record_Key:
-		s.setKey(r.Key.Key, keyOf(r.Key))
+		k := keyOf(r.Key)
+		k.ownerToken = r.Key.OwnerToken
+		s.setKey(k.Key, k)
 	case *fsmpb.Record_Request:
 		if r.Request.Request == nil || r.Request.Outcome == nil {
 			return bad("a request without a key or an outcome")
@@ -240,6 +242,10 @@ func (s *State) loadHeader(h *fsmpb.Header) error {
 	if h.Version != snapshotVersion {
 		return bad("format %d is %w", h.Version, ErrUnknown)
 	}
+	if err := checkFormat(h.LogFormat); err != nil {
+		return bad("%w", err)
+	}
+	s.format = h.LogFormat
 	s.clusterID, s.index, s.base = h.ClusterId, h.Index, h.Base
 	s.clockMS, s.floor, s.lastToken, s.restored = h.ClockMs, h.Floor, h.LastToken, h.RestoreFloor
 	s.backupSavedMS = h.BackupSavedUnixMs
@@ -256,7 +262,7 @@ func (s *State) loadHeader(h *fsmpb.Header) error {
 func (s *State) header() *fsmpb.Header {
 	t := s.totals
 	return &fsmpb.Header{
-		Version: snapshotVersion, ClusterId: s.clusterID, Index: s.index, Base: s.base,
+		Version: snapshotVersion, ClusterId: s.clusterID, Index: s.index, Base: s.base, LogFormat: s.format,
 		ClockMs: s.clockMS, Floor: s.floor, LastToken: s.lastToken, RestoreFloor: s.restored, BackupSavedUnixMs: s.backupSavedMS,
 		Totals: &fsmpb.Totals{
 			Grants: t.Grants, Renewals: t.Renewals, Expirations: t.Expirations, Releases: t.Releases,
@@ -309,6 +315,12 @@ func (k *Key) record(r *fsmpb.KeyRecord) *fsmpb.KeyRecord {
 	r.Key, r.Present, r.Value, r.ContentType = k.Key, k.Present, k.Value, k.ContentType
 	r.Version, r.Token, r.Watermark, r.Lease = k.Version, k.Token, k.Watermark, k.Lease
 	return r
+}
+
+// snapshotRecord is record, with what a backup leaves out.
+func (k *Key) snapshotRecord(r *fsmpb.KeyRecord) *fsmpb.KeyRecord {
+	r.OwnerToken = k.ownerToken
+	return k.record(r)
 }
 
 func keyOf(r *fsmpb.KeyRecord) *Key {

@@ -60,6 +60,7 @@ type State struct {
 	totals    Totals
 
 	backupSavedMS uint64 // see BackupSavedUnixMS
+	format        uint32 // see Format
 
 	leases   *table.Table[Lease]
 	keys     *table.Table[Key]
@@ -85,7 +86,8 @@ type State struct {
 	owners      owners
 	dataBytes   uint64
 	sum         uint64 // of the hashes of all records but keys; see digest.go
-	keySum      uint64 // of those
+	keySum      uint64 // of those, as a backup has them
+	ownerSum    uint64 // of what a backup leaves out of them
 
 	// Of the entry being applied.
 	events    []Event
@@ -370,18 +372,20 @@ func (s *State) replaceKey(key string, old, k *Key) {
 	s.owners.replace(old, k)
 	if old != nil {
 		s.keySum -= old.digest()
+		s.ownerSum -= old.ownerDigest()
 		s.dataBytes -= old.bytes()
 		if !old.Present {
-			s.tombstones.Delete(due{at: old.Watermark, of: dueTombstone, key: key})
+			s.tombstones.Delete(due{at: old.keptUntil(), of: dueTombstone, key: key})
 		}
 	}
 	if k == nil {
 		return
 	}
 	s.keySum += k.digest()
+	s.ownerSum += k.ownerDigest()
 	s.dataBytes += k.bytes()
 	if !k.Present {
-		s.tombstones.Set(due{at: k.Watermark, of: dueTombstone, key: key})
+		s.tombstones.Set(due{at: k.keptUntil(), of: dueTombstone, key: key})
 	}
 }
 

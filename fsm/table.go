@@ -77,6 +77,9 @@ func packKey(p *table.Packed, k *Key) {
 	p.Flag(k.Present)
 	p.Numbers(k.Version, k.Token, k.Watermark)
 	p.Texts(k.Lease, k.ContentType)
+	if !k.Present {
+		p.Numbers(k.ownerToken)
+	}
 	*p = append(*p, k.Value...)
 }
 
@@ -85,6 +88,9 @@ func (k *Key) read(key, row string) *Key {
 	*k = Key{
 		Key: key, Present: f.Flag(), Version: f.Number(), Token: f.Number(), Watermark: f.Number(),
 		Lease: f.Text(), ContentType: f.Text(),
+	}
+	if !k.Present {
+		k.ownerToken = f.Number()
 	}
 	k.Value = append(value, f...)
 	return k

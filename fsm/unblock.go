@@ -1,6 +1,10 @@
 package fsm
 
-import "fencepost/fsm/fsmpb"
+import (
+	"google.golang.org/protobuf/proto"
+
+	"fencepost/fsm/fsmpb"
+)
 
 // MaxUnblock is how many names one Unblock may have.
 const MaxUnblock = maxAdvance
@@ -60,28 +64,61 @@ func (s *State) blocks(leases []*Lease) (found []Block) {
 	return found
 }
 
-// unblock ends holders from before the newest jump, and their graces. It never touches a lease
-// that was granted since. Waiters are left to the next Advances (P2, P12).
+// unblock frees the names of one entry. With a request, it adds them to the remembered outcome
+// of that request's earlier entries. A finished request frees nothing more (P11).
 func (s *State) unblock(c *fsmpb.Unblock) *fsmpb.Outcome {
 	if len(c.Names) > MaxUnblock {
 		return invalid("names")
 	}
-	o := &fsmpb.Outcome{}
-	if c.RestoreFloor != s.restored {
+	if !remembered(c.Request) {
+		o := &fsmpb.Outcome{}
+		for _, b := range s.free(c.Names, c.RestoreFloor) {
+			o.Unblocked = append(o.Unblocked, b.Name)
+		}
 		return o
 	}
-	for _, name := range c.Names {
+	earlier, _ := s.repeated(c.Principal, c.Request)
+	if earlier != nil && !earlier.Unblocking.GetMore() {
+		return earlier
+	}
+	total := &fsmpb.Unblocking{RestoreFloor: c.RestoreFloor}
+	if earlier != nil {
+		total = proto.CloneOf(earlier.Unblocking)
+	}
+	total.More = c.More
+	for _, b := range s.free(c.Names, total.RestoreFloor) {
+		total.Count++
+		if len(total.Names) < MaxUnblock {
+			total.Names = append(total.Names, &fsmpb.FreedName{Name: b.Name, Holder: b.Holder, BlockedMs: b.LeftMS})
+		}
+	}
+	o := &fsmpb.Outcome{Unblocking: total}
+	if earlier == nil {
+		s.remember(c.Principal, c.Request, o, false)
+	} else {
+		s.decide(c.Principal, c.Request, o, s.clockMS+KeepRequestMS)
+	}
+	return o
+}
+
+// free ends holders from before the jump that set restoreFloor, and their graces. It never touches a
+// lease that was granted since. Waiters are left to the next Advances (P2, P12).
+func (s *State) free(names []string, restoreFloor uint64) (freed []Block) {
+	if restoreFloor != s.restored {
+		return nil
+	}
+	for _, name := range names {
 		l, ok := s.leases.Get(name)
 		if !ok || s.blockedMS(l) == 0 {
 			continue
 		}
+		freed = append(freed, s.BlockOf(name)...)
 		for l.Live() {
 			l = s.end(l, l.Holders[0], fsmpb.Reason_REASON_RESTORED, s.clockMS)
 		}
 		free := *l
 		free.GraceUntilMS = 0
 		s.setLease(name, &free)
-		o.Unblocked = append(o.Unblocked, name)
 	}
-	return o
+	return freed
 }

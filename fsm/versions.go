@@ -12,7 +12,7 @@ import (
 // Understands is the newest command version that this code can apply. Members
 // announce it (fsmpb.Node), and a leader proposes nothing that one of them would
 // have to stop at. How a version is added: docs/internals/log-format.md.
-const Understands = 3
+const Understands = 4
 
 // The versions that brought what a leader can do without, for as long as a member is older.
 const (
@@ -20,6 +20,7 @@ const (
 	SinceSharedReleases = 2 // fsmpb.Releases
 	SinceLargeStates    = 3 // Terraform states that are stored compressed, or in several keys
 	SinceForcedRelease  = 3 // fsmpb.Release.Forced
+	SinceUseFormat      = 4 // fsmpb.UseFormat, and the requests of fsmpb.Unblock and fsmpb.BackupSaved
 )
 
 // sinceUnblock brought fsmpb.Unblock, which is refused for as long as a member is older.
@@ -53,13 +54,18 @@ func since(name protoreflect.FullName) uint32 {
 		return sinceDeletePrefix
 	case "Command.backup_saved", "BackupSaved.unix_ms", "Header.backup_saved_unix_ms":
 		return sinceBackupSaved
+	case "Command.use_format", "UseFormat.format", "Header.log_format", "KeyRecord.owner_token",
+		"Unblock.principal", "Unblock.request", "Unblock.more", "BackupSaved.principal", "BackupSaved.request",
+		"Outcome.unblocking", "Unblocking.restore_floor", "Unblocking.count", "Unblocking.names", "Unblocking.more",
+		"FreedName.name", "FreedName.holder", "FreedName.blocked_ms":
+		return SinceUseFormat
 	}
 	return 1
 }
 
 // Needs is the lowest version that a node must understand to apply the command.
 func Needs(c *fsmpb.Command) uint32 {
-	version := uint32(1)
+	version := max(1, c.GetUseFormat().GetFormat())
 	note := func(name protoreflect.FullName) { version = max(version, since(name)) }
 	eachName(c.ProtoReflect(), note)
 	return version

@@ -241,6 +241,7 @@ func (s *State) accept(c *fsmpb.Write, ws []writer, keys []*Key) *fsmpb.Outcome 
 		o.Ops[i] = done
 		if next := s.change(op, ws, k); next != nil {
 			done.Deleted = op.Kind == fsmpb.WriteOp_KIND_DELETE && k.Present
+			s.keepOwner(next)
 			s.replaceKey(op.Key, k, next)
 			s.keyEvent(op.Kind, ws[op.By], next, k)
 			k = next

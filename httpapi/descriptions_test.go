@@ -126,9 +126,10 @@ func descriptions() []described {
 			operation: route(http.MethodPost, "/v1/unblock"),
 			id:        "unblock", tag: "Leases", summary: "End the wait after a restore",
 			description: "After a restore or recovery, each lease from before blocks its name until its time and grace would have ended, because its holder may still be at work. " +
-				"This ends that wait, and waiters get the lease in order. Make sure that the former holders have stopped. It never ends a lease that was granted since, so it may be repeated freely.",
-			request: wire.UnblockRequest{Name: "nightly-job"},
-			answer:  wire.Unblocked{Count: 1, Leases: []wire.BlockedLease{{Name: "nightly-job", Holder: "worker-1", BlockedMS: 86_000_000}}},
+				"This ends that wait, and waiters get the lease in order. Make sure that the former holders have stopped. It never ends a lease that was granted since.",
+			problems: []wire.Code{wire.CodeKeyReused},
+			request:  wire.UnblockRequest{Name: "nightly-job"},
+			answer:   wire.Unblocked{Count: 1, Leases: []wire.BlockedLease{{Name: "nightly-job", Holder: "worker-1", BlockedMS: 86_000_000}}},
 		},
 		{
 			operation: route(http.MethodGet, "/v1/kv/{key}"),
@@ -179,9 +180,9 @@ func descriptions() []described {
 		{
 			operation: route(http.MethodPost, "/v1/delete-prefix"),
 			id:        "deletePrefix", tag: "Keys", summary: "Delete keys by prefix, as an admin",
-			description: "It needs no token, and deletes keys of any lease. Their watermarks and owners stay. " +
+			description: "It needs no token, and deletes keys of any lease. Their watermarks stay, and so do their owners, for as long as a token that these have now can write. " +
 				"One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. " +
-				"Until next is empty, repeat it with next as after, and with the as_of of the first answer. With as_of, no quota refuses it.",
+				"Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full.",
 			request: wire.DeletePrefixRequest{Prefix: "reports/", DryRun: true},
 			answer: wire.DeletedPrefix{
 				Count: 1, Bytes: 5, AsOf: 58, DryRun: true, Keys: []wire.MatchedKey{{Key: "reports/today", Version: 57, Bytes: 5, Lease: "jobs/nightly"}},
@@ -269,10 +270,10 @@ func descriptions() []described {
 		{
 			operation: route(http.MethodPost, "/v1/cluster/members"),
 			id:        "join", tag: "Cluster", summary: "Make a node a member, or correct its record",
-			description: "The member may still be catching up when this is answered.",
+			description: "The member may still be catching up when this is answered. not_eligible: its version is older than the log format that the cluster uses.",
 			request:     wire.JoinRequest{Name: "n4", ID: "n4-09aa", RaftAddr: "10.0.0.4:7101", HTTPAddr: "10.0.0.4:7001", Voter: true},
 			answer:      wire.Joined{Joined: true},
-			problems:    []wire.Code{wire.CodeNameInUse, wire.CodeRemoved, wire.CodeUnproven, wire.CodeWrongCluster},
+			problems:    []wire.Code{wire.CodeNameInUse, wire.CodeNotEligible, wire.CodeRemoved, wire.CodeUnproven, wire.CodeWrongCluster},
 		},
 		{
 			operation: route(http.MethodDelete, "/v1/cluster/members/{name}"),
@@ -317,7 +318,8 @@ func descriptions() []described {
 		{
 			operation: route(http.MethodPost, "/v1/snapshot/saved"),
 			id:        "backupSaved", tag: "Operations", summary: "Record that a backup was stored",
-			description: "Sets fencepost_last_backup_timestamp_seconds on all nodes. Send it once the backup is verified and on disk, as `fencepost snapshot save` does. It may be repeated freely.",
+			description: "Sets fencepost_last_backup_timestamp_seconds on all nodes. Send it once the backup is verified and on disk, as `fencepost snapshot save` does.",
+			problems:    []wire.Code{wire.CodeKeyReused},
 			request:     wire.BackupSavedRequest{ClusterID: "c1", Index: 41},
 			answer:      wire.BackupSaved{Recorded: true},
 		},

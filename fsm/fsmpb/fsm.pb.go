@@ -329,6 +329,7 @@ type Command struct {
 	//	*Command_Unblock
 	//	*Command_DeletePrefix
 	//	*Command_BackupSaved
+	//	*Command_UseFormat
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -545,6 +546,15 @@ func (x *Command) GetBackupSaved() *BackupSaved {
 	return nil
 }
 
+func (x *Command) GetUseFormat() *UseFormat {
+	if x != nil {
+		if x, ok := x.Op.(*Command_UseFormat); ok {
+			return x.UseFormat
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -617,6 +627,10 @@ type Command_BackupSaved struct {
 	BackupSaved *BackupSaved `protobuf:"bytes,26,opt,name=backup_saved,json=backupSaved,proto3,oneof"`
 }
 
+type Command_UseFormat struct {
+	UseFormat *UseFormat `protobuf:"bytes,27,opt,name=use_format,json=useFormat,proto3,oneof"`
+}
+
 func (*Command_Acquire) isCommand_Op() {}
 
 func (*Command_Renew) isCommand_Op() {}
@@ -650,6 +664,8 @@ func (*Command_Unblock) isCommand_Op() {}
 func (*Command_DeletePrefix) isCommand_Op() {}
 
 func (*Command_BackupSaved) isCommand_Op() {}
+
+func (*Command_UseFormat) isCommand_Op() {}
 
 // Request identifies a mutation that is applied once (P11).
 type Request struct {
@@ -2025,9 +2041,13 @@ func (x *RestoreCommit) GetRequest() *Request {
 // Unblock frees names that leases from before a restore or recovery still block. It grants
 // none: the next Advances do.
 type Unblock struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
-	RestoreFloor  uint64                 `protobuf:"varint,2,opt,name=restore_floor,json=restoreFloor,proto3" json:"restore_floor,omitempty"` // of the jump that is meant; after a newer one the entry does nothing
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Names        []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	RestoreFloor uint64                 `protobuf:"varint,2,opt,name=restore_floor,json=restoreFloor,proto3" json:"restore_floor,omitempty"` // of the jump that is meant; after a newer one the entry does nothing
+	// A request may take several entries. Its outcome is an Unblocking, which adds them up.
+	Principal     string   `protobuf:"bytes,3,opt,name=principal,proto3" json:"principal,omitempty"`
+	Request       *Request `protobuf:"bytes,4,opt,name=request,proto3" json:"request,omitempty"`
+	More          bool     `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"` // another entry of the request follows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2076,6 +2096,157 @@ func (x *Unblock) GetRestoreFloor() uint64 {
 	return 0
 }
 
+func (x *Unblock) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *Unblock) GetRequest() *Request {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *Unblock) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+// Unblocking is what the entries of one request to unblock have done.
+type Unblocking struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RestoreFloor  uint64                 `protobuf:"varint,1,opt,name=restore_floor,json=restoreFloor,proto3" json:"restore_floor,omitempty"` // of its first entry
+	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`                                   // of the names that were freed
+	Names         []*FreedName           `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`                                    // the first 1000 of them
+	More          bool                   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`                                     // the request is not finished
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Unblocking) Reset() {
+	*x = Unblocking{}
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Unblocking) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Unblocking) ProtoMessage() {}
+
+func (x *Unblocking) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Unblocking.ProtoReflect.Descriptor instead.
+func (*Unblocking) Descriptor() ([]byte, []int) {
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Unblocking) GetRestoreFloor() uint64 {
+	if x != nil {
+		return x.RestoreFloor
+	}
+	return 0
+}
+
+func (x *Unblocking) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Unblocking) GetNames() []*FreedName {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *Unblocking) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+// FreedName is a name that was unblocked.
+type FreedName struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Holder        string                 `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`                         // who was granted it last
+	BlockedMs     uint64                 `protobuf:"varint,3,opt,name=blocked_ms,json=blockedMs,proto3" json:"blocked_ms,omitempty"` // how much longer it would have been blocked
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FreedName) Reset() {
+	*x = FreedName{}
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FreedName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FreedName) ProtoMessage() {}
+
+func (x *FreedName) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FreedName.ProtoReflect.Descriptor instead.
+func (*FreedName) Descriptor() ([]byte, []int) {
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *FreedName) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FreedName) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
+func (x *FreedName) GetBlockedMs() uint64 {
+	if x != nil {
+		return x.BlockedMs
+	}
+	return 0
+}
+
 // DeletePrefix deletes values whose keys begin with a prefix, whoever owns them.
 type DeletePrefix struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2091,7 +2262,7 @@ type DeletePrefix struct {
 
 func (x *DeletePrefix) Reset() {
 	*x = DeletePrefix{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2103,7 +2274,7 @@ func (x *DeletePrefix) String() string {
 func (*DeletePrefix) ProtoMessage() {}
 
 func (x *DeletePrefix) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2116,7 +2287,7 @@ func (x *DeletePrefix) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePrefix.ProtoReflect.Descriptor instead.
 func (*DeletePrefix) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeletePrefix) GetPrefix() string {
@@ -2175,7 +2346,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2187,7 +2358,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2200,7 +2371,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Deletion) GetKeys() uint64 {
@@ -2242,13 +2413,15 @@ func (x *Deletion) GetNext() string {
 type BackupSaved struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	UnixMs        uint64                 `protobuf:"varint,1,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"` // by the proposer's wall clock; for people, it decides nothing
+	Principal     string                 `protobuf:"bytes,2,opt,name=principal,proto3" json:"principal,omitempty"`
+	Request       *Request               `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupSaved) Reset() {
 	*x = BackupSaved{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2260,7 +2433,7 @@ func (x *BackupSaved) String() string {
 func (*BackupSaved) ProtoMessage() {}
 
 func (x *BackupSaved) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2273,12 +2446,72 @@ func (x *BackupSaved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSaved.ProtoReflect.Descriptor instead.
 func (*BackupSaved) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BackupSaved) GetUnixMs() uint64 {
 	if x != nil {
 		return x.UnixMs
+	}
+	return 0
+}
+
+func (x *BackupSaved) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *BackupSaved) GetRequest() *Request {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+// UseFormat records the log format that the cluster uses from now on. A node that does not
+// understand that format exits at this entry, and at every later snapshot.
+type UseFormat struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UseFormat) Reset() {
+	*x = UseFormat{}
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UseFormat) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UseFormat) ProtoMessage() {}
+
+func (x *UseFormat) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UseFormat.ProtoReflect.Descriptor instead.
+func (*UseFormat) Descriptor() ([]byte, []int) {
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *UseFormat) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
 	}
 	return 0
 }
@@ -2312,26 +2545,27 @@ type Outcome struct {
 	// renewals, in the order asked
 	Renewals []*Outcome `protobuf:"bytes,19,rep,name=renewals,proto3" json:"renewals,omitempty"`
 	// waiting and sharing
-	Ticket        uint64     `protobuf:"varint,20,opt,name=ticket,proto3" json:"ticket,omitempty"` // the index of the entry that queued the request
-	Slots         uint64     `protobuf:"varint,21,opt,name=slots,proto3" json:"slots,omitempty"`
-	Take          uint64     `protobuf:"varint,22,opt,name=take,proto3" json:"take,omitempty"`
-	OldestToken   uint64     `protobuf:"varint,23,opt,name=oldest_token,json=oldestToken,proto3" json:"oldest_token,omitempty"` // of the lease's holders
-	QueueLength   uint64     `protobuf:"varint,24,opt,name=queue_length,json=queueLength,proto3" json:"queue_length,omitempty"`
-	GraceMs       uint64     `protobuf:"varint,25,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"` // left of a grace
-	Attempt       uint64     `protobuf:"varint,26,opt,name=attempt,proto3" json:"attempt,omitempty"`                // of the request, that this outcome is for
-	Cancelled     bool       `protobuf:"varint,27,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
-	Ended         Reason     `protobuf:"varint,28,opt,name=ended,proto3,enum=fencepost.fsm.v1.Reason" json:"ended,omitempty"` // of CODE_STALE_TOKEN, not on record: why the token can't write, as for CODE_LEASE_LOST
-	Writes        []*Outcome `protobuf:"bytes,29,rep,name=writes,proto3" json:"writes,omitempty"`                             // of Writes, in the order asked
-	Releases      []*Outcome `protobuf:"bytes,30,rep,name=releases,proto3" json:"releases,omitempty"`                         // of Releases, in the order asked
-	Unblocked     []string   `protobuf:"bytes,31,rep,name=unblocked,proto3" json:"unblocked,omitempty"`                       // of Unblock: the names that were blocked, in the order asked
-	Deletion      *Deletion  `protobuf:"bytes,32,opt,name=deletion,proto3" json:"deletion,omitempty"`                         // of DeletePrefix
+	Ticket        uint64      `protobuf:"varint,20,opt,name=ticket,proto3" json:"ticket,omitempty"` // the index of the entry that queued the request
+	Slots         uint64      `protobuf:"varint,21,opt,name=slots,proto3" json:"slots,omitempty"`
+	Take          uint64      `protobuf:"varint,22,opt,name=take,proto3" json:"take,omitempty"`
+	OldestToken   uint64      `protobuf:"varint,23,opt,name=oldest_token,json=oldestToken,proto3" json:"oldest_token,omitempty"` // of the lease's holders
+	QueueLength   uint64      `protobuf:"varint,24,opt,name=queue_length,json=queueLength,proto3" json:"queue_length,omitempty"`
+	GraceMs       uint64      `protobuf:"varint,25,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"` // left of a grace
+	Attempt       uint64      `protobuf:"varint,26,opt,name=attempt,proto3" json:"attempt,omitempty"`                // of the request, that this outcome is for
+	Cancelled     bool        `protobuf:"varint,27,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	Ended         Reason      `protobuf:"varint,28,opt,name=ended,proto3,enum=fencepost.fsm.v1.Reason" json:"ended,omitempty"` // of CODE_STALE_TOKEN, not on record: why the token can't write, as for CODE_LEASE_LOST
+	Writes        []*Outcome  `protobuf:"bytes,29,rep,name=writes,proto3" json:"writes,omitempty"`                             // of Writes, in the order asked
+	Releases      []*Outcome  `protobuf:"bytes,30,rep,name=releases,proto3" json:"releases,omitempty"`                         // of Releases, in the order asked
+	Unblocked     []string    `protobuf:"bytes,31,rep,name=unblocked,proto3" json:"unblocked,omitempty"`                       // of Unblock: the names that were blocked, in the order asked
+	Deletion      *Deletion   `protobuf:"bytes,32,opt,name=deletion,proto3" json:"deletion,omitempty"`                         // of DeletePrefix
+	Unblocking    *Unblocking `protobuf:"bytes,33,opt,name=unblocking,proto3" json:"unblocking,omitempty"`                     // of an Unblock with a request, in place of unblocked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2343,7 +2577,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2356,7 +2590,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Outcome) GetCode() Code {
@@ -2583,6 +2817,13 @@ func (x *Outcome) GetDeletion() *Deletion {
 	return nil
 }
 
+func (x *Outcome) GetUnblocking() *Unblocking {
+	if x != nil {
+		return x.Unblocking
+	}
+	return nil
+}
+
 type OpOutcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          WriteOp_Kind           `protobuf:"varint,1,opt,name=kind,proto3,enum=fencepost.fsm.v1.WriteOp_Kind" json:"kind,omitempty"`
@@ -2596,7 +2837,7 @@ type OpOutcome struct {
 
 func (x *OpOutcome) Reset() {
 	*x = OpOutcome{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2608,7 +2849,7 @@ func (x *OpOutcome) String() string {
 func (*OpOutcome) ProtoMessage() {}
 
 func (x *OpOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2621,7 +2862,7 @@ func (x *OpOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpOutcome.ProtoReflect.Descriptor instead.
 func (*OpOutcome) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *OpOutcome) GetKind() WriteOp_Kind {
@@ -2682,7 +2923,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2694,7 +2935,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2707,7 +2948,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -2898,13 +3139,14 @@ type Header struct {
 	Totals            *Totals                `protobuf:"bytes,8,opt,name=totals,proto3" json:"totals,omitempty"`
 	RestoreFloor      uint64                 `protobuf:"varint,9,opt,name=restore_floor,json=restoreFloor,proto3" json:"restore_floor,omitempty"`                     // the floor that the newest jump of the index set
 	BackupSavedUnixMs uint64                 `protobuf:"varint,12,opt,name=backup_saved_unix_ms,json=backupSavedUnixMs,proto3" json:"backup_saved_unix_ms,omitempty"` // of the last BackupSaved
+	LogFormat         uint32                 `protobuf:"varint,13,opt,name=log_format,json=logFormat,proto3" json:"log_format,omitempty"`                             // of the last UseFormat
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2916,7 +3158,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2929,7 +3171,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Header) GetVersion() uint32 {
@@ -3002,6 +3244,13 @@ func (x *Header) GetBackupSavedUnixMs() uint64 {
 	return 0
 }
 
+func (x *Header) GetLogFormat() uint32 {
+	if x != nil {
+		return x.LogFormat
+	}
+	return 0
+}
+
 // BackupHeader begins a backup: the keys at one index, and nothing else.
 type BackupHeader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3017,7 +3266,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3029,7 +3278,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3042,7 +3291,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BackupHeader) GetVersion() uint32 {
@@ -3099,7 +3348,7 @@ type StagingRecord struct {
 
 func (x *StagingRecord) Reset() {
 	*x = StagingRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3111,7 +3360,7 @@ func (x *StagingRecord) String() string {
 func (*StagingRecord) ProtoMessage() {}
 
 func (x *StagingRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3124,7 +3373,7 @@ func (x *StagingRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagingRecord.ProtoReflect.Descriptor instead.
 func (*StagingRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StagingRecord) GetId() string {
@@ -3174,7 +3423,7 @@ type Totals struct {
 
 func (x *Totals) Reset() {
 	*x = Totals{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3186,7 +3435,7 @@ func (x *Totals) String() string {
 func (*Totals) ProtoMessage() {}
 
 func (x *Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3199,7 +3448,7 @@ func (x *Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Totals.ProtoReflect.Descriptor instead.
 func (*Totals) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Totals) GetGrants() uint64 {
@@ -3289,7 +3538,7 @@ type LeaseRecord struct {
 
 func (x *LeaseRecord) Reset() {
 	*x = LeaseRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3301,7 +3550,7 @@ func (x *LeaseRecord) String() string {
 func (*LeaseRecord) ProtoMessage() {}
 
 func (x *LeaseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3314,7 +3563,7 @@ func (x *LeaseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRecord.ProtoReflect.Descriptor instead.
 func (*LeaseRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LeaseRecord) GetName() string {
@@ -3385,7 +3634,7 @@ type HolderRecord struct {
 
 func (x *HolderRecord) Reset() {
 	*x = HolderRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3397,7 +3646,7 @@ func (x *HolderRecord) String() string {
 func (*HolderRecord) ProtoMessage() {}
 
 func (x *HolderRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[33]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3410,7 +3659,7 @@ func (x *HolderRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HolderRecord.ProtoReflect.Descriptor instead.
 func (*HolderRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *HolderRecord) GetHolder() string {
@@ -3501,7 +3750,7 @@ type WaiterRecord struct {
 
 func (x *WaiterRecord) Reset() {
 	*x = WaiterRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[34]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3513,7 +3762,7 @@ func (x *WaiterRecord) String() string {
 func (*WaiterRecord) ProtoMessage() {}
 
 func (x *WaiterRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[34]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3526,7 +3775,7 @@ func (x *WaiterRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaiterRecord.ProtoReflect.Descriptor instead.
 func (*WaiterRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{34}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WaiterRecord) GetTicket() uint64 {
@@ -3551,22 +3800,25 @@ func (x *WaiterRecord) GetAcquire() *Acquire {
 }
 
 type KeyRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Present       bool                   `protobuf:"varint,2,opt,name=present,proto3" json:"present,omitempty"` // false: only the watermark is left
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	ContentType   string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
-	Token         uint64                 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"` // that wrote the value
-	Watermark     uint64                 `protobuf:"varint,7,opt,name=watermark,proto3" json:"watermark,omitempty"`
-	Lease         string                 `protobuf:"bytes,8,opt,name=lease,proto3" json:"lease,omitempty"` // that the key belongs to; empty: the key is open
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Key         string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Present     bool                   `protobuf:"varint,2,opt,name=present,proto3" json:"present,omitempty"` // false: only the watermark is left
+	Value       []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	ContentType string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	Version     uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	Token       uint64                 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"` // that wrote the value
+	Watermark   uint64                 `protobuf:"varint,7,opt,name=watermark,proto3" json:"watermark,omitempty"`
+	Lease       string                 `protobuf:"bytes,8,opt,name=lease,proto3" json:"lease,omitempty"` // that the key belongs to; empty: the key is open
+	// Of a key without a value: the owner's newest token, if that is above the watermark. The record
+	// stays until the floor reaches it. Backups don't have it, because a restore ends all tokens.
+	OwnerToken    uint64 `protobuf:"varint,9,opt,name=owner_token,json=ownerToken,proto3" json:"owner_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeyRecord) Reset() {
 	*x = KeyRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[35]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3578,7 +3830,7 @@ func (x *KeyRecord) String() string {
 func (*KeyRecord) ProtoMessage() {}
 
 func (x *KeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[35]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3591,7 +3843,7 @@ func (x *KeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRecord.ProtoReflect.Descriptor instead.
 func (*KeyRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{35}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *KeyRecord) GetKey() string {
@@ -3650,6 +3902,13 @@ func (x *KeyRecord) GetLease() string {
 	return ""
 }
 
+func (x *KeyRecord) GetOwnerToken() uint64 {
+	if x != nil {
+		return x.OwnerToken
+	}
+	return 0
+}
+
 type RequestRecord struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Principal string                 `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
@@ -3668,7 +3927,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[36]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3680,7 +3939,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[36]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3693,7 +3952,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{36}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RequestRecord) GetPrincipal() string {
@@ -3763,7 +4022,7 @@ type Trailer struct {
 
 func (x *Trailer) Reset() {
 	*x = Trailer{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[37]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3775,7 +4034,7 @@ func (x *Trailer) String() string {
 func (*Trailer) ProtoMessage() {}
 
 func (x *Trailer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[37]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3788,7 +4047,7 @@ func (x *Trailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trailer.ProtoReflect.Descriptor instead.
 func (*Trailer) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{37}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Trailer) GetRecords() uint64 {
@@ -3816,7 +4075,7 @@ var File_fsm_fsmpb_fsm_proto protoreflect.FileDescriptor
 
 const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\n" +
-	"\x13fsm/fsmpb/fsm.proto\x12\x10fencepost.fsm.v1\"\xc3\b\n" +
+	"\x13fsm/fsmpb/fsm.proto\x12\x10fencepost.fsm.v1\"\x81\t\n" +
 	"\aCommand\x12\x15\n" +
 	"\x06now_ms\x18\x01 \x01(\x04R\x05nowMs\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +
@@ -3840,7 +4099,9 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\breleases\x18\x17 \x01(\v2\x1a.fencepost.fsm.v1.ReleasesH\x00R\breleases\x125\n" +
 	"\aunblock\x18\x18 \x01(\v2\x19.fencepost.fsm.v1.UnblockH\x00R\aunblock\x12E\n" +
 	"\rdelete_prefix\x18\x19 \x01(\v2\x1e.fencepost.fsm.v1.DeletePrefixH\x00R\fdeletePrefix\x12B\n" +
-	"\fbackup_saved\x18\x1a \x01(\v2\x1d.fencepost.fsm.v1.BackupSavedH\x00R\vbackupSavedB\x04\n" +
+	"\fbackup_saved\x18\x1a \x01(\v2\x1d.fencepost.fsm.v1.BackupSavedH\x00R\vbackupSaved\x12<\n" +
+	"\n" +
+	"use_format\x18\x1b \x01(\v2\x1b.fencepost.fsm.v1.UseFormatH\x00R\tuseFormatB\x04\n" +
 	"\x02op\"b\n" +
 	"\aRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
@@ -3955,10 +4216,24 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\fbackup_index\x18\x05 \x01(\x04R\vbackupIndex\x12\x19\n" +
 	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\x12\x14\n" +
 	"\x05above\x18\a \x01(\x04R\x05above\x123\n" +
-	"\arequest\x18\t \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequestJ\x04\b\b\x10\t\"D\n" +
+	"\arequest\x18\t \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequestJ\x04\b\b\x10\t\"\xab\x01\n" +
 	"\aUnblock\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12#\n" +
-	"\rrestore_floor\x18\x02 \x01(\x04R\frestoreFloor\"\xba\x01\n" +
+	"\rrestore_floor\x18\x02 \x01(\x04R\frestoreFloor\x12\x1c\n" +
+	"\tprincipal\x18\x03 \x01(\tR\tprincipal\x123\n" +
+	"\arequest\x18\x04 \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequest\x12\x12\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more\"\x8e\x01\n" +
+	"\n" +
+	"Unblocking\x12#\n" +
+	"\rrestore_floor\x18\x01 \x01(\x04R\frestoreFloor\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\x121\n" +
+	"\x05names\x18\x03 \x03(\v2\x1b.fencepost.fsm.v1.FreedNameR\x05names\x12\x12\n" +
+	"\x04more\x18\x04 \x01(\bR\x04more\"V\n" +
+	"\tFreedName\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06holder\x18\x02 \x01(\tR\x06holder\x12\x1d\n" +
+	"\n" +
+	"blocked_ms\x18\x03 \x01(\x04R\tblockedMs\"\xba\x01\n" +
 	"\fDeletePrefix\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x13\n" +
@@ -3971,9 +4246,13 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x12\n" +
 	"\x04kept\x18\x03 \x01(\x04R\x04kept\x12\x13\n" +
 	"\x05as_of\x18\x04 \x01(\x04R\x04asOf\x12\x12\n" +
-	"\x04next\x18\x05 \x01(\tR\x04next\"&\n" +
+	"\x04next\x18\x05 \x01(\tR\x04next\"y\n" +
 	"\vBackupSaved\x12\x17\n" +
-	"\aunix_ms\x18\x01 \x01(\x04R\x06unixMs\"\xbc\b\n" +
+	"\aunix_ms\x18\x01 \x01(\x04R\x06unixMs\x12\x1c\n" +
+	"\tprincipal\x18\x02 \x01(\tR\tprincipal\x123\n" +
+	"\arequest\x18\x03 \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequest\"#\n" +
+	"\tUseFormat\x12\x16\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\"\xfa\b\n" +
 	"\aOutcome\x12*\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x16.fencepost.fsm.v1.CodeR\x04code\x120\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x18.fencepost.fsm.v1.ReasonR\x06reason\x12\x14\n" +
@@ -4008,7 +4287,10 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06writes\x18\x1d \x03(\v2\x19.fencepost.fsm.v1.OutcomeR\x06writes\x125\n" +
 	"\breleases\x18\x1e \x03(\v2\x19.fencepost.fsm.v1.OutcomeR\breleases\x12\x1c\n" +
 	"\tunblocked\x18\x1f \x03(\tR\tunblocked\x126\n" +
-	"\bdeletion\x18  \x01(\v2\x1a.fencepost.fsm.v1.DeletionR\bdeletion\"\xa3\x01\n" +
+	"\bdeletion\x18  \x01(\v2\x1a.fencepost.fsm.v1.DeletionR\bdeletion\x12<\n" +
+	"\n" +
+	"unblocking\x18! \x01(\v2\x1c.fencepost.fsm.v1.UnblockingR\n" +
+	"unblocking\"\xa3\x01\n" +
 	"\tOpOutcome\x122\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1e.fencepost.fsm.v1.WriteOp.KindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x18\n" +
@@ -4028,7 +4310,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06staged\x18\n" +
 	" \x01(\v2\x1b.fencepost.fsm.v1.KeyRecordH\x00R\x06staged\x128\n" +
 	"\x06backup\x18\v \x01(\v2\x1e.fencepost.fsm.v1.BackupHeaderH\x00R\x06backupB\b\n" +
-	"\x06record\"\xcf\x02\n" +
+	"\x06record\"\xee\x02\n" +
 	"\x06Header\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -4041,7 +4323,9 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"last_token\x18\a \x01(\x04R\tlastToken\x120\n" +
 	"\x06totals\x18\b \x01(\v2\x18.fencepost.fsm.v1.TotalsR\x06totals\x12#\n" +
 	"\rrestore_floor\x18\t \x01(\x04R\frestoreFloor\x12/\n" +
-	"\x14backup_saved_unix_ms\x18\f \x01(\x04R\x11backupSavedUnixMsJ\x04\b\n" +
+	"\x14backup_saved_unix_ms\x18\f \x01(\x04R\x11backupSavedUnixMs\x12\x1d\n" +
+	"\n" +
+	"log_format\x18\r \x01(\rR\tlogFormatJ\x04\b\n" +
 	"\x10\vJ\x04\b\v\x10\f\"\xb4\x01\n" +
 	"\fBackupHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
@@ -4097,7 +4381,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\fWaiterRecord\x12\x16\n" +
 	"\x06ticket\x18\x01 \x01(\x04R\x06ticket\x12\x19\n" +
 	"\buntil_ms\x18\x02 \x01(\x04R\auntilMs\x123\n" +
-	"\aacquire\x18\x03 \x01(\v2\x19.fencepost.fsm.v1.AcquireR\aacquire\"\xd4\x01\n" +
+	"\aacquire\x18\x03 \x01(\v2\x19.fencepost.fsm.v1.AcquireR\aacquire\"\xf5\x01\n" +
 	"\tKeyRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\apresent\x18\x02 \x01(\bR\apresent\x12\x14\n" +
@@ -4106,7 +4390,9 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05token\x18\x06 \x01(\x04R\x05token\x12\x1c\n" +
 	"\twatermark\x18\a \x01(\x04R\twatermark\x12\x14\n" +
-	"\x05lease\x18\b \x01(\tR\x05lease\"\xa0\x02\n" +
+	"\x05lease\x18\b \x01(\tR\x05lease\x12\x1f\n" +
+	"\vowner_token\x18\t \x01(\x04R\n" +
+	"ownerToken\"\xa0\x02\n" +
 	"\rRequestRecord\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x123\n" +
 	"\arequest\x18\x02 \x01(\v2\x19.fencepost.fsm.v1.RequestR\arequest\x12\x18\n" +
@@ -4170,7 +4456,7 @@ func file_fsm_fsmpb_fsm_proto_rawDescGZIP() []byte {
 }
 
 var file_fsm_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(Guard)(0),            // 0: fencepost.fsm.v1.Guard
 	(Code)(0),             // 1: fencepost.fsm.v1.Code
@@ -4198,22 +4484,25 @@ var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(*RestoreChunk)(nil),  // 23: fencepost.fsm.v1.RestoreChunk
 	(*RestoreCommit)(nil), // 24: fencepost.fsm.v1.RestoreCommit
 	(*Unblock)(nil),       // 25: fencepost.fsm.v1.Unblock
-	(*DeletePrefix)(nil),  // 26: fencepost.fsm.v1.DeletePrefix
-	(*Deletion)(nil),      // 27: fencepost.fsm.v1.Deletion
-	(*BackupSaved)(nil),   // 28: fencepost.fsm.v1.BackupSaved
-	(*Outcome)(nil),       // 29: fencepost.fsm.v1.Outcome
-	(*OpOutcome)(nil),     // 30: fencepost.fsm.v1.OpOutcome
-	(*Record)(nil),        // 31: fencepost.fsm.v1.Record
-	(*Header)(nil),        // 32: fencepost.fsm.v1.Header
-	(*BackupHeader)(nil),  // 33: fencepost.fsm.v1.BackupHeader
-	(*StagingRecord)(nil), // 34: fencepost.fsm.v1.StagingRecord
-	(*Totals)(nil),        // 35: fencepost.fsm.v1.Totals
-	(*LeaseRecord)(nil),   // 36: fencepost.fsm.v1.LeaseRecord
-	(*HolderRecord)(nil),  // 37: fencepost.fsm.v1.HolderRecord
-	(*WaiterRecord)(nil),  // 38: fencepost.fsm.v1.WaiterRecord
-	(*KeyRecord)(nil),     // 39: fencepost.fsm.v1.KeyRecord
-	(*RequestRecord)(nil), // 40: fencepost.fsm.v1.RequestRecord
-	(*Trailer)(nil),       // 41: fencepost.fsm.v1.Trailer
+	(*Unblocking)(nil),    // 26: fencepost.fsm.v1.Unblocking
+	(*FreedName)(nil),     // 27: fencepost.fsm.v1.FreedName
+	(*DeletePrefix)(nil),  // 28: fencepost.fsm.v1.DeletePrefix
+	(*Deletion)(nil),      // 29: fencepost.fsm.v1.Deletion
+	(*BackupSaved)(nil),   // 30: fencepost.fsm.v1.BackupSaved
+	(*UseFormat)(nil),     // 31: fencepost.fsm.v1.UseFormat
+	(*Outcome)(nil),       // 32: fencepost.fsm.v1.Outcome
+	(*OpOutcome)(nil),     // 33: fencepost.fsm.v1.OpOutcome
+	(*Record)(nil),        // 34: fencepost.fsm.v1.Record
+	(*Header)(nil),        // 35: fencepost.fsm.v1.Header
+	(*BackupHeader)(nil),  // 36: fencepost.fsm.v1.BackupHeader
+	(*StagingRecord)(nil), // 37: fencepost.fsm.v1.StagingRecord
+	(*Totals)(nil),        // 38: fencepost.fsm.v1.Totals
+	(*LeaseRecord)(nil),   // 39: fencepost.fsm.v1.LeaseRecord
+	(*HolderRecord)(nil),  // 40: fencepost.fsm.v1.HolderRecord
+	(*WaiterRecord)(nil),  // 41: fencepost.fsm.v1.WaiterRecord
+	(*KeyRecord)(nil),     // 42: fencepost.fsm.v1.KeyRecord
+	(*RequestRecord)(nil), // 43: fencepost.fsm.v1.RequestRecord
+	(*Trailer)(nil),       // 44: fencepost.fsm.v1.Trailer
 }
 var file_fsm_fsmpb_fsm_proto_depIdxs = []int32{
 	7,  // 0: fencepost.fsm.v1.Command.acquire:type_name -> fencepost.fsm.v1.Acquire
@@ -4231,57 +4520,62 @@ var file_fsm_fsmpb_fsm_proto_depIdxs = []int32{
 	17, // 12: fencepost.fsm.v1.Command.writes:type_name -> fencepost.fsm.v1.Writes
 	11, // 13: fencepost.fsm.v1.Command.releases:type_name -> fencepost.fsm.v1.Releases
 	25, // 14: fencepost.fsm.v1.Command.unblock:type_name -> fencepost.fsm.v1.Unblock
-	26, // 15: fencepost.fsm.v1.Command.delete_prefix:type_name -> fencepost.fsm.v1.DeletePrefix
-	28, // 16: fencepost.fsm.v1.Command.backup_saved:type_name -> fencepost.fsm.v1.BackupSaved
-	6,  // 17: fencepost.fsm.v1.Acquire.metadata:type_name -> fencepost.fsm.v1.Pair
-	5,  // 18: fencepost.fsm.v1.Acquire.request:type_name -> fencepost.fsm.v1.Request
-	8,  // 19: fencepost.fsm.v1.Renew.renewals:type_name -> fencepost.fsm.v1.Renewal
-	5,  // 20: fencepost.fsm.v1.Release.request:type_name -> fencepost.fsm.v1.Request
-	10, // 21: fencepost.fsm.v1.Releases.releases:type_name -> fencepost.fsm.v1.Release
-	5,  // 22: fencepost.fsm.v1.Cancel.request:type_name -> fencepost.fsm.v1.Request
-	3,  // 23: fencepost.fsm.v1.WriteOp.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
-	15, // 24: fencepost.fsm.v1.Write.tokens:type_name -> fencepost.fsm.v1.LeaseToken
-	0,  // 25: fencepost.fsm.v1.Write.guard:type_name -> fencepost.fsm.v1.Guard
-	14, // 26: fencepost.fsm.v1.Write.ops:type_name -> fencepost.fsm.v1.WriteOp
-	5,  // 27: fencepost.fsm.v1.Write.request:type_name -> fencepost.fsm.v1.Request
-	16, // 28: fencepost.fsm.v1.Writes.writes:type_name -> fencepost.fsm.v1.Write
-	18, // 29: fencepost.fsm.v1.SetNode.node:type_name -> fencepost.fsm.v1.Node
-	39, // 30: fencepost.fsm.v1.RestoreChunk.keys:type_name -> fencepost.fsm.v1.KeyRecord
-	5,  // 31: fencepost.fsm.v1.RestoreCommit.request:type_name -> fencepost.fsm.v1.Request
-	5,  // 32: fencepost.fsm.v1.DeletePrefix.request:type_name -> fencepost.fsm.v1.Request
-	1,  // 33: fencepost.fsm.v1.Outcome.code:type_name -> fencepost.fsm.v1.Code
-	2,  // 34: fencepost.fsm.v1.Outcome.reason:type_name -> fencepost.fsm.v1.Reason
-	6,  // 35: fencepost.fsm.v1.Outcome.metadata:type_name -> fencepost.fsm.v1.Pair
-	30, // 36: fencepost.fsm.v1.Outcome.ops:type_name -> fencepost.fsm.v1.OpOutcome
-	29, // 37: fencepost.fsm.v1.Outcome.renewals:type_name -> fencepost.fsm.v1.Outcome
-	2,  // 38: fencepost.fsm.v1.Outcome.ended:type_name -> fencepost.fsm.v1.Reason
-	29, // 39: fencepost.fsm.v1.Outcome.writes:type_name -> fencepost.fsm.v1.Outcome
-	29, // 40: fencepost.fsm.v1.Outcome.releases:type_name -> fencepost.fsm.v1.Outcome
-	27, // 41: fencepost.fsm.v1.Outcome.deletion:type_name -> fencepost.fsm.v1.Deletion
-	3,  // 42: fencepost.fsm.v1.OpOutcome.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
-	32, // 43: fencepost.fsm.v1.Record.header:type_name -> fencepost.fsm.v1.Header
-	36, // 44: fencepost.fsm.v1.Record.lease:type_name -> fencepost.fsm.v1.LeaseRecord
-	39, // 45: fencepost.fsm.v1.Record.key:type_name -> fencepost.fsm.v1.KeyRecord
-	40, // 46: fencepost.fsm.v1.Record.request:type_name -> fencepost.fsm.v1.RequestRecord
-	18, // 47: fencepost.fsm.v1.Record.node:type_name -> fencepost.fsm.v1.Node
-	41, // 48: fencepost.fsm.v1.Record.trailer:type_name -> fencepost.fsm.v1.Trailer
-	38, // 49: fencepost.fsm.v1.Record.waiter:type_name -> fencepost.fsm.v1.WaiterRecord
-	37, // 50: fencepost.fsm.v1.Record.holder:type_name -> fencepost.fsm.v1.HolderRecord
-	34, // 51: fencepost.fsm.v1.Record.staging:type_name -> fencepost.fsm.v1.StagingRecord
-	39, // 52: fencepost.fsm.v1.Record.staged:type_name -> fencepost.fsm.v1.KeyRecord
-	33, // 53: fencepost.fsm.v1.Record.backup:type_name -> fencepost.fsm.v1.BackupHeader
-	35, // 54: fencepost.fsm.v1.Header.totals:type_name -> fencepost.fsm.v1.Totals
-	37, // 55: fencepost.fsm.v1.LeaseRecord.former:type_name -> fencepost.fsm.v1.HolderRecord
-	2,  // 56: fencepost.fsm.v1.LeaseRecord.ended:type_name -> fencepost.fsm.v1.Reason
-	6,  // 57: fencepost.fsm.v1.HolderRecord.metadata:type_name -> fencepost.fsm.v1.Pair
-	7,  // 58: fencepost.fsm.v1.WaiterRecord.acquire:type_name -> fencepost.fsm.v1.Acquire
-	5,  // 59: fencepost.fsm.v1.RequestRecord.request:type_name -> fencepost.fsm.v1.Request
-	29, // 60: fencepost.fsm.v1.RequestRecord.outcome:type_name -> fencepost.fsm.v1.Outcome
-	61, // [61:61] is the sub-list for method output_type
-	61, // [61:61] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	28, // 15: fencepost.fsm.v1.Command.delete_prefix:type_name -> fencepost.fsm.v1.DeletePrefix
+	30, // 16: fencepost.fsm.v1.Command.backup_saved:type_name -> fencepost.fsm.v1.BackupSaved
+	31, // 17: fencepost.fsm.v1.Command.use_format:type_name -> fencepost.fsm.v1.UseFormat
+	6,  // 18: fencepost.fsm.v1.Acquire.metadata:type_name -> fencepost.fsm.v1.Pair
+	5,  // 19: fencepost.fsm.v1.Acquire.request:type_name -> fencepost.fsm.v1.Request
+	8,  // 20: fencepost.fsm.v1.Renew.renewals:type_name -> fencepost.fsm.v1.Renewal
+	5,  // 21: fencepost.fsm.v1.Release.request:type_name -> fencepost.fsm.v1.Request
+	10, // 22: fencepost.fsm.v1.Releases.releases:type_name -> fencepost.fsm.v1.Release
+	5,  // 23: fencepost.fsm.v1.Cancel.request:type_name -> fencepost.fsm.v1.Request
+	3,  // 24: fencepost.fsm.v1.WriteOp.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
+	15, // 25: fencepost.fsm.v1.Write.tokens:type_name -> fencepost.fsm.v1.LeaseToken
+	0,  // 26: fencepost.fsm.v1.Write.guard:type_name -> fencepost.fsm.v1.Guard
+	14, // 27: fencepost.fsm.v1.Write.ops:type_name -> fencepost.fsm.v1.WriteOp
+	5,  // 28: fencepost.fsm.v1.Write.request:type_name -> fencepost.fsm.v1.Request
+	16, // 29: fencepost.fsm.v1.Writes.writes:type_name -> fencepost.fsm.v1.Write
+	18, // 30: fencepost.fsm.v1.SetNode.node:type_name -> fencepost.fsm.v1.Node
+	42, // 31: fencepost.fsm.v1.RestoreChunk.keys:type_name -> fencepost.fsm.v1.KeyRecord
+	5,  // 32: fencepost.fsm.v1.RestoreCommit.request:type_name -> fencepost.fsm.v1.Request
+	5,  // 33: fencepost.fsm.v1.Unblock.request:type_name -> fencepost.fsm.v1.Request
+	27, // 34: fencepost.fsm.v1.Unblocking.names:type_name -> fencepost.fsm.v1.FreedName
+	5,  // 35: fencepost.fsm.v1.DeletePrefix.request:type_name -> fencepost.fsm.v1.Request
+	5,  // 36: fencepost.fsm.v1.BackupSaved.request:type_name -> fencepost.fsm.v1.Request
+	1,  // 37: fencepost.fsm.v1.Outcome.code:type_name -> fencepost.fsm.v1.Code
+	2,  // 38: fencepost.fsm.v1.Outcome.reason:type_name -> fencepost.fsm.v1.Reason
+	6,  // 39: fencepost.fsm.v1.Outcome.metadata:type_name -> fencepost.fsm.v1.Pair
+	33, // 40: fencepost.fsm.v1.Outcome.ops:type_name -> fencepost.fsm.v1.OpOutcome
+	32, // 41: fencepost.fsm.v1.Outcome.renewals:type_name -> fencepost.fsm.v1.Outcome
+	2,  // 42: fencepost.fsm.v1.Outcome.ended:type_name -> fencepost.fsm.v1.Reason
+	32, // 43: fencepost.fsm.v1.Outcome.writes:type_name -> fencepost.fsm.v1.Outcome
+	32, // 44: fencepost.fsm.v1.Outcome.releases:type_name -> fencepost.fsm.v1.Outcome
+	29, // 45: fencepost.fsm.v1.Outcome.deletion:type_name -> fencepost.fsm.v1.Deletion
+	26, // 46: fencepost.fsm.v1.Outcome.unblocking:type_name -> fencepost.fsm.v1.Unblocking
+	3,  // 47: fencepost.fsm.v1.OpOutcome.kind:type_name -> fencepost.fsm.v1.WriteOp.Kind
+	35, // 48: fencepost.fsm.v1.Record.header:type_name -> fencepost.fsm.v1.Header
+	39, // 49: fencepost.fsm.v1.Record.lease:type_name -> fencepost.fsm.v1.LeaseRecord
+	42, // 50: fencepost.fsm.v1.Record.key:type_name -> fencepost.fsm.v1.KeyRecord
+	43, // 51: fencepost.fsm.v1.Record.request:type_name -> fencepost.fsm.v1.RequestRecord
+	18, // 52: fencepost.fsm.v1.Record.node:type_name -> fencepost.fsm.v1.Node
+	44, // 53: fencepost.fsm.v1.Record.trailer:type_name -> fencepost.fsm.v1.Trailer
+	41, // 54: fencepost.fsm.v1.Record.waiter:type_name -> fencepost.fsm.v1.WaiterRecord
+	40, // 55: fencepost.fsm.v1.Record.holder:type_name -> fencepost.fsm.v1.HolderRecord
+	37, // 56: fencepost.fsm.v1.Record.staging:type_name -> fencepost.fsm.v1.StagingRecord
+	42, // 57: fencepost.fsm.v1.Record.staged:type_name -> fencepost.fsm.v1.KeyRecord
+	36, // 58: fencepost.fsm.v1.Record.backup:type_name -> fencepost.fsm.v1.BackupHeader
+	38, // 59: fencepost.fsm.v1.Header.totals:type_name -> fencepost.fsm.v1.Totals
+	40, // 60: fencepost.fsm.v1.LeaseRecord.former:type_name -> fencepost.fsm.v1.HolderRecord
+	2,  // 61: fencepost.fsm.v1.LeaseRecord.ended:type_name -> fencepost.fsm.v1.Reason
+	6,  // 62: fencepost.fsm.v1.HolderRecord.metadata:type_name -> fencepost.fsm.v1.Pair
+	7,  // 63: fencepost.fsm.v1.WaiterRecord.acquire:type_name -> fencepost.fsm.v1.Acquire
+	5,  // 64: fencepost.fsm.v1.RequestRecord.request:type_name -> fencepost.fsm.v1.Request
+	32, // 65: fencepost.fsm.v1.RequestRecord.outcome:type_name -> fencepost.fsm.v1.Outcome
+	66, // [66:66] is the sub-list for method output_type
+	66, // [66:66] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_fsm_fsmpb_fsm_proto_init() }
@@ -4307,9 +4601,10 @@ func file_fsm_fsmpb_fsm_proto_init() {
 		(*Command_Unblock)(nil),
 		(*Command_DeletePrefix)(nil),
 		(*Command_BackupSaved)(nil),
+		(*Command_UseFormat)(nil),
 	}
 	file_fsm_fsmpb_fsm_proto_msgTypes[10].OneofWrappers = []any{}
-	file_fsm_fsmpb_fsm_proto_msgTypes[27].OneofWrappers = []any{
+	file_fsm_fsmpb_fsm_proto_msgTypes[30].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Lease)(nil),
 		(*Record_Key)(nil),
@@ -4328,7 +4623,7 @@ func file_fsm_fsmpb_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_fsmpb_fsm_proto_rawDesc), len(file_fsm_fsmpb_fsm_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   38,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -12,6 +12,7 @@ func (n *Node) DeletePrefix(_ context.Context, _ time.Time, c *fsmpb.DeletePrefi
 	return n.Apply(&fsmpb.Command{Op: &fsmpb.Command_DeletePrefix{DeletePrefix: c}}), nil
 }
 
-func (n *Node) BackupSaved(_ context.Context, received time.Time) (cluster.Reply[*fsmpb.Outcome], error) {
-	return n.Apply(&fsmpb.Command{Op: &fsmpb.Command_BackupSaved{BackupSaved: &fsmpb.BackupSaved{UnixMs: uint64(received.UnixMilli())}}}), nil
+func (n *Node) RecordBackup(_ context.Context, received time.Time, c *fsmpb.BackupSaved) (cluster.Reply[*fsmpb.Outcome], error) {
+	c.UnixMs = uint64(received.UnixMilli())
+	return n.Apply(&fsmpb.Command{Op: &fsmpb.Command_BackupSaved{BackupSaved: c}}), nil
 }

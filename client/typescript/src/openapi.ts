@@ -205,7 +205,7 @@ export interface paths {
         put?: never;
         /**
          * Make a node a member, or correct its record
-         * @description The member may still be catching up when this is answered.
+         * @description The member may still be catching up when this is answered. not_eligible: its version is older than the log format that the cluster uses.
          */
         post: operations["join"];
         delete?: never;
@@ -265,7 +265,7 @@ export interface paths {
         put?: never;
         /**
          * Delete keys by prefix, as an admin
-         * @description It needs no token, and deletes keys of any lease. Their watermarks and owners stay. One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. Until next is empty, repeat it with next as after, and with the as_of of the first answer. With as_of, no quota refuses it.
+         * @description It needs no token, and deletes keys of any lease. Their watermarks stay, and so do their owners, for as long as a token that these have now can write. One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full.
          */
         post: operations["deletePrefix"];
         delete?: never;
@@ -575,7 +575,7 @@ export interface paths {
         put?: never;
         /**
          * Record that a backup was stored
-         * @description Sets fencepost_last_backup_timestamp_seconds on all nodes. Send it once the backup is verified and on disk, as `fencepost snapshot save` does. It may be repeated freely.
+         * @description Sets fencepost_last_backup_timestamp_seconds on all nodes. Send it once the backup is verified and on disk, as `fencepost snapshot save` does.
          */
         post: operations["backupSaved"];
         delete?: never;
@@ -635,7 +635,7 @@ export interface paths {
         put?: never;
         /**
          * End the wait after a restore
-         * @description After a restore or recovery, each lease from before blocks its name until its time and grace would have ended, because its holder may still be at work. This ends that wait, and waiters get the lease in order. Make sure that the former holders have stopped. It never ends a lease that was granted since, so it may be repeated freely.
+         * @description After a restore or recovery, each lease from before blocks its name until its time and grace would have ended, because its holder may still be at work. This ends that wait, and waiters get the lease in order. Make sure that the former holders have stopped. It never ends a lease that was granted since.
          */
         post: operations["unblock"];
         delete?: never;
@@ -2301,8 +2301,8 @@ export interface components {
                 "application/problem+json": components["schemas"]["MethodNotAllowedProblem"];
             };
         };
-        /** @description A healthy member has this name. The node was removed from the cluster. The member does not answer at these addresses. The node is of another cluster. */
-        NameInUseOrRemovedOrUnprovenAddressOrWrongCluster: {
+        /** @description A healthy member has this name. The node cannot lead now. The node was removed from the cluster. The member does not answer at these addresses. The node is of another cluster. */
+        NameInUseOrNotEligibleOrRemovedOrUnprovenAddressOrWrongCluster: {
             headers: {
                 "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
                 "Fencepost-Index": components["headers"]["Fencepost-Index"];
@@ -2312,7 +2312,7 @@ export interface components {
                 [name: string]: unknown;
             };
             content: {
-                "application/problem+json": components["schemas"]["NameInUseProblem"] | components["schemas"]["RemovedProblem"] | components["schemas"]["UnprovenAddressProblem"] | components["schemas"]["WrongClusterProblem"];
+                "application/problem+json": components["schemas"]["NameInUseProblem"] | components["schemas"]["NotEligibleProblem"] | components["schemas"]["RemovedProblem"] | components["schemas"]["UnprovenAddressProblem"] | components["schemas"]["WrongClusterProblem"];
             };
         };
         /** @description No leader can be reached. The node is shutting down. The node is overloaded. The node is not ready. */
@@ -3217,7 +3217,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthenticated"];
             403: components["responses"]["Forbidden"];
-            409: components["responses"]["NameInUseOrRemovedOrUnprovenAddressOrWrongCluster"];
+            409: components["responses"]["NameInUseOrNotEligibleOrRemovedOrUnprovenAddressOrWrongCluster"];
             413: components["responses"]["TooLarge"];
             429: components["responses"]["TooManyRequests"];
             500: components["responses"]["Internal"];
@@ -4751,6 +4751,7 @@ export interface operations {
             401: components["responses"]["Unauthenticated"];
             403: components["responses"]["Forbidden"];
             413: components["responses"]["TooLarge"];
+            422: components["responses"]["KeyReused"];
             429: components["responses"]["TooManyRequests"];
             500: components["responses"]["Internal"];
             503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];
@@ -4954,6 +4955,7 @@ export interface operations {
             401: components["responses"]["Unauthenticated"];
             403: components["responses"]["Forbidden"];
             413: components["responses"]["TooLarge"];
+            422: components["responses"]["KeyReused"];
             429: components["responses"]["TooManyRequests"];
             500: components["responses"]["Internal"];
             503: components["responses"]["NoLeaderOrShuttingDownOrOverloadedOrNotReady"];

@@ -45,7 +45,7 @@ const (
 
 func ClassOf(c *fsmpb.Command) Class {
 	switch c.Op.(type) {
-	case *fsmpb.Command_Renew, *fsmpb.Command_Tick, *fsmpb.Command_SetNode, *fsmpb.Command_RemoveNode:
+	case *fsmpb.Command_Renew, *fsmpb.Command_Tick, *fsmpb.Command_SetNode, *fsmpb.Command_RemoveNode, *fsmpb.Command_UseFormat:
 		return Leader
 	case *fsmpb.Command_Release, *fsmpb.Command_Releases, *fsmpb.Command_Cancel, *fsmpb.Command_Unblock:
 		return Ending

@@ -34,7 +34,9 @@ func (s *Service) Release(ctx context.Context, c *Caller, q Release) (r Result[*
 	}
 	command := &fsmpb.Release{Name: q.Name, Principal: c.Principal, Token: q.Token, Request: releaseDigest(q.Name).Body(q.Body).Request(key)}
 	if c.isAdmin() {
-		s.takeOwner(ctx, command)
+		if err := s.takeOwner(ctx, command); err != nil {
+			return r, err
+		}
 	}
 	command.Forced = q.Forced || command.Principal != c.Principal
 	reply, err := s.node.Release(ctx, q.Received, command)
@@ -54,20 +56,55 @@ func ReleasedUnder(s *fsm.State, c *Caller, name string, key Key) bool {
 	return s.Remembers(c.Principal, releaseDigest(name).Request(key))
 }
 
-// takeOwner makes a release that of the token's principal.
-func (s *Service) takeOwner(ctx context.Context, c *fsmpb.Release) {
-	_, _ = s.node.Read(ctx, false, func(s *fsm.State) { // if it fails, so does the release
-		if h := s.LastHolder(c.Name); h != nil && h.Token == c.Token {
-			c.Principal = h.Principal // also if its time is over, since it can still write
+// principalsPerKey bounds the search for the first attempt of an admin's release.
+const principalsPerKey = 100
+
+// takeOwner makes an admin's release that of the token's principal.
+func (s *Service) takeOwner(ctx context.Context, c *fsmpb.Release) error {
+	principal := c.Principal
+	_, err := s.Read(ctx, Attempt{AtLeader: true}, false, func(s *fsm.State) { principal = releasingPrincipal(s, c) })
+	c.Principal = principal
+	return err
+}
+
+// releasingPrincipal is in whose name an admin releases. The outcome is remembered under that name,
+// so a retry needs the same one, although the token has no holder by then (P11).
+func releasingPrincipal(s *fsm.State, c *fsmpb.Release) string {
+	h := holderOfToken(s, c.Name, c.Token)
+	if s.Remembers(c.Principal, c.Request) || h != nil && h.Principal == c.Principal {
+		return c.Principal
+	}
+	var reusedBy []string
+	for _, principal := range s.RememberedFor(c.Request, principalsPerKey) {
+		switch first := s.Decided(principal, c.Request); {
+		case first.GetToken() == c.Token:
+			return principal
+		case first.GetCode() == fsmpb.Code_CODE_KEY_REUSED:
+			reusedBy = append(reusedBy, principal)
 		}
-		if l, ok := s.Lease(c.Name); ok {
-			for _, h := range l.Holders {
-				if h.Token == c.Token {
-					c.Principal = h.Principal
-				}
+	}
+	switch {
+	case len(reusedBy) > 0:
+		return reusedBy[0] // which gets key_reused
+	case h != nil:
+		return h.Principal
+	}
+	return c.Principal
+}
+
+// holderOfToken also finds a holder whose time is over, since that can still write; nil: there is none.
+func holderOfToken(s *fsm.State, name string, token uint64) *fsm.Holder {
+	if h := s.LastHolder(name); h != nil && h.Token == token {
+		return h
+	}
+	if l, ok := s.Lease(name); ok {
+		for _, h := range l.Holders {
+			if h.Token == token {
+				return h
 			}
 		}
-	})
+	}
+	return nil
 }
 
 // A Cancel names an acquire by its Idempotency-Key, or a waiter by its ticket. It needs no key of

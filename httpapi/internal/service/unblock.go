@@ -25,37 +25,68 @@ type unblocker interface {
 
 var _ unblocker = (*cluster.Node)(nil)
 
-// Unblock ends the wait for leases from before a restore or recovery. It needs no Idempotency-Key:
-// a repetition finds nothing blocked, and never ends a newer lease.
+// Unblock ends the wait for leases from before a restore or recovery. It never ends a newer lease.
 func (s *Service) Unblock(ctx context.Context, c *Caller, a Attempt, q wire.UnblockRequest) (r Result[*wire.Unblocked], err error) {
 	if err := cmp.Or(c.Admin(), s.checkUnblock(q)); err != nil {
 		return r, err
+	}
+	var key Key
+	if !q.DryRun {
+		if key, err = s.KeyAtLeader(a, 0); err != nil {
+			return r, err
+		}
 	}
 	var floor uint64
 	if r.Meta, err = s.Read(ctx, a, false, func(s *fsm.State) { floor = s.RestoreFloor() }); err != nil {
 		return r, err
 	}
+	r.Key = key.text
 	r.Value = &wire.Unblocked{Leases: []wire.BlockedLease{}, DryRun: q.DryRun}
-	err = s.eachBlocked(ctx, q, func(found []fsm.Block) (err error) {
-		if !q.DryRun {
-			if found, r.Index, err = s.unblock(ctx, a, floor, found); err != nil {
-				return err
-			}
-		}
-		r.Value.Count += uint64(len(found))
-		for _, b := range found[:min(len(found), unblockedShown-len(r.Value.Leases))] {
-			r.Value.Leases = append(r.Value.Leases, wire.BlockedLease{Name: b.Name, Holder: b.Holder, BlockedMS: b.LeftMS})
-		}
-		return nil
-	})
 	if q.DryRun {
-		return r, err
+		return r, s.eachBlocked(ctx, q, func(found []fsm.Block, _ bool) (bool, error) {
+			addBlocks(r.Value, found)
+			return false, nil
+		})
 	}
+	id := NewDigest("POST /v1/unblock").Text(q.Name).Request(key) // the name is empty for all
+	err = s.eachBlocked(ctx, q, func(found []fsm.Block, more bool) (bool, error) {
+		reply, err := s.unblock(ctx, a, &fsmpb.Unblock{RestoreFloor: floor, Principal: c.Principal, Request: id, More: more}, found)
+		if err := (asked{caller: c, key: key}).verdict(reply, err); err != nil {
+			return false, err
+		}
+		r.Index = max(r.Index, reply.Index)
+		return addFreed(r.Value, found, reply.Outcome), nil
+	})
 	if err != nil && r.Value.Count > 0 && !errors.Is(err, cluster.ErrOutcomeUnknown) { // "nothing has changed" is over (P10)
 		err = fmt.Errorf("%w: %d names were freed, and then: %v", cluster.ErrOutcomeUnknown, r.Value.Count, err)
 	}
 	c.auditUnblock(q, r.Value, err)
 	return r, err
+}
+
+func addBlocks(answer *wire.Unblocked, blocks []fsm.Block) {
+	answer.Count += uint64(len(blocks))
+	for _, b := range blocks[:min(len(blocks), unblockedShown-len(answer.Leases))] {
+		answer.Leases = append(answer.Leases, wire.BlockedLease{Name: b.Name, Holder: b.Holder, BlockedMS: b.LeftMS})
+	}
+}
+
+// addFreed brings the answer up to date with the outcome of one entry. finished says that the request needs no other.
+func addFreed(answer *wire.Unblocked, found []fsm.Block, o *fsmpb.Outcome) (finished bool) {
+	total := o.Unblocking
+	if total == nil { // a member is older than log format 4, so the cluster remembers nothing
+		addBlocks(answer, slices.DeleteFunc(found, func(b fsm.Block) bool {
+			_, freed := slices.BinarySearch(o.Unblocked, b.Name)
+			return !freed
+		}))
+		return false
+	}
+	answer.Count = total.Count
+	answer.Leases = answer.Leases[:0]
+	for _, n := range total.Names {
+		answer.Leases = append(answer.Leases, wire.BlockedLease{Name: n.Name, Holder: n.Holder, BlockedMS: n.BlockedMs})
+	}
+	return !total.More
 }
 
 func (s *Service) checkUnblock(q wire.UnblockRequest) error {
@@ -70,9 +101,10 @@ func (s *Service) checkUnblock(q wire.UnblockRequest) error {
 	return s.limits.CheckName("name", q.Name)
 }
 
-// eachBlocked calls do with the blocked names that q asks for, as many at a time as fit one entry.
+// eachBlocked calls do with the blocked names that q asks for, as many at a time as fit one entry, until do
+// has finished. The last call has more set to false, and may have no names.
 // It reads this node's state, which the caller has proved to be current.
-func (s *Service) eachBlocked(ctx context.Context, q wire.UnblockRequest, do func([]fsm.Block) error) error {
+func (s *Service) eachBlocked(ctx context.Context, q wire.UnblockRequest, do func(found []fsm.Block, more bool) (finished bool, err error)) error {
 	for after := ""; ; {
 		var found []fsm.Block
 		next := ""
@@ -83,33 +115,32 @@ func (s *Service) eachBlocked(ctx context.Context, q wire.UnblockRequest, do fun
 				found = s.BlockOf(q.Name)
 			}
 		})
-		if err == nil && len(found) > 0 {
-			err = do(found)
-		}
-		if after = next; err != nil || next == "" {
+		if err != nil {
 			return err
 		}
+		more := next != ""
+		if len(found) > 0 || !more {
+			if finished, err := do(found, more); err != nil || finished || !more {
+				return err
+			}
+		}
+		after = next
 	}
 }
 
-// unblock proposes one entry, and returns those that it has freed.
-func (s *Service) unblock(ctx context.Context, a Attempt, floor uint64, found []fsm.Block) (freed []fsm.Block, index uint64, err error) {
+// unblock proposes one entry, for these names.
+func (s *Service) unblock(ctx context.Context, a Attempt, command *fsmpb.Unblock, found []fsm.Block) (reply cluster.Reply[*fsmpb.Outcome], err error) {
 	node, ok := s.node.(unblocker)
-	if !ok {
-		return nil, 0, problem.New(wire.CodeNotReady, "this node cannot unblock names")
+	switch {
+	case !ok && len(found) == 0:
+		return cluster.Reply[*fsmpb.Outcome]{Outcome: &fsmpb.Outcome{}}, nil
+	case !ok:
+		return reply, problem.New(wire.CodeNotReady, "this node cannot unblock names")
 	}
-	command := &fsmpb.Unblock{RestoreFloor: floor}
 	for _, b := range found {
 		command.Names = append(command.Names, b.Name)
 	}
-	reply, err := node.Unblock(ctx, a.Received, command)
-	if err != nil {
-		return nil, 0, err
-	}
-	return slices.DeleteFunc(found, func(b fsm.Block) bool {
-		_, was := slices.BinarySearch(reply.Outcome.Unblocked, b.Name)
-		return !was
-	}), reply.Index, nil
+	return node.Unblock(ctx, a.Received, command)
 }
 
 // auditUnblock writes down who has freed which names, also in a cluster without permissions.

@@ -16,7 +16,7 @@ import (
 // upkeepNode is apart from Node, because other programs implement httpapi.Node, which therefore can't grow.
 type upkeepNode interface {
 	DeletePrefix(ctx context.Context, received time.Time, c *fsmpb.DeletePrefix) (cluster.Reply[*fsmpb.Outcome], error)
-	BackupSaved(ctx context.Context, received time.Time) (cluster.Reply[*fsmpb.Outcome], error)
+	RecordBackup(ctx context.Context, received time.Time, c *fsmpb.BackupSaved) (cluster.Reply[*fsmpb.Outcome], error)
 }
 
 var _ upkeepNode = (*cluster.Node)(nil)
@@ -112,6 +112,10 @@ func (s *Service) BackupSaved(ctx context.Context, c *Caller, a Attempt, q wire.
 	if err := cmp.Or(c.MayBackUp(), within("index", q.Index, 1, wire.MaxNumber), missing); err != nil {
 		return r, err
 	}
+	key, err := s.KeyAtLeader(a, 0)
+	if err != nil {
+		return r, err
+	}
 	var clusterID string
 	var index uint64
 	switch r.Meta, err = s.Read(ctx, a, false, func(s *fsm.State) { clusterID, index = s.ClusterID(), s.Index() }); {
@@ -122,7 +126,9 @@ func (s *Service) BackupSaved(ctx context.Context, c *Caller, a Attempt, q wire.
 	case q.Index > index:
 		return r, problem.Invalid("index", "must not be above this cluster's, "+strconv.FormatUint(index, 10))
 	}
-	reply, err := node.BackupSaved(ctx, a.Received)
-	r.Index, r.Value = reply.Index, &wire.BackupSaved{Recorded: true}
-	return r, err
+	id := NewDigest("POST /v1/snapshot/saved").Text(q.ClusterID).Number(q.Index).Request(key)
+	reply, err := node.RecordBackup(ctx, a.Received, &fsmpb.BackupSaved{Principal: c.Principal, Request: id})
+	r.Meta = Meta{Index: reply.Index, Key: key.text}
+	r.Value = &wire.BackupSaved{Recorded: true}
+	return r, asked{caller: c, key: key}.verdict(reply, err)
 }

@@ -131,7 +131,7 @@ func (m *Machine) goes(r *Request) {
 	}
 }
 
-// dropBare removes the keys without a value whose watermark the floor has reached.
+// dropBare removes the keys without a value whose watermark and owner's token the floor has reached.
 func (m *Machine) dropBare(left int) {
 	if m.firstBare > m.Floor {
 		return
@@ -139,12 +139,12 @@ func (m *Machine) dropBare(left int) {
 	var all []due
 	m.firstBare = math.MaxUint64
 	for key, k := range m.Keys {
-		switch {
+		switch until := max(k.Watermark, k.OwnerToken); {
 		case k.Present:
-		case k.Watermark <= m.Floor:
-			all = append(all, due{at: k.Watermark, name: key})
+		case until <= m.Floor:
+			all = append(all, due{at: until, name: key})
 		default:
-			m.firstBare = min(m.firstBare, k.Watermark)
+			m.firstBare = min(m.firstBare, until)
 		}
 	}
 	slices.SortFunc(all, func(a, b due) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.name, b.name)) })

@@ -36,23 +36,6 @@ func (m *Machine) GraceUntil(l *Lease) uint64 {
 	return until
 }
 
-// unblock is an admin's word that those who held the names before the jump have stopped.
-func (m *Machine) unblock(c *fsmpb.Unblock) *fsmpb.Outcome {
-	o := &fsmpb.Outcome{}
-	for _, name := range c.Names {
-		l := m.Leases[name]
-		if c.RestoreFloor != m.RestoreFloor || l == nil || !m.old(l.LastToken) || m.Left(m.GraceUntil(l)) == 0 {
-			continue
-		}
-		for l.Held() {
-			m.end(l, l.Holders[0], fsmpb.Reason_REASON_RESTORED, m.Clock)
-		}
-		l.GraceUntilMS = 0
-		o.Unblocked = append(o.Unblocked, name)
-	}
-	return o
-}
-
 // Shown is the lease as others see it: one from before a jump has no holders.
 func (m *Machine) Shown(l *Lease) *Lease {
 	if !l.Held() || !m.old(l.Holders[0].Token) {

@@ -45,11 +45,13 @@ type Machine struct {
 	Staging      *Staging // nil: no backup is being restored
 	Base         uint64   // by how much jumps have moved the index
 	BackupSaved  uint64   // when, in Unix milliseconds
+	Format       uint32   // of the log, as recorded; 0: none is
 
-	nameOf    map[uint64]string // of every token that was ever granted
-	events    []Event
-	lanes     map[laneID]ID // the latest request of each
-	openLanes bool          // as the entry says
+	nameOf      map[uint64]string // of every token that was ever granted
+	understands map[string]uint32 // by the name of a member
+	events      []Event
+	lanes       map[laneID]ID // the latest request of each
+	openLanes   bool          // as the entry says
 
 	// What keeps full scans from being made in vain.
 	holdersChanged bool   // so the floor may have
@@ -92,6 +94,7 @@ type Key struct {
 	Value, ContentType        string
 	Version, Token, Watermark uint64
 	Lease                     string // that the key belongs to; "": it is open
+	OwnerToken                uint64 // of a key without a value: it stays for the tokens up to this one, too
 }
 
 // An ID is what tells requests apart.
@@ -120,7 +123,7 @@ func New() *Machine {
 	return &Machine{
 		Leases: map[string]*Lease{}, Queues: map[string][]*Waiter{}, Keys: map[string]*Key{},
 		Requests: map[ID]*Request{}, Nodes: map[string]string{}, nameOf: map[uint64]string{},
-		lanes: map[laneID]ID{}, firstGone: math.MaxUint64, firstBare: math.MaxUint64,
+		understands: map[string]uint32{}, lanes: map[laneID]ID{}, firstGone: math.MaxUint64, firstBare: math.MaxUint64,
 	}
 }
 
@@ -180,7 +183,9 @@ func (m *Machine) Apply(index, term uint64, c *fsmpb.Command) (*fsmpb.Outcome, [
 	case c.GetDeletePrefix() != nil:
 		o = m.deletePrefix(c.GetDeletePrefix())
 	case c.GetBackupSaved() != nil:
-		m.BackupSaved = c.GetBackupSaved().UnixMs
+		o = m.backupSaved(c.GetBackupSaved())
+	case c.GetUseFormat() != nil:
+		o = m.useFormat(c.GetUseFormat().Format)
 	}
 	if o.Index == 0 {
 		o.Index = m.Index

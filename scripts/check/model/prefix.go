@@ -40,6 +40,7 @@ func (m *Machine) deletePrefix(c *fsmpb.DeletePrefix) *fsmpb.Outcome {
 		} else if k.Present {
 			d.Keys, d.Bytes = d.Keys+1, d.Bytes+uint64(len(k.Value))
 			m.Keys[name], m.firstBare = &Key{Watermark: k.Watermark, Lease: k.Lease}, min(m.firstBare, k.Watermark)
+			m.Keys[name].OwnerToken = m.ownerToken(m.Keys[name])
 			m.events = append(m.events, Event{
 				Kind: Deleted, Index: m.Index, Name: name, Principal: c.Principal, PreviousToken: k.Token, Watermark: k.Watermark, Lease: k.Lease,
 			})

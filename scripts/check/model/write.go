@@ -310,6 +310,7 @@ func (m *Machine) changeOne(c *fsmpb.Write, op *fsmpb.WriteOp) *fsmpb.OpOutcome 
 			k.Lease, k.Watermark = receiver.Name, m.compared(to, false)
 		}
 	}
+	k.OwnerToken = m.ownerToken(&k)
 	m.Keys[op.Key] = &k
 	if !k.Present {
 		m.firstBare = min(m.firstBare, k.Watermark)
@@ -398,6 +399,10 @@ func (m *Machine) setNode(c *fsmpb.SetNode) *fsmpb.Outcome {
 	if c.ClusterId == "" || m.ClusterID != "" && m.ClusterID != c.ClusterId {
 		return invalid("cluster_id")
 	}
+	if c.Node.Understands < m.Format {
+		return invalid("understands")
+	}
+	m.understands[c.Node.Name] = c.Node.Understands
 	m.ClusterID = c.ClusterId
 	m.Nodes[c.Node.Name] = c.Node.Id
 	return &fsmpb.Outcome{}

@@ -156,6 +156,8 @@ func summary(c *fsmpb.Command) (kind, what string) {
 		f.add(d.Principal != "", "principal=%s", d.Principal)
 	case *fsmpb.Command_BackupSaved:
 		f.add(true, "unix_ms=%d", op.BackupSaved.UnixMs)
+	case *fsmpb.Command_UseFormat:
+		f.add(true, "%d", op.UseFormat.Format)
 	case *fsmpb.Command_Tick:
 		f.add(op.Tick.DigestIndex > 0, "digest=%016x at=%d", op.Tick.Digest, op.Tick.DigestIndex)
 	}
