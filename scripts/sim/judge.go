@@ -60,7 +60,7 @@ func (w *world) seen(digests map[string]uint64) []*check.Verdict {
 
 // judge gives the evidence to the checkers. Package linear knows no restores.
 func (w *world) judge(r *Report) []*check.Verdict {
-	all := append(replay.Judge(r.History, r.Log), sharing(r.Log), check.WaysIn(r.History))
+	all := append(replay.Judge(r.History, r.Log), sharing(r.Log), formatRecorded(r.Log), check.WaysIn(r.History))
 	if w.restored {
 		return all
 	}
@@ -80,5 +80,18 @@ func sharing(log []check.Entry) *check.Verdict {
 	}
 	v := &check.Verdict{Name: "requests share records and entries"}
 	v.CountEach([]check.Counted{{What: "entries with requests in lanes", N: lanes}, {What: "entries of several releases", N: releases}})
+	return v
+}
+
+// formatRecorded demands that the cluster has recorded the newest log format, once its members have registered.
+func formatRecorded(log []check.Entry) *check.Verdict {
+	v := &check.Verdict{Name: "P14 the cluster records its log format"}
+	for _, e := range log {
+		if e.Command.GetUseFormat().GetFormat() == fsm.Understands {
+			v.Note = fmt.Sprintf("in entry %d", e.Index)
+			return v
+		}
+	}
+	v.Find("no entry records format %d", fsm.Understands)
 	return v
 }

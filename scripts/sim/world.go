@@ -23,6 +23,8 @@ type Options struct {
 	Dir    string    // for the view of a history without an order; "": nowhere
 	Faults int       // that land before everything heals
 	Log    io.Writer // of the nodes; nil: none
+
+	script func(*world) // runs after the random faults; nil: nothing does
 }
 
 // A Report is what became of a world.
@@ -120,6 +122,9 @@ func Run(opts Options) *Report {
 	time.Sleep(time.Second)
 	endLiveness := w.watchLiveness()
 	w.torment(report.Landed)
+	if opts.script != nil {
+		opts.script(w)
+	}
 	live := endLiveness()
 	w.heal()
 	w.load.mischief.stop()

@@ -28,7 +28,7 @@ const searchLimit = time.Minute
 // The history must be all that was asked of a cluster that began empty and was never
 // restored. Left out are stale reads, leases with several slots, and all that package
 // replay compares with the log: refusals, conditions, watermarks, queues, transactions
-// as a whole.
+// as a whole, and keys that an admin deletes by prefix.
 //
 // If there is no order, porcupine's view is saved in dir ("": it is not), and the
 // finding names it.

@@ -57,6 +57,7 @@ func read(h *check.History) map[string][]porcupine.Operation {
 			r.onLease(g.name, max(g.start, min(g.promised, g.letGo)), math.MaxInt64, operation{kind: ended, token: token, exchange: g.ID})
 		}
 	}
+	r.leaveOutDeletedPrefixes(requests)
 	return r.operations
 }
 

@@ -33,6 +33,7 @@ type replay struct {
 	honoured *honoured
 	pace     *pace
 	tenure   *tenure
+	upkeep   *upkeep
 
 	kept, answers, once, reading, realTime, phantom, surplus, jump check.Verdict
 }
@@ -109,6 +110,7 @@ func newReplay(h *check.History) *replay {
 		}
 	}
 	r.scope = newScope(r.promises)
+	r.upkeep = newUpkeep()
 	slices.SortStableFunc(r.reads, func(a, b *asked) int { return cmp.Compare(a.Index, b.Index) })
 	return r
 }
@@ -174,6 +176,7 @@ func (r *replay) apply(e check.Entry) {
 		p.own = r.noteAttempt(p.Entry, p.outcome)
 		r.scope.see(p.Entry, p.outcome, p.events)
 		r.honoured.see(p.Entry, p.outcome, p.events)
+		r.upkeep.see(p.Entry, p.outcome, p.events)
 	}
 	r.tenure.see(e, r.m, events, r.at[e.Index])
 	r.judgeAnswers(r.at[e.Index], parts)
@@ -274,6 +277,7 @@ func (r *replay) verdicts(h *check.History) []*check.Verdict {
 	}
 	all = append(append(all, r.promises.verdicts()...), r.scope.verdicts()...)
 	all = append(append(all, r.tenure.verdicts()...), r.pace.verdict())
+	all = append(all, r.upkeep.judge(r.asked), judgeLiveOwners(r.asked))
 	return append(all, r.honoured.judge(r.asked, h.Drift), judgeStreams(h.Streams, r.events, r.m.Index))
 }
 

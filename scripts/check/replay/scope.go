@@ -116,12 +116,13 @@ func (s *scope) change(e check.Entry, ev model.Event) {
 	}
 	lease, was := s.p.leaseOf[ev.Token], s.owners[ev.Name]
 	isNew := ev.Kind == model.Put && (len(was) == 0 || s.mayBeGone(ev.Name))
+	byAdmin := e.Command.GetDeletePrefix() != nil
 	creates := isNew && (ev.Lease == lease || ev.Lease == "" && op.Open)
 	switch {
 	case creates:
 	case len(was) == 0:
 		s.belongs.Find("entry %d: %s of %s by lease %q makes a key of %q", e.Index, ev.Kind, ev.Name, lease, ev.Lease)
-	case !op.Force && was[len(was)-1].lease != "" && was[len(was)-1].lease != lease:
+	case !op.Force && !byAdmin && was[len(was)-1].lease != "" && was[len(was)-1].lease != lease:
 		s.belongs.Find("entry %d: %s of %s by lease %q, and it belongs to %q", e.Index, ev.Kind, ev.Name, lease, was[len(was)-1].lease)
 	case ev.Kind == model.Moved:
 		if to := s.receiver(w, op); ev.Lease != to {
@@ -133,7 +134,21 @@ func (s *scope) change(e check.Entry, ev model.Event) {
 	if len(was) == 0 || was[len(was)-1].lease != ev.Lease {
 		s.owners[ev.Name] = append(was, owner{e.Index, ev.Lease})
 	}
-	s.setBare(ev.Name, ev.Version, ev.Watermark)
+	until := ev.Watermark
+	if byAdmin {
+		until = max(until, s.newestLive(ev.Lease))
+	}
+	s.setBare(ev.Name, ev.Version, until)
+}
+
+// newestLive is the newest token that holds a lease; 0: none does.
+func (s *scope) newestLive(lease string) (newest uint64) {
+	for token := range s.p.takes {
+		if s.p.leaseOf[token] == lease {
+			newest = max(newest, token)
+		}
+	}
+	return newest
 }
 
 func (s *scope) receiver(w *fsmpb.Write, op *fsmpb.WriteOp) string {
@@ -150,7 +165,7 @@ func (s *scope) setBare(key string, version, watermark uint64) {
 }
 
 // mayBeGone: the record of a deleted key stays while somebody holds a token that its
-// watermark would have to refuse.
+// watermark would have to refuse, or that its owner held when an admin deleted it.
 func (s *scope) mayBeGone(key string) bool {
 	mark, ok := s.bare[key]
 	if !ok {
