@@ -37,6 +37,11 @@ var (
 // since returns the releases from first on, for a check of something that first introduced.
 func since(first *version) []*version { return releases[slices.Index(releases, first):] }
 
+// has reports whether v is this release, or later.
+func (v *version) has(release *version) bool {
+	return v == current || slices.Contains(since(release), v)
+}
+
 func TestMain(m *testing.M) {
 	if err := buildAndRun(m); err != nil {
 		fmt.Fprintln(os.Stderr, "compat:", err)

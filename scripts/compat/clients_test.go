@@ -23,14 +23,12 @@ func TestNewClientsWithOldNodes(t *testing.T) {
 
 func (c *cluster) useClients(v *version) {
 	c.useCLI(v)
-	mustOutput(c.t, c.client(buildGoClient(c.t, v)))
+	mustOutput(c.t, c.client(buildGoProgram(c.t, v, "goclient")))
 	c.wantValue(v, "go/key", "from Go")
 	if v == format1 { // it has no Python client, and its restore has no --yes
 		return
 	}
-	python := c.client("python3", "-B", filepath.Join(current.source, "scripts/compat/testdata/pyclient.py"))
-	python.Env = append(python.Env, "PYTHONPATH="+filepath.Join(v.source, "client/python"))
-	mustOutput(c.t, python)
+	mustOutput(c.t, withPython(c.client("python3", testdata("pyclient.py")), v))
 	c.wantValue(v, "python/key", "from Python")
 	c.cli(v, "snapshot", "restore", "cli.fp", "--yes")
 	mustFail(c.t, c.client(v.program, "kv", "get", "python/key"), 1, "not_found")
@@ -73,6 +71,12 @@ func (c *cluster) useCLI(v *version) surface {
 	c.cli(v, "lock", "cli", "--ttl=1h", "--", v.program, "kv", "put", "cli/key", "locked")
 	mustFail(c.t, c.client(v.program, "kv", "put", "cli/key", "late", "--token", token), 1, "stale_token")
 	c.wantValue(v, "cli/key", "locked")
+	if v.has(v020) && c.founder.has(v020) {
+		run("history", "cli")
+		run("auth list")
+		run("kv put", "prefix/key", "x", "--token", keeper)
+		run("kv delete-prefix", "prefix/", "--yes")
+	}
 	fields.addJSON("output of watch: ", c.firstRefusal(v))
 	c.eventually(func() error { // its exit code depends on the cluster's health
 		out, err := output(c.client(v.program, "cluster", "status", "-o", "json"))
@@ -109,10 +113,10 @@ func (c *cluster) firstRefusal(v *version) (event map[string]any) {
 	return event
 }
 
-// buildGoClient builds testdata/goclient in a module of its own, with the client of a version.
-func buildGoClient(t *testing.T, v *version) string {
+// buildGoProgram builds a program of testdata in a module of its own, with the client of a version.
+func buildGoProgram(t *testing.T, v *version, name string) string {
 	dir := t.TempDir()
-	source, err := os.ReadFile("testdata/goclient/main.go")
+	source, err := os.ReadFile(testdata(name + "/main.go"))
 	must(t, err)
 	source = bytes.ReplaceAll(source, []byte(`"`+current.module+"/"), []byte(`"`+v.module+"/")) // 'make module' renames it
 	must(t, os.WriteFile(filepath.Join(dir, "main.go"), source, 0o600))

@@ -25,14 +25,19 @@ type cluster struct {
 	*nodes.TestCluster // its directory is also the working directory of commands
 	t                  *testing.T
 	api                *client.Client
+	founder            *version // that all nodes had at first
+}
+
+// patientFlags set timeouts that a busy machine does not reach.
+func patientFlags() []string {
+	return []string{"--heartbeat-timeout=1s", "--election-timeout=1s", "--leader-lease=1s", "--disk-bound=1h", "--waiter-grace=1h"}
 }
 
 // startCluster starts nodes of a version, with a permissions file that it wrote, if it has permissions.
 func startCluster(t *testing.T, v *version) *cluster {
-	c := &cluster{t: t, TestCluster: nodes.Prepare(t, nodes.Config{
+	c := &cluster{t: t, founder: v, TestCluster: nodes.Prepare(t, nodes.Config{
 		Program: v.program, Permissions: v != format1,
-		// A busy machine does not reach these timeouts.
-		Flags: []string{"--snapshot-entries=100", "--heartbeat-timeout=1s", "--election-timeout=1s", "--leader-lease=1s", "--disk-bound=1h", "--waiter-grace=1h"},
+		Flags: append(patientFlags(), "--snapshot-entries=100"),
 	})}
 	for _, n := range c.Nodes {
 		n.Wrap = func(cmd *exec.Cmd) *exec.Cmd { return command(context.Background(), c.Dir, cmd.Path, cmd.Args[1:]...) }
