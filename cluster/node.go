@@ -184,7 +184,7 @@ func (n *Node) join() error {
 func (n *Node) run(p *parts) error {
 	notify := make(chan bool, 16)
 	conf := n.raftConfig(notify)
-	n.machine.WaitWritten = p.store.WaitWritten
+	n.machine.WaitWritten = func(index uint64) error { return p.store.WaitDurable(index, n.storedByFollowers) }
 	if len(p.bootstrap) > 0 {
 		var c raft.Configuration
 		for _, s := range p.bootstrap {
@@ -224,6 +224,7 @@ func (n *Node) run(p *parts) error {
 	n.wg.Go(func() { work.watchCommits(n.life.closed, mb, n.identity.get().ID) })
 	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
 	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
+	n.wg.Go(func() { n.newSlowDisk().watch(n.life.closed, mb) })
 	n.wg.Go(func() { n.finder.run(n.life.closed, mb) })
 	if n.identity.dir != nil {
 		n.wg.Go(func() { n.registrar.register(n.life.closed, mb) })

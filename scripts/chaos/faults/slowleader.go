@@ -104,7 +104,7 @@ func (a *oneSlowDisk) startJob(ctx context.Context, c *testbed.Cluster, leader *
 	}
 	bounded, cancel := context.WithTimeout(ctx, load.CallBound)
 	defer cancel()
-	lease, err := cl.Acquire(bounded, fmt.Sprint("job-", a.hits), client.Holder("job"), client.TTL(jobTTL))
+	lease, err := cl.Acquire(bounded, fmt.Sprint("kept-job-", a.hits), client.Holder("job"), client.TTL(jobTTL))
 	if err != nil {
 		return nil, errors.Join(err, cl.Close())
 	}
