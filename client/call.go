@@ -45,6 +45,7 @@ type call struct {
 	poll    bool // the wait goes on after this attempt
 	queued  bool // an earlier attempt has waited for long
 	stretch stretch
+	prompt  bool // only an answer within the attempt timeout counts
 
 	lane wire.Lane // of its key, unless that is the caller's
 

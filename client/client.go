@@ -55,8 +55,8 @@ type Client struct {
 type Option func(*Client) error
 
 // WithAttemptTimeout sets how long a call waits for one node before it asks another;
-// DefaultAttemptTimeout otherwise. Unless the client is [WithoutRetry], a call still succeeds
-// if every answer takes up to four times as long.
+// DefaultAttemptTimeout otherwise. Unless the client is [WithoutRetry], every call but
+// [Client.Renew] still succeeds if each answer takes up to four times as long.
 func WithAttemptTimeout(d time.Duration) Option {
 	return func(c *Client) error {
 		if d <= 0 {

@@ -72,7 +72,7 @@
 //
 // An attempt that has no answer in time stays open beside the next one, and the first answer
 // counts. Only an acquire's is closed; its next attempt gets twice as long. Either way, a call succeeds
-// if each answer takes less than 8 seconds.
+// if each answer takes less than 8 seconds. [Client.Renew] is the exception.
 //
 // The client keeps using a node that answers. It avoids one that has not answered in time
 // ([WithAttemptTimeout]) for a while. It sends requests only to the endpoints given to [New] and

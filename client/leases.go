@@ -84,7 +84,8 @@ func (c *Client) grantOnce(ctx context.Context, name string, asked acquisition, 
 }
 
 // Renew extends a lease by its TTL, or a new one; it never shortens. ErrLost:
-// the token no longer holds it.
+// the token no longer holds it. Only an answer within the attempt timeout counts, for callers
+// that count the TTL from the return, as a Kubernetes election does. [Client.RenewMany] takes slow ones, too.
 func (c *Client) Renew(ctx context.Context, name string, token uint64, ttl time.Duration) (*Renewed, error) {
 	if ttl < 0 {
 		return nil, fmt.Errorf("renew %s: %w", brief(name), invalid("ttl_ms", "a TTL must not be negative, as %s is", ttl))
@@ -93,6 +94,7 @@ func (c *Client) Renew(ctx context.Context, name string, token uint64, ttl time.
 	if err != nil {
 		return nil, err
 	}
+	q.prompt = true
 	r := new(Renewed)
 	a, err := c.into(ctx, q, &r.Renewed)
 	if err != nil {

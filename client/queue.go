@@ -49,7 +49,7 @@ func (c *Client) stand(ctx context.Context, h *hedge, limit time.Duration, n *en
 	}
 	follows := q.wait > 0 && c.files.token != nil && !c.once
 	q.makePlain()
-	if q.op != wire.StreamOpAcquire && !c.once {
+	if q.op != wire.StreamOpAcquire && !q.prompt && !c.once {
 		t := c.tryHedged(ctx, h, limit, n, q, o.Key)
 		return t.answer, t.verdict, t.sent, t.err
 	}

@@ -165,7 +165,10 @@ func TestSlowCallsSucceed(t *testing.T) {
 				timed("create again", ErrMismatch, put)
 				timed("get", nil, func() error { _, err := c.Get(t.Context(), "k"); return err })
 				timed("get a missing key", ErrNotFound, func() error { _, err := c.Get(t.Context(), "none"); return err })
-				timed("renew", nil, func() error { _, err := c.Renew(t.Context(), "a", l.Token(), 0); return err })
+				timed("renew", nil, func() error {
+					_, _, err := c.RenewMany(t.Context(), []Renewal{{Name: "a", Token: l.Token()}})
+					return err
+				})
 				timed("release", nil, func() error { return l.Release(l.Context()) })
 				if held, _ := cluster.Held(); held != 0 {
 					t.Error("the lease is still held")
@@ -214,6 +217,27 @@ func TestAttemptsOfAnAcquireDoNotOverlap(t *testing.T) {
 		mustHold(t, mustAcquire(t, c, "a", TTL(time.Minute)))
 		if _, most := open.counts(); most != 1 {
 			t.Errorf("%d attempts were open at once, want 1", most)
+		}
+	})
+}
+
+// A Kubernetes election counts the TTL from when Renew returns, less the attempt timeout.
+func TestRenewTakesNoOverdueAnswer(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes)
+		g, err := c.Grant(t.Context(), "a", TTL(time.Minute))
+		if err != nil {
+			t.Fatal(err)
+		}
+		net.set(slow(3*time.Second), "n1")
+		net.set(slow(1500*time.Millisecond), "n2", "n3")
+		r, err := c.Renew(t.Context(), "a", g.Token, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if age := time.Minute - time.Until(r.Until); age > DefaultAttemptTimeout {
+			t.Errorf("the answer is to an attempt of %s ago", age)
 		}
 	})
 }

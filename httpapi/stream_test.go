@@ -260,7 +260,9 @@ func FuzzStreamLine(f *testing.F) {
 		var got, want wire.StreamRequest
 		var answer []byte
 		if run, err := s.Accept(line); err != nil {
-			answer = s.Farewell(t.Context(), err)
+			ended, end := context.WithCancel(t.Context())
+			end() // so that it is not paced
+			answer = s.Farewell(ended, err)
 		} else {
 			answer = run(t.Context(), nil)
 			if err := errors.Join(document.DecodeLine(line, &got), json.Unmarshal(line, &want)); err != nil || !reflect.DeepEqual(got, want) {
