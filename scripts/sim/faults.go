@@ -34,6 +34,7 @@ var faults = []fault{
 	{"N5 a client is cut off", 4, cutClient},
 	{"N9 answered acquires are repeated during a stall, and given up", 4, repeatAnswered},
 	{"N11 the leader's disk is slow", 3, slowDisk},
+	{"N11L some disks, or all, are slow for long", 2, lastingSlowDisks},
 	{"N12 the leader's disk hangs", 2, hangDisk},
 	{"N15 power fails while the leader writes", 5, crashWriting},
 	{"N15 power fails everywhere, and tears the leader's last append", 3, tearTail},
@@ -100,6 +101,9 @@ func (w *world) torment(landed map[string]int) {
 		one(r)
 		beside.Wait()
 		time.Sleep(between(r, 50*time.Millisecond, 1500*time.Millisecond))
+	}
+	if w.opts.Faults > 0 && w.trySlowDisks(r) {
+		landed[slowDisksTrial]++
 	}
 	w.load.mischief.mu.Lock()
 	defer w.load.mischief.mu.Unlock()
