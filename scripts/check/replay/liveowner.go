@@ -1,9 +1,11 @@
 package replay
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"fencepost/httpapi/wire"
@@ -18,11 +20,11 @@ type holding struct{ token, renewed uint64 }
 
 // ownership is what the answers say about tokens and keys.
 type ownership struct {
-	leaseOf  map[uint64]string   // by token
-	renewed  map[uint64]uint64   // by token: the index of its last renewal
-	renewers map[string][]uint64 // by lease: its tokens that were renewed
-	reads    map[string][]*asked // by key: those that found it with an owner
-	moved    map[string]bool     // keys that somebody has tried to move
+	leaseOf  map[uint64]string              // by token
+	renewed  map[uint64]uint64              // by token: the index of its last renewal
+	renewers map[string][]uint64            // by lease: its tokens that were renewed
+	reads    map[string]map[string][]*asked // by key and the owner that they found, in the order of their indexes
+	moved    map[string]bool                // keys that somebody has tried to move
 }
 
 // judgeLiveOwners is P16 by the answers alone. It uses neither the log nor the model, and knows nothing
@@ -30,8 +32,8 @@ type ownership struct {
 // lease, no other lease writes the key for as long as that token is live.
 func judgeLiveOwners(all []*asked) *check.Verdict {
 	v := &check.Verdict{Name: LiveOwner}
-	o := &ownership{leaseOf: map[uint64]string{}, renewed: map[uint64]uint64{}, renewers: map[string][]uint64{}, reads: map[string][]*asked{}, moved: map[string]bool{}}
-	for _, a := range all {
+	o := &ownership{leaseOf: map[uint64]string{}, renewed: map[uint64]uint64{}, renewers: map[string][]uint64{}, reads: map[string]map[string][]*asked{}, moved: map[string]bool{}}
+	for _, a := range slices.SortedFunc(slices.Values(all), func(a, b *asked) int { return cmp.Compare(a.Index, b.Index) }) {
 		o.note(a)
 	}
 	attempts := 0
@@ -84,9 +86,14 @@ func (o *ownership) note(a *asked) {
 			o.renewed[token] = max(o.renewed[token], a.Index)
 		}
 	case callGetKey:
-		if a.Told[wire.HeaderFencingLease] != "" {
-			o.reads[a.name] = append(o.reads[a.name], a)
+		owner := a.Told[wire.HeaderFencingLease]
+		if owner == "" {
+			return
 		}
+		if o.reads[a.name] == nil {
+			o.reads[a.name] = map[string][]*asked{}
+		}
+		o.reads[a.name][owner] = append(o.reads[a.name][owner], a)
 	}
 }
 
@@ -96,11 +103,12 @@ func (o *ownership) otherOwner(key, writer string, index uint64) (*asked, holdin
 	if writer == "" {
 		return nil, holding{}
 	}
-	for _, read := range o.reads[key] {
-		owner := read.Told[wire.HeaderFencingLease]
-		if owner == writer || read.Index >= index {
+	for owner, reads := range o.reads[key] {
+		before, _ := slices.BinarySearchFunc(reads, index, func(a *asked, index uint64) int { return cmp.Compare(a.Index, index) })
+		if owner == writer || before == 0 {
 			continue
 		}
+		read := reads[before-1]
 		for _, token := range o.renewers[owner] {
 			if token <= read.Index && index < o.renewed[token] {
 				return read, holding{token, o.renewed[token]}
