@@ -20,7 +20,8 @@ type DeletePrefixOptions struct {
 }
 
 // DeletePrefix deletes all keys that begin with prefix, whichever lease owns them. It is for
-// admins. The prefix is literal, and must not be empty. Watermarks and owners stay.
+// admins. The prefix is literal, and must not be empty. Watermarks stay, and each key keeps its
+// owner for as long as a current holder of that lease can write.
 //
 // It works in steps, each of which is atomic, and returns their sum, without Keys. After an error,
 // the sum has the steps that were answered, and with ErrUnknown one more may have happened. Repeat
