@@ -57,7 +57,7 @@ func listRequestLimits(p *testdocs.Page, l Limits) {
 	p.Row("renewals in a batch", showCount(l.BatchRenewals), "")
 	p.Row("keys in one step of a deletion by prefix", showCount(fsm.MaxDeletionLimit), "clients take as many steps as they need")
 	p.Row("items in a page", showCount(l.PageItems), "the default is "+showCount(l.DefaultItems)+"; a page ends early at "+showBytes(l.PageBytes)+" of values")
-	p.Row("Terraform state", showBytes(terraform.StateBytes), "as uploaded, which fits an encrypted state of 32 MiB; "+showBytes(terraform.PlainStateBytes)+" until all members are upgraded; without a Content-Length, a larger one is buffered up to the limit before it is refused")
+	p.Row("Terraform state", showBytes(terraform.StateBytes), "as uploaded, which fits an encrypted state of 32 MiB; without a Content-Length, a larger one is buffered up to the limit before it is refused")
 	p.Row("earlier Terraform states of a name", showCount(terraform.StateRuns-1), "and "+showBytes(terraform.EarlierBytes)+" together, compressed; the oldest are dropped")
 	p.Row("token, version or index", showCount(uint64(wire.MaxNumber)), "exact in every JSON parser")
 }
@@ -108,7 +108,8 @@ func listNodeLimits(p *testdocs.Page, c cluster.Config) {
 	p.Row("in-flight bytes of Terraform states", showBytes(admission.StateBytes)+", of which "+showBytes(admission.SmallStateBytes)+" only for small ones; more uploads wait for up to "+showTime(admission.StateWait))
 	p.Row("slowest upload of a state, while others wait", showBytes(admission.StateProgress)+" in "+showTime(admission.StateStall))
 	p.Row("a [stream](stream.md)'s request line, and result of a read", showBytes(wire.MaxStreamLine)+", "+showBytes(wire.MaxStreamRead))
-	p.Row("operations in flight on a stream, and on all beyond an even share", showCount(multiplex.ConnUnits)+", "+showCount(multiplex.NodeUnits)+"; each "+showBytes(multiplex.UnitBytes)+" of a line counts as one more")
+	p.Row("operations in flight on one stream", showCount(multiplex.ConnUnits)+"; each "+showBytes(multiplex.UnitBytes)+" of a line counts as one more")
+	p.Row("operations in flight on all streams of a node", showCount(multiplex.NodeUnits)+"; beyond that, each stream may still use its equal share of this number")
 	p.Row("one client's streams at a node", "`--max-client-open`, beside its watches and waits")
 	p.Row("a stream that reads nothing, or sends nothing", showTime(multiplex.WriteBound)+", "+showTime(multiplex.IdleBound))
 	p.Row("in-flight bytes in Raft", showBytes(c.MaxInFlightBytes))

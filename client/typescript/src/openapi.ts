@@ -126,7 +126,7 @@ export interface paths {
         };
         /**
          * The web page
-         * @description Its files are the same for everybody, and tell nothing of the cluster but its addresses. What it shows, it asks the API for, with the token of whoever looks at it.
+         * @description Its files are the same for everybody, and tell nothing of the cluster but its addresses. The page gets its data from the API, with the viewer's auth token.
          */
         get: operations["webPage"];
         put?: never;
@@ -226,7 +226,7 @@ export interface paths {
         post?: never;
         /**
          * End the membership of a node
-         * @description A leader that is to be removed hands leadership over first. The node stops taking part, says so in /readyz, and joins again only with an empty data directory. May be repeated: 404 then says that it is done. With force, also if the other voters could not go on without it now.
+         * @description A leader that is to be removed hands leadership over first. The node stops taking part, says so in /readyz, and joins again only with an empty data directory. You can retry it: a 404 then means that the node is removed. With force, the node is removed even if the healthy voters that remain are no majority.
          */
         delete: operations["removeMember"];
         options?: never;
@@ -245,7 +245,7 @@ export interface paths {
         put?: never;
         /**
          * Hand leadership over
-         * @description Without a target, to the voter that is furthest: repeated after 504, that may hand it over once more.
+         * @description Without a target, the voter whose log is most up to date becomes the leader. If you retry such a request after a 504, leadership may move a second time.
          */
         post: operations["transfer"];
         delete?: never;
@@ -265,7 +265,7 @@ export interface paths {
         put?: never;
         /**
          * Delete keys by prefix, as an admin
-         * @description It needs no token, and deletes keys of any lease. Their watermarks stay, and so do their owners, for as long as a token that these have now can write. One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full.
+         * @description It needs no fencing token, and deletes keys of any lease. Their watermarks stay, and so do their owners, for as long as a token that these have now can write. One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full.
          */
         post: operations["deletePrefix"];
         delete?: never;
@@ -320,18 +320,18 @@ export interface paths {
         };
         /**
          * Read a key
-         * @description The answer is the bare value, or, with Accept: application/json, a document about it. The version is in ETag, the lease that the key belongs to in Fencing-Lease, the token of the write that put the value in Fencing-Token, and the greatest token that was recorded for the key in Fencing-Watermark. The last may be there although the key has no value. If-Match (412) and If-None-Match (304) follow RFC 9110. A move or a fence leaves the version alone, so a 304 has the current Fencing headers.
+         * @description The answer is the bare value, or, with Accept: application/json, a document about it. The version is in ETag, the lease that the key belongs to in Fencing-Lease, the token of the write that put the value in Fencing-Token, and the greatest token that was recorded for the key in Fencing-Watermark. Fencing-Watermark may be present even if the key has no value. If-Match (412) and If-None-Match (304) follow RFC 9110. A move or a fence leaves the version alone, so a 304 has the current Fencing headers.
          */
         get: operations["getKey"];
         /**
          * Write a key, guarded
-         * @description The body is the bare value, up to 512 KiB; Content-Range and Content-Encoding are refused. Its Content-Type is stored, except application/x-www-form-urlencoded, which curl -d says of everything. A key belongs to the lease that created it, and only that lease can change it, unless it was created as open. The token must be on record and not below the key's watermark. Checks and write are one entry.
+         * @description The body is the bare value, up to 512 KiB; Content-Range and Content-Encoding are refused. Its Content-Type is stored, except application/x-www-form-urlencoded, which curl -d sends for any data. A key belongs to the lease that created it, and only that lease can change it, unless it was created as open. The write is refused if the fencing token was released, if somebody else has acquired its lease since, if it expired over ten minutes ago, or if it is below the key's watermark. The checks and the write are atomic.
          */
         put: operations["putKey"];
         post?: never;
         /**
          * Delete a key, guarded
-         * @description The watermark stays.
+         * @description The key's watermark stays, so a token that was too old before is still refused.
          */
         delete: operations["deleteKey"];
         options?: never;
@@ -401,7 +401,7 @@ export interface paths {
         put?: never;
         /**
          * Acquire a lease
-         * @description The token is the index of the entry that granted the lease. So of two acquisitions, also of different leases, the later one has the greater token, whatever fails. With wait_ms the request waits in a queue, first come, first served, also across a failover. If the connection breaks, repeat the request with the same Idempotency-Key: it keeps its place. A waiter whose client does not come back within 2 s is cancelled. 409 lease_lost answers a repetition whose lease has ended since.
+         * @description The token is the index of the entry that granted the lease. So of two acquisitions, also of different leases, the later one has the greater token. With wait_ms the request waits in a queue, first come, first served, also across a failover. If the connection breaks, repeat the request with the same Idempotency-Key: it keeps its place. A waiter whose client does not come back within 2 s is cancelled. If the lease has already ended when a retry arrives, the retry gets 409 lease_lost.
          */
         post: operations["acquire"];
         delete?: never;
@@ -421,7 +421,7 @@ export interface paths {
         put?: never;
         /**
          * Cancel an acquire
-         * @description With the Idempotency-Key of the acquire. Its wait ends, or the lease that it was granted is released. An acquire that has not arrived yet will be answered cancelled. Afterwards do not use that key again, nor the lease. Or, for operators, with the ticket of somebody who waits: the wait ends as if its time were up, and a lease that was granted in the meantime stays.
+         * @description Send the Idempotency-Key of the acquire that you give up. If it is waiting, it leaves the queue. If it was granted, the lease is released. If it has not arrived yet, it will be refused with cancelled. Afterwards, use neither that idempotency key nor the lease. An operator can send the ticket of a waiter instead. That wait ends as if it had timed out. If the waiter has got the lease in the meantime, it keeps it.
          */
         post: operations["cancel"];
         delete?: never;
@@ -458,7 +458,7 @@ export interface paths {
         put?: never;
         /**
          * Renew a lease
-         * @description Never shortens a lease, and may be repeated freely: a key is not needed, and not remembered.
+         * @description A renewal never shortens a lease. It is safe to retry, so it needs no Idempotency-Key, and the cluster remembers none for it.
          */
         post: operations["renew"];
         delete?: never;
@@ -493,7 +493,7 @@ export interface paths {
         };
         /**
          * List the newest refused writes
-         * @description Those whose key, the key's lease or the writer's lease begins with prefix. It is answered like the history of a lease.
+         * @description A refused write is listed if its key, the lease that owns the key, or the writer's lease begins with prefix. It is answered like the history of a lease.
          */
         get: operations["listRefusals"];
         put?: never;
@@ -515,7 +515,7 @@ export interface paths {
         put?: never;
         /**
          * Renew many leases
-         * @description Each renewal is answered by itself, in the order asked.
+         * @description Each renewal has its own result, in the order of the request.
          */
         post: operations["renewMany"];
         delete?: never;
@@ -555,7 +555,7 @@ export interface paths {
         put?: never;
         /**
          * Restore a backup
-         * @description Replaces all guarded keys and watermarks by the backup's, on all nodes by one entry. The body is verified whole before anything is touched, and until that entry the old contents are served: a restore that breaks off changes nothing. The entry's index, which becomes the floor, is above every token that was issued before, here or where the backup is from, and at least 2^22 for each second since 2020. All leases are over (lease_lost, restored) and their tokens are refused on every key; a name is granted again when its last holder's time and grace would have been over. Waits end with cancelled, and watchers get the event restored. With force, also another cluster's backup. A repetition under its Idempotency-Key is told the first outcome; with another backup or another above it is refused (422).
+         * @description Replaces all guarded keys and watermarks by the backup's, on all nodes by one entry. The body is verified whole before anything is touched, and until that entry the old contents are served: a restore that breaks off changes nothing. The entry's index, which becomes the floor, is above every token that was issued before, here or where the backup is from, and at least 2^22 for each second since 2020. All leases are over (lease_lost, restored) and their tokens are refused on every key; a name is granted again when its last holder's time and grace would have been over. Waits end with cancelled, and watchers get the event restored. Another cluster's backup needs force. A retry with the same Idempotency-Key gets the first outcome. It is refused (422) if it has another backup, or another value of above.
          */
         post: operations["restore"];
         delete?: never;
@@ -673,7 +673,7 @@ export interface paths {
         };
         /**
          * What you may do
-         * @description As the permissions of the node asked say.
+         * @description The caller's permissions, according to the permissions file of the node that answers.
          */
         get: operations["whoami"];
         put?: never;
