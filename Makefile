@@ -4,7 +4,7 @@ BIN := bin/fencepost
 NODES ?= 3
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # Tests that drive Terraform, git or Debian's tools: `make integrations` runs them.
-TOOL_TESTS := ^Test(BuildShowsItsCommit|Terraform|TerraformSavesALargeStateWhileLeadersAreKilled|TerraformReportsAStateAboveTheLimit|TerraformStateEncryptedByOpenTofu|P4_TerraformWhileLeadersAreKilled|DebianPackage|ReleaseIsReproducible|ModulesInstallOutsideTheCheckout)$$
+TOOL_TESTS := ^Test(BuildShowsItsCommit|Terraform|TerraformSavesALargeStateWhileLeadersAreKilled|TerraformReportsAStateAboveTheLimit|TerraformStateEncryptedByOpenTofu|TerraformWithWrongSettingsLosesNoState|TerraformSavesItsStateAfterAnOutage|P4_TerraformWhileLeadersAreKilled|DebianPackage|ReleaseIsReproducible|ModulesInstallOutsideTheCheckout)$$
 # Build tags of the suites that have their own target.
 TAGS := compat,conformance,deployments,edges,partitions,python,typescript
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12

@@ -181,6 +181,8 @@ func edgeproxyLargeState(k edgeproxyCaller) {
 	if got := k.want(200, "GET", "/v1/leases/tf/net", ""); got.body["held"] != false {
 		t.Errorf("the lock stays: %s", got)
 	}
+	w.with("TF_HTTP_UNLOCK_METHOD=DELETE").fails("code 405", "force-unlock", "-force", "any")
+	k.want(200, "GET", "/tf/net", "")
 }
 
 // A node's 503 means "not applied". It must not be the answer to a request that another node got first.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
 )
 
@@ -26,6 +27,26 @@ func TestAnIDLocksAnyNumberOfTimes(t *testing.T) {
 		}
 		if r, err := next.backend.Unlock(t.Context(), next.caller, next.q, "script", bodyOf(n)); err != nil || !r.Value.Released {
 			t.Fatalf("unlock %d: got %+v, %v", n, r.Value, err)
+		}
+	}
+}
+
+// A leader of 0.2.0 grants a lock under the first key of its body, even if the body has no time.
+func TestALockWithoutATimeThatWasGrantedUnderItsBodysKey(t *testing.T) {
+	t.Parallel()
+	l := newLeader(t, nil)
+	body := []byte(`{"ID":"script","Who":"w"}`)
+	first := service.Acquire{Attempt: l.q.Attempt, Name: l.q.Name, AcquireRequest: wire.AcquireRequest{
+		Holder: "w", TTLMS: 3_600_000, Slots: 1, Take: 1, Metadata: map[string]string{lockID: "script", lockOperation: ""},
+	}}
+	first.Key = keyOf(lockPrefix(l.q.Name, "script", body), 0)
+	_, err := l.backend.service.Acquire(t.Context(), l.caller, first)
+	l.must(err)
+	for run := range 3 { // the first LOCK is a retry
+		_, err := l.backend.Lock(t.Context(), l.caller, l.q, &wire.TerraformLock{ID: "script", Who: "w"}, body, 3_600_000)
+		l.must(err)
+		if r, err := l.backend.Unlock(t.Context(), l.caller, l.q, "script", body); err != nil || !r.Value.Released {
+			t.Fatalf("unlock %d: got %+v, %v", run, r.Value, err)
 		}
 	}
 }
