@@ -16,7 +16,7 @@ import (
 func Print(w io.Writer, s *wire.Cluster) error {
 	text, _ := Health(s)
 	fmt.Fprintln(w, text)
-	for _, line := range statusWarnings(s) {
+	for _, line := range slices.Concat(statusWarnings(s), downgradeHints(s)) {
 		fmt.Fprintln(w, display.Printable(line))
 	}
 	fmt.Fprintf(w, "cluster %s, leader %s, term %d, index %d, floor %d\n\n", s.ClusterID, cmp.Or(s.Leader, "none"), s.Term, s.Index, s.Floor)
