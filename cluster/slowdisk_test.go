@@ -7,12 +7,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/gate"
 	"fencepost/fsm/fsmpb"
 	"fencepost/scripts/memraft"
 )
@@ -175,6 +177,24 @@ func TestLeadershipStaysUnlessAMajorityIsMuchFaster(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestOverloadCausesNoHandOver(t *testing.T) {
+	inSimOn(t, heartbeatsAsOverTCP, func(t *testing.T, s *sim) {
+		l := s.leader()
+		s.slowDown(100 * time.Millisecond)
+		var full atomic.Bool
+		defer crowd(2*gate.Slots, func(client, _ int) {
+			_, _ = l.acquire(fmt.Sprint("n", client), time.Second, "")
+			if l.proposer.atRaft.Load() > gate.Slots/2 {
+				full.Store(true)
+			}
+		})()
+		s.wantSameLeader(l, 12*time.Second)
+		if !full.Load() {
+			t.Error("Raft was never busy: this was no overload")
+		}
+	})
 }
 
 func TestStallsOfTheLeadersDiskCauseNoHandOver(t *testing.T) {
