@@ -4,7 +4,7 @@
 //
 //	superseded.go     drops a log that a snapshot from the leader contradicts
 //	asynclog.go       a leader's followers write an entry while the leader still does
-//	watchdog.go       ends the process if a write hangs
+//	watchdog.go       ends the process if a write hangs; flushes.go tells whether the disk is slow
 //	journal.go        the log, in a row of files that cost one flush for each append: journallist.go
 //	                  says which files there are, journalfile.go what is in one, and journaldir.go
 //	                  keeps them in the data directory; journaltail.go tells damage from a torn write

@@ -28,7 +28,7 @@ type Machine struct {
 	// committed is called after each entry, with its term and its grant, if that has an idempotency key.
 	// mu is held, so that nobody knows of the entry yet. It must not block, nor use the Machine.
 	committed func(term uint64, grant *Grant)
-	// WaitWritten waits until an entry is in this node's own log.
+	// WaitWritten waits until a committed entry is on a majority's disks.
 	WaitWritten func(index uint64) error
 	// broken ends the node: it could not apply an entry, and would differ from the others.
 	broken func(error)
