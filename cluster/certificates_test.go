@@ -274,6 +274,9 @@ func TestP8_ALeaderWhoseCertificateRunsOutGivesWay(t *testing.T) {
 		if s.leader() != old {
 			t.Fatal("a fresh certificate is no reason to give way")
 		}
+		for _, n := range s.followers(old) { // their idle connections have seen its former certificate, which stays valid
+			n.wired.(interface{ CloseStreams() }).CloseStreams()
+		}
 		time.Sleep(80 * time.Second)
 		next := s.leader(old)
 		if old.Status().IsLeader {

@@ -34,6 +34,10 @@
 //	formation.go   finding a cluster, or making one; registration.go keeps this node's record up to date
 //	members.go     who is in the cluster; joining it; promotion
 //	search.go      finding members that have moved, and saying why there is no leader
+//	moves.go       what a member must prove before its new addresses are recorded
+//	locate.go      which process speaks for a member; processes.go what a probe tells of one
+//	copies.go      a copy of a member's data stays out of elections
+//	reachability.go  followers check the leader's addresses; notices.go what the status says of a member
 //	remove.go      leaving it, and how a node finds out
 //	transfer.go    handing leadership over
 //	stall.go       a leader that cannot commit resigns

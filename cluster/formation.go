@@ -11,8 +11,10 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"fencepost/cluster/datadir"
@@ -36,7 +38,8 @@ type PeerStatus struct {
 	Index     uint64   `json:"index"`   // public, applied
 	// LastContactMS is how long ago the node heard from the leader.
 	LastContactMS int64 `json:"last_contact_ms"`
-	// Unfit says that the node should not lead: its disk is full, or a certificate over.
+	// Unfit says that the node should not lead: its disk is full, a certificate has expired,
+	// its addresses are wrong, or it is a copy.
 	Unfit bool `json:"unfit,omitempty"`
 	// Removed says that its cluster does not have the node any more.
 	Removed bool `json:"removed,omitempty"`
@@ -44,6 +47,12 @@ type PeerStatus struct {
 	Permissions string `json:"permissions,omitempty"`
 	// Condition is nil from a node of version 0.1.0.
 	Condition *Condition `json:"condition,omitempty"`
+	// Boot is random, and new at each start. It tells a node from a copy of it. Empty up to version 0.2.0.
+	Boot string `json:"boot,omitempty"`
+	// Problem is as in Member.
+	Problem string `json:"problem,omitempty"`
+	// LeaderCheck is nil until the node has checked a leader's addresses.
+	LeaderCheck *LeaderCheck `json:"leader_check,omitempty"`
 }
 
 const (
@@ -55,6 +64,9 @@ const (
 	// What the API answers ErrRemoved with, and where it tells whose answer it is.
 	removedCode   = "removed"
 	clusterHeader = "Fencepost-Cluster"
+	// What it answers ErrUnproven with, and where it tells the leader's index after a join.
+	unprovenCode = "unproven_address"
+	indexHeader  = "Fencepost-Index"
 )
 
 // PeerStatus is what this node tells the others.
@@ -70,6 +82,13 @@ func (rp *reporter) PeerStatus() PeerStatus {
 	if s.Removed {
 		return f
 	}
+	f.Boot, f.LeaderCheck = rp.copies.boot, rp.addresses.verdict()
+	f.Problem = rp.addresses.problem()
+	if err := rp.copies.Abstains(); err != nil {
+		f.Problem = err.Error()
+	}
+	f.Unfit = f.Unfit || f.Problem != ""
+	f.Problem = cmp.Or(f.Problem, rp.copies.notices.get(id.ID))
 	for _, m := range id.Bootstrap {
 		f.Members = append(f.Members, m.ID)
 	}
@@ -92,6 +111,8 @@ type registrar struct {
 	report   *reporter
 	ready    *readiness
 	join     func(context.Context, *fsmpb.Node) error // if this node leads
+
+	recordedAt atomic.Uint64 // the leader's index when it last agreed to this node's record
 }
 
 // findCluster asks the peers until this node is of a cluster: one that exists
@@ -303,7 +324,10 @@ func (rg *registrar) askToJoin(ctx context.Context) error {
 }
 
 // joinRefusal means that a peer rejected this node's request, rather than being down or busy.
-type joinRefusal struct{ error }
+type joinRefusal struct {
+	error
+	code string
+}
 
 func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*askBound)
@@ -322,8 +346,10 @@ func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 		return err
 	}
 	defer resp.Body.Close()
-	answer, _ := io.ReadAll(io.LimitReader(resp.Body, 1024))
+	answer, _ := io.ReadAll(io.LimitReader(resp.Body, 4096))
 	if resp.StatusCode == http.StatusOK {
+		index, _ := strconv.ParseUint(resp.Header.Get(indexHeader), 10, 64) // 0: unknown
+		rg.recordedAt.Store(index)
 		return nil
 	}
 	var problem struct{ Code, Detail string }
@@ -335,7 +361,7 @@ func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 	err = fmt.Errorf("%s answered %s: %s", url, resp.Status, cmp.Or(problem.Detail, string(answer)))
 	switch resp.StatusCode {
 	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusConflict:
-		return joinRefusal{err}
+		return joinRefusal{err, problem.Code}
 	}
 	return err
 }

@@ -53,6 +53,8 @@ type identity struct {
 	dir *datadir.Dir // nil in simulations
 	mu  sync.Mutex   // guards id
 	id  datadir.Identity
+
+	saving sync.Mutex // held by update, so that no change overwrites another
 }
 
 func (i *identity) get() datadir.Identity {
@@ -72,6 +74,15 @@ func (i *identity) become(id datadir.Identity) error {
 	defer i.mu.Unlock()
 	i.id = id
 	return nil
+}
+
+// update is become for a node that runs, where several goroutines make changes.
+func (i *identity) update(change func(*datadir.Identity)) error {
+	i.saving.Lock()
+	defer i.saving.Unlock()
+	id := i.get()
+	change(&id)
+	return i.become(id)
 }
 
 // member is the part of a node that exists once it is of a cluster.

@@ -42,6 +42,8 @@ type membership struct {
 	report    *reporter
 	roster    *roster
 	transfers *transfers
+	locator   *locator
+	notices   *notices
 	propose   proposeFunc
 	read      func(context.Context, func(*fsm.State)) (ReadInfo, error)
 	changing  chan struct{} // holds one while the members are being changed
@@ -60,7 +62,8 @@ func registered(m *machine.Machine, want *fsmpb.Node) bool {
 // Join makes a node a member, or corrects its record. It is called on the
 // leader. A node that comes back wiped replaces its former self, which is known
 // by its name or its Raft address, but only if that is not alive (ErrNameInUse). A member's
-// addresses change only if it answers at the new ones (ErrUnproven).
+// addresses change only if it answers at the new ones (ErrUnproven), is no copy (ErrNameInUse),
+// and has caught up (ErrCatchingUp).
 func (n *Node) Join(ctx context.Context, node *fsmpb.Node) error { return n.members.Join(ctx, node) }
 
 func (ms *membership) Join(ctx context.Context, node *fsmpb.Node) error {
@@ -136,7 +139,7 @@ func (ms *membership) predecessors(mb *member, node *fsmpb.Node) (formers []stri
 // and gets its new address when it registers.
 func (ms *membership) displace(ctx context.Context, mb *member, node *fsmpb.Node, other raft.Server) error {
 	if _, member := mb.server(node.Id); member {
-		if err := ms.answersRaft(mb, raft.ServerID(node.Id), other.Address); err != nil { // proven lets the leader's own pass
+		if err := ms.answersRaft(mb, raft.ServerID(node.Id), other.Address); err != nil {
 			return err
 		}
 	} else if mb.health.healthy(string(other.ID)) { // a newcomer doesn't speak Raft yet, and can prove nothing
@@ -236,6 +239,7 @@ type roster struct {
 	machine  *machine.Machine
 	peers    *peers
 	report   *reporter
+	notices  *notices
 	foundAt  func(id string) string // the URL of a member that may have moved; "": none is known
 }
 
@@ -293,9 +297,11 @@ func (ro *roster) Members(ctx context.Context) []Member {
 		}
 		if node.Id == status.ID {
 			list[i].Healthy, list[i].AppliedIndex, list[i].LastContact = ro.report.Ready() == nil, status.Index, status.LastContact
-			list[i].Permissions, list[i].Condition = ro.cfg.Permissions(), ro.report.PeerStatus().Condition
+			own := ro.report.PeerStatus()
+			list[i].Permissions, list[i].Condition, list[i].Problem = own.Permissions, own.Condition, own.Problem
 			continue
 		}
+		list[i].Problem = ro.notices.get(node.Id)
 		if ctx.Value(withoutProbes{}) != nil {
 			continue
 		}
@@ -303,8 +309,10 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			f, err := ro.peers.ask(ctx, cmp.Or(ro.foundAt(node.Id), ro.cfg.url(node.HttpAddr)))
 			if err != nil || f.ID != node.Id || f.Removed {
 				_, list[i].Unfit = errors.AsType[*tls.CertificateVerificationError](err)
+				list[i].Problem = cmp.Or(list[i].Problem, apiProblem(mb, node, f, err))
 				return
 			}
+			list[i].Problem = cmp.Or(f.Problem, list[i].Problem, raftProblem(mb, s, f))
 			list[i].AppliedIndex, list[i].LastContact = f.Index, time.Duration(f.LastContactMS)*time.Millisecond
 			list[i].Unfit, list[i].Permissions, list[i].Condition = f.Unfit, f.Permissions, f.Condition
 			lately := 3 * ro.cfg.Heartbeat
@@ -316,48 +324,23 @@ func (ro *roster) Members(ctx context.Context) []Member {
 	return list
 }
 
-// ErrUnproven says that a member did not answer at the addresses that it is to have.
-// Nothing has changed.
-var ErrUnproven = errors.New("the member itself does not answer at these addresses")
-
-// proven refuses new addresses for a member unless it answers there itself. Whoever reaches the API
-// could otherwise send false addresses for two of three nodes, and there would never be a leader
-// again. A node that is no member yet proves nothing here: it gets no vote before it answers
-// (promote).
-//
-// It is called on the leader, and before changingMembers, since an address may take long not to
-// answer.
-func (ms *membership) proven(ctx context.Context, node *fsmpb.Node) error {
-	mb := ms.life.member.Load()
-	if mb == nil || mb.raft.State() != raft.Leader {
-		return ErrNoLeader
+// apiProblem explains a member that takes this leader's entries, while its API doesn't answer; "": it takes none.
+func apiProblem(mb *member, node *fsmpb.Node, answer PeerStatus, err error) string {
+	if !mb.health.healthy(node.Id) || !mb.transport.Replicates(raft.ServerID(node.Id), askBound/2) || errors.Is(err, context.Canceled) {
+		return ""
 	}
-	server, member := mb.server(node.Id)
-	if !member || registered(ms.machine, node) && string(server.Address) == node.RaftAddr {
-		return nil
+	if err == nil {
+		err = fmt.Errorf("node %s answers there", answer.Name)
 	}
-	f, self := ms.report.PeerStatus(), node.Id == ms.identity.get().ID
-	if !self {
-		var err error
-		if f, err = ms.peers.ask(ctx, ms.cfg.url(node.HttpAddr)); err != nil {
-			return fmt.Errorf("%w: %w", ErrUnproven, err)
-		}
-	}
-	if f.ID != node.Id || f.Name != node.Name || f.RaftAddr != node.RaftAddr || f.HTTPAddr != node.HttpAddr {
-		return fmt.Errorf("%w: node %s at %s has the Raft address %s", ErrUnproven, f.Name, f.HTTPAddr, f.RaftAddr)
-	}
-	if self {
-		return nil
-	}
-	return ms.answersRaft(mb, raft.ServerID(node.Id), raft.ServerAddress(node.RaftAddr))
+	return fmt.Sprintf("it takes part in Raft, but its API does not answer at %s (%v). Check its --advertise-http and the firewall", node.HttpAddr, err)
 }
 
-// answersRaft checks that the node at a Raft address has this id.
-func (ms *membership) answersRaft(mb *member, id raft.ServerID, at raft.ServerAddress) error {
-	if err := mb.transport.Identify(id, at); err != nil {
-		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
+// raftProblem explains a member whose API answers, while this leader's heartbeats keep failing; "": they don't.
+func raftProblem(mb *member, s raft.Server, answer PeerStatus) string {
+	if mb.health.healthy(answer.ID) || answer.LastContactMS < unreachableAfter.Milliseconds() {
+		return ""
 	}
-	return nil
+	return fmt.Sprintf("its API answers, but the leader does not reach its Raft address %s. Check its --advertise-raft, its Raft certificate and the firewall", s.Address)
 }
 
 // aliveVoters are the voters that surely work, by id: heartbeats to them do not fail,

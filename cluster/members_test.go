@@ -91,7 +91,7 @@ func TestJoinOfAWipedNode(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		record := func(name, id, addr string) *fsmpb.Node {
-			return &fsmpb.Node{Name: name, Id: id, RaftAddr: addr, HttpAddr: "h:1", Voter: true, Understands: 1}
+			return &fsmpb.Node{Name: name, Id: id, RaftAddr: addr, HttpAddr: "h:1", Voter: true, Understands: fsm.Understands}
 		}
 		joined := func(n *fsmpb.Node, gone string) {
 			t.Helper()

@@ -53,6 +53,7 @@ type Node struct {
 	members   *membership
 	registrar *registrar
 	finder    *finder
+	locator   *locator
 	fitness   *fitness
 
 	close     context.CancelFunc
@@ -125,14 +126,17 @@ func newNode(settings Config) *Node {
 	n.reader = &reader{life: life, machine: m, lead: lead, propose: p.propose}
 	n.quotas = &quotas{cfg: cfg, machine: m}
 	n.report = &reporter{cfg: cfg, identity: id, life: life, machine: m, lead: lead, condition: n.quotas.condition, started: time.Now()}
+	notices := new(notices)
+	n.report.addresses, n.report.copies = new(addresses), newCopyGuard(cfg, id, life, notices)
+	n.locator = newLocator(cfg, life, n.report.copies)
 	n.peers = &peers{&http.Client{Transport: cfg.peerTransport()}, cfg.SignRequest}
-	n.finder = &finder{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers}
-	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, foundAt: n.finder.urlOf}
+	n.finder = &finder{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, locator: n.locator}
+	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, notices: notices, foundAt: n.finder.urlOf}
 	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: lead, roster: n.roster, atRaft: p.atRaft.Load}
 	n.fitness = &fitness{cfg: cfg, transfers: n.transfers, unfit: make(chan struct{}, 1)}
 	n.members = &membership{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, roster: n.roster, transfers: n.transfers,
-		propose: p.propose, read: n.reader.read, changing: make(chan struct{}, 1),
+		locator: n.locator, notices: notices, propose: p.propose, read: n.reader.read, changing: make(chan struct{}, 1),
 	}
 	n.registrar = &registrar{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, ready: lead.ready, join: n.members.Join}
 	n.finder.urls = n.registrar.PeerURLs
@@ -199,8 +203,9 @@ func (n *Node) run(p *parts) error {
 		r := at.Load()
 		return r != nil && r.State() == raft.Follower
 	}
+	n.report.copies.load(p.store)
 	peers := transport.New(n.life.closed, p.transport, transport.Node{
-		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()),
+		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.report.copies, n.locator},
 		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.RPC,
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
 	})
@@ -226,6 +231,11 @@ func (n *Node) run(p *parts) error {
 	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
 	n.wg.Go(func() { n.newSlowDisk().watch(n.life.closed, mb) })
 	n.wg.Go(func() { n.finder.run(n.life.closed, mb) })
+	reach := &reachability{
+		cfg: &n.cfg, identity: n.identity, life: n.life, machine: n.machine, peers: n.peers,
+		addresses: n.report.addresses, copies: n.report.copies, transfers: n.transfers, urls: n.registrar.PeerURLs,
+	}
+	n.wg.Go(func() { reach.run(n.life.closed, mb) })
 	if n.identity.dir != nil {
 		n.wg.Go(func() { n.registrar.register(n.life.closed, mb) })
 	}

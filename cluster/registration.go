@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
 )
 
@@ -20,13 +21,18 @@ func (rg *registrar) register(ctx context.Context, mb *member) {
 	pause := tendEvery / 4 // until it is known, others wait for it
 	for {
 		err := rg.registerOnce(ctx, mb)
-		_, refused := errors.AsType[joinRefusal](err)
+		refusal, refused := errors.AsType[joinRefusal](err)
+		if refusal.code == unprovenCode || errors.Is(err, ErrUnproven) {
+			refused = true
+			rg.report.addresses.noteRefusal(addressNotice(rg.cfg.HTTPAddr, rg.cfg.advertiseRaft(), err))
+		}
 		switch {
 		case errors.Is(err, ErrRemoved):
 			rg.leave(mb)
 			return
 		case err == nil:
 			pause = tendEvery
+			rg.report.addresses.unrecorded.Store(nil)
 		case refused && !rg.recorded(mb) && log.due([]string{problem}):
 			rg.cfg.Logger.Warn(problem, "why", err)
 		}
@@ -44,18 +50,31 @@ func (rg *registrar) recorded(mb *member) bool {
 }
 
 func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
+	copies := rg.report.copies
 	switch {
-	case rg.recorded(mb) && mb.inTouch():
+	case rg.recorded(mb) && mb.inTouch() && copies.Abstains() == nil:
 		rg.rememberOthers()
 		return nil
+	case copies.yieldsToTwin(ctx, mb): // a leader of an older version would record it
+		return ErrNameInUse
 	case rg.report.Status().IsLeader:
 		err := rg.join(ctx, rg.cfg.ownRecord(rg.identity.get()))
 		if err != nil {
 			rg.cfg.Logger.Debug("registering this node failed", "error", err)
+			return err
 		}
+		copies.markMember(mb)
+		return nil
+	}
+	if err := rg.askToJoin(ctx); err != nil || copies.Abstains() == nil {
 		return err
 	}
-	return rg.askToJoin(ctx)
+	// Only the process that speaks for the member gets the entries up to that index.
+	index := rg.recordedAt.Load()
+	if index > 0 && await.Until(ctx, tendEvery, func() bool { return rg.machine.Index.Load() >= index }) {
+		copies.markMember(mb)
+	}
+	return nil
 }
 
 // rememberOthers stores the addresses of the other members.
@@ -70,8 +89,7 @@ func (rg *registrar) rememberOthers() {
 	if rg.identity.dir == nil || len(known) == 0 || slices.Equal(id.Known, known) {
 		return
 	}
-	id.Known = known
-	if err := rg.identity.become(id); err != nil {
+	if err := rg.identity.update(func(id *datadir.Identity) { id.Known = known }); err != nil {
 		rg.cfg.Logger.Warn("storing the addresses of the other members failed", "error", err)
 	}
 }

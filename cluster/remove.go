@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/gate"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
@@ -153,9 +154,7 @@ func (rg *registrar) leave(mb *member) {
 	rg.life.removed.Store(true)
 	rg.ready.hold()
 	if rg.identity.dir != nil {
-		id := rg.identity.get()
-		id.Removed = true
-		if err := rg.identity.become(id); err != nil {
+		if err := rg.identity.update(func(id *datadir.Identity) { id.Removed = true }); err != nil {
 			rg.cfg.Logger.Error("storing that this node was removed failed; it will ask again when it is restarted", "error", err)
 		}
 	}

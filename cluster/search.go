@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -39,6 +40,7 @@ type finder struct {
 	life     *lifecycle
 	machine  *machine.Machine
 	peers    *peers
+	locator  *locator
 	urls     func() []string // of all APIs that this node has heard of
 
 	last atomic.Pointer[findings] // of the last search; nil: there has been a leader since
@@ -75,6 +77,7 @@ func (f *finder) run(ctx context.Context, mb *member) {
 		switch {
 		case f.life.knowsLeader():
 			lost, log = time.Time{}, problemLog{}
+			f.locator.forget()
 			if f.last.Store(nil); due {
 				f.search(ctx, mb, true)
 				searched = time.Now()
@@ -129,40 +132,38 @@ func (f *finder) search(ctx context.Context, mb *member, led bool) *findings {
 	if len(found.members) == 0 {
 		return found
 	}
-	found.peers = f.askPeers(ctx)
+	found.peers = f.peers.askEach(ctx, f.urls())
 	var wg sync.WaitGroup
 	for i := range found.members {
 		m := &found.members[i]
+		hints := []raft.ServerAddress{heard[m.ID]}
 		for url, p := range found.peers {
 			if p.err == nil && p.ID == string(m.ID) && !p.Removed {
 				m.name, m.url, m.told = p.Name, url, p.RaftAddr
+				hints = append(hints, raft.ServerAddress(p.RaftAddr))
 			}
 		}
-		others := slices.DeleteFunc([]raft.ServerAddress{routes[m.ID], raft.ServerAddress(m.told), heard[m.ID]}, func(a raft.ServerAddress) bool {
-			return a == "" || a == m.Address
-		})
-		if led && len(others) == 0 {
+		elsewhere := func(at raft.ServerAddress) bool { return at != "" && at != m.Address }
+		if led && !elsewhere(routes[m.ID]) && !slices.ContainsFunc(hints, elsewhere) {
 			mb.transport.SetRoute(m.ID, "")
 			continue
 		}
 		wg.Go(func() {
-			var route raft.ServerAddress
-			if route, m.err = locate(ctx, mb, m, slices.Compact(others)); route != "" && route != routes[m.ID] {
-				f.cfg.Logger.Info("found a member at a new address", "name", m.name, "recorded", m.Address, "raft", route)
+			if at := f.locator.locate(ctx, mb, m.Server, hints...); at.speaker == nil {
+				m.err = cmp.Or(at.stale, at.failures[raft.ServerAddress(m.told)], at.failures[m.Address])
 			}
-			mb.transport.SetRoute(m.ID, route)
 		})
 	}
 	wg.Wait()
 	return found
 }
 
-func (f *finder) askPeers(ctx context.Context) map[string]peerAnswer {
-	urls := f.urls()
+// askEach asks all of them at once, and returns the answers by URL.
+func (p *peers) askEach(ctx context.Context, urls []string) map[string]peerAnswer {
 	answers := make([]peerAnswer, len(urls))
 	var wg sync.WaitGroup
 	for i, url := range urls {
-		wg.Go(func() { answers[i].PeerStatus, answers[i].err = f.peers.ask(ctx, url) })
+		wg.Go(func() { answers[i].PeerStatus, answers[i].err = p.ask(ctx, url) })
 	}
 	wg.Wait()
 	byURL := map[string]peerAnswer{}
@@ -172,35 +173,11 @@ func (f *finder) askPeers(ctx context.Context) map[string]peerAnswer {
 	return byURL
 }
 
-// locate returns the first of the other addresses at which the member answers Raft. It returns
-// none if the member answers at its recorded one: then the other may be a copy of its data directory.
-func locate(ctx context.Context, mb *member, m *sighting, others []raft.ServerAddress) (route raft.ServerAddress, err error) {
-	addresses := append([]raft.ServerAddress{m.Address}, others...)
-	results := make([]chan error, len(addresses))
-	for i, at := range addresses {
-		results[i] = make(chan error, 1)
-		go func(id raft.ServerID) { results[i] <- mb.transport.Identify(id, at) }(m.ID) // ends by the transport's timeout, which a stop must not wait for
-	}
-	for i, at := range addresses {
-		select {
-		case <-ctx.Done():
-			return "", ctx.Err()
-		case failed := <-results[i]:
-			switch {
-			case failed == nil && i == 0:
-				return "", nil
-			case failed == nil:
-				return at, nil
-			case i == 0 || string(at) == m.told:
-				err = failed
-			}
-		}
-	}
-	return "", err
-}
-
 // explain says why no leader is elected, and what to do. It says nothing while an election can be expected.
 func (f *finder) explain(mb *member, found *findings, leaderless time.Duration) (problems []string) {
+	if f.locator.copies.Abstains() != nil { // Member.Problem has the reason
+		return nil
+	}
 	self, _ := mb.server(f.identity.get().ID)
 	voters, reached := 0, 0
 	for _, m := range append([]sighting{{Server: self}}, found.members...) {
@@ -238,6 +215,9 @@ func (f *finder) explain(mb *member, found *findings, leaderless time.Duration) 
 }
 
 func (m sighting) problem() string {
+	if errors.Is(m.err, errStaleCopy) {
+		return fmt.Sprintf("%s does not answer at its recorded Raft address %s, and %v. Start the real %s, or enough other members", m.name, m.Address, m.err, m.name)
+	}
 	if m.url != "" {
 		return fmt.Sprintf("%s answers at %s, but not at its Raft address %s (%v). Check its --advertise-raft, its Raft certificate and the firewall", m.name, m.url, m.told, m.err)
 	}

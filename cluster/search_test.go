@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -145,9 +146,22 @@ func TestP1_AVoteDoesNotPassToTheCandidatesSuccessorAtItsAddress(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		_, candidates := raft.NewInmemTransport("a")
 		candidates.Connect("voter", voter.trans)
+		voter.trans.Connect("a", candidates)
+		var there atomic.Pointer[raft.RPCHeader]
+		go func() { // the voter checks who is at that address
+			for {
+				select {
+				case probe := <-candidates.Consumer():
+					probe.Respond(&raft.RequestPreVoteResponse{RPCHeader: *there.Load()}, nil)
+				case <-t.Context().Done():
+					return
+				}
+			}
+		}()
 		term := voter.Status().Term + 1
 		for i, id := range []string{l.id, l.id, other.id} {
 			header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: []byte("a")}
+			there.Store(&header)
 			var vote raft.RequestVoteResponse
 			err := candidates.RequestVote("", "voter", &raft.RequestVoteRequest{RPCHeader: header, Term: term, LastLogTerm: term - 1, LastLogIndex: 1000}, &vote)
 			if err != nil || vote.Granted != (id == l.id) {
@@ -207,8 +221,9 @@ func TestP9_AMemberThatAnswersAtItsAddressGetsNoOther(t *testing.T) {
 		l.trans.Connect("copy", n.trans)
 		mb := l.life.member.Load()
 		server, _ := mb.server(n.id)
-		if route, err := locate(t.Context(), mb, &sighting{Server: server}, []raft.ServerAddress{"copy"}); route != "" || err != nil {
-			t.Errorf("got the route %q, %v", route, err)
+		found := l.locator.locate(t.Context(), mb, server, "copy")
+		if routes, _ := mb.transport.Routes(); len(routes) > 0 || found.speaker == nil || found.speaker.at != server.Address {
+			t.Errorf("got the routes %v, and %+v", routes, found)
 		}
 	})
 }

@@ -25,6 +25,8 @@ type reporter struct {
 	lead      *leadership
 	condition func() *Condition
 	started   time.Time
+	copies    *copyGuard
+	addresses *addresses
 
 	replayed   atomic.Bool           // see caughtUp
 	unresolved atomic.Pointer[error] // why it waits for a name of its own; nil: it doesn't
@@ -58,6 +60,7 @@ type Member struct {
 	LastContact                           time.Duration
 	Permissions                           string     // as in Config; "": none, or unknown
 	Condition                             *Condition // nil: unknown
+	Problem                               string     // for people: a copy of it runs, or an address is wrong; "": none is known
 }
 
 // Reply is the outcome of a proposal.
@@ -102,8 +105,10 @@ func (rp *reporter) Status() Status {
 	}
 	_, leader := mb.raft.LeaderWithID()
 	s.LeaderID = string(leader)
-	if m := rp.machine.Member(s.LeaderID); m != nil {
-		s.LeaderURL = rp.cfg.url(m.HttpAddr)
+	recorded := rp.machine.Member(s.LeaderID).GetHttpAddr()
+	s.LeaderURL = rp.addresses.leaderURL(s.LeaderID, s.Term, recorded)
+	if s.LeaderURL == "" && recorded != "" {
+		s.LeaderURL = rp.cfg.url(recorded)
 	}
 	s.LastContact = time.Since(cmp.Or(mb.raft.LastContact(), rp.started)) // it may not have been heard of since then
 	return s
@@ -236,6 +241,10 @@ func (rp *reporter) Ready() error {
 			return fmt.Errorf("waiting for a name to resolve: %w", *why)
 		}
 		return errors.New("not a member of a cluster yet")
+	case rp.copies.Abstains() != nil:
+		return rp.copies.Abstains()
+	case rp.addresses.refusal() != "":
+		return errors.New("not registered with the others: " + rp.addresses.refusal())
 	case !mb.votes(rp.identity.get().ID):
 		// Whoever replaces nodes one after another by this must not lose the quorum.
 		return errors.New("a member without a vote yet")

@@ -26,6 +26,9 @@ type Identity struct {
 	// Removed says that the cluster has had this node and does not have it any more:
 	// only a wiped node joins again.
 	Removed bool `json:"removed,omitempty"`
+	// Copy is the evidence that this directory is a copy of a member's. The node takes no part in
+	// elections while there is any.
+	Copy string `json:"copy,omitempty"`
 	// Known are the URLs of the other members when this node last heard a leader: all
 	// of its peers may have been replaced since it was configured, and a restarted node
 	// has no state before it hears one again.

@@ -43,10 +43,14 @@ func (f heartbeatFilter) pass(rpc raft.RPC) {
 		rpc.Respond(nil, err)
 		return
 	}
-	if f.router.answerOwn(rpc) {
+	f.router.noteCandidate(rpc.Command)
+	if f.router.answerProbe(rpc) || f.router.answerOwn(rpc) {
 		return
 	}
-	f.router.noteCandidate(rpc.Command)
+	f.router.admit(rpc, f.passAdmitted)
+}
+
+func (f heartbeatFilter) passAdmitted(rpc raft.RPC) {
 	f.commits.note(rpc.Command)
 	if rpc.Reader != nil && f.node.SnapshotIdle > 0 {
 		rpc = withIdleTimeout(rpc, f.node.SnapshotIdle, f.closed)

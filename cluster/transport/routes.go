@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"net"
-	"strings"
 	"sync"
 	"time"
 
@@ -69,25 +68,6 @@ func (t *Transport) Routes() (set, heard map[raft.ServerID]raft.ServerAddress) {
 	return maps.Clone(t.router.routes), maps.Clone(t.router.heard)
 }
 
-// Identify checks that the node at exactly this address has this id. It asks for a pre-vote in
-// term 0, which changes nothing there; the answer names the node. Nodes of other clusters
-// don't answer, and with TLS only a member's certificate is accepted.
-func (t *Transport) Identify(id raft.ServerID, at raft.ServerAddress) error {
-	return t.router.identify(id, at)
-}
-
-func (r *router) identify(id raft.ServerID, at raft.ServerAddress) error {
-	if strings.HasPrefix(string(at), noAddress) {
-		return errNoAddress
-	}
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.node.ID), Addr: []byte(r.LocalAddr())}
-	var answer raft.RequestPreVoteResponse
-	if err := r.Network.RequestPreVote(id, at, &raft.RequestPreVoteRequest{RPCHeader: header}, &answer); err != nil {
-		return err
-	}
-	return r.checkSender(id, at, answer.RPCHeader)
-}
-
 func (r *router) route(id raft.ServerID, recorded raft.ServerAddress) raft.ServerAddress {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -146,6 +126,9 @@ func (r *router) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *ra
 // RequestVote counts a vote only for the node that gave it. A candidate may also reach a wiped
 // node at the address of its former self.
 func (r *router) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if r.abstains() != nil {
+		return nil // not granted; Raft would log an error at every attempt
+	}
 	to = r.route(id, to)
 	err := r.Network.RequestVote(id, to, args, resp)
 	resp.Granted = err == nil && r.checkSender(id, to, resp.RPCHeader) == nil && resp.Granted
@@ -153,6 +136,9 @@ func (r *router) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft
 }
 
 func (r *router) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if r.abstains() != nil {
+		return nil
+	}
 	to = r.route(id, to)
 	err := r.Network.RequestPreVote(id, to, args, resp)
 	resp.Granted = err == nil && r.checkSender(id, to, resp.RPCHeader) == nil && resp.Granted
@@ -197,7 +183,7 @@ func (r *router) answerOwn(rpc raft.RPC) (answered bool) {
 // address, while nothing else tells this node the new one.
 func (r *router) noteCandidate(message any) {
 	q, ok := message.(*raft.RequestPreVoteRequest)
-	if !ok {
+	if !ok || string(q.ID) == string(r.node.ID) {
 		return
 	}
 	r.mu.Lock()

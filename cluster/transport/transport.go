@@ -35,6 +35,8 @@ type Node struct {
 	Leads func(term uint64, other raft.ServerID) bool
 	// Raft returns this node's Raft, or nil while that starts. Without it, incoming messages are not adjusted.
 	Raft func() *raft.Raft
+	// Identity tells members from copies of their data; nil: whoever has an id is that member.
+	Identity Identity
 	// SnapshotIdle is how long an incoming snapshot may deliver no data; 0: for ever.
 	SnapshotIdle time.Duration
 }

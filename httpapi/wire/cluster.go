@@ -22,7 +22,7 @@ type Cluster struct {
 	Limits []Limit `json:"limits,omitzero"`
 	// Absent if all nodes that answer use their files as they are on disk.
 	RejectedFiles []RejectedFile `json:"rejected_files,omitzero"`
-	// For people: why the node that answers has no leader, and what to do. Absent while an election can be expected.
+	// For people: what is wrong, and what to do. Examples are a copy of a node, a wrong address, or why no leader is elected.
 	Problems []string `json:"problems,omitzero"`
 }
 

@@ -80,7 +80,7 @@ func Of(err error, mutation bool) error {
 		{cluster.ErrCatchingUp, wire.CodeNotReady, text + ": try again, or ask another node"},
 		{feed.ErrTooManyWatchers, wire.CodeTooManyRequests, "this node serves as many watches as it may: close watches, use another node, or raise --max-watchers"},
 		{cluster.ErrTooManyBackups, wire.CodeTooManyRequests, text + "; another node may have room"},
-		{cluster.ErrNameInUse, wire.CodeNameInUse, ""},
+		{cluster.ErrNameInUse, wire.CodeNameInUse, text},
 		{cluster.ErrUnknownMember, wire.CodeNotFound, text},
 		{cluster.ErrLosesQuorum, wire.CodeLosesQuorum, text},
 		{cluster.ErrNotEligible, wire.CodeNotEligible, text},

@@ -161,6 +161,9 @@ func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*
 			Healthy: n.Healthy, AppliedIndex: n.AppliedIndex, LastContactMS: document.Milliseconds(n.LastContact), Version: n.Version,
 			Permissions: n.Permissions,
 		})
+		if n.Problem != "" {
+			all.Problems = append(slices.Clip(all.Problems), n.Name+": "+n.Problem)
+		}
 		if n.ID == own.ID {
 			n.Condition = m.withUsages(n.Condition)
 		}

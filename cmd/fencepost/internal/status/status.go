@@ -136,10 +136,10 @@ func Health(s *wire.Cluster) (text string, quorum bool) {
 
 // needsAttention says that a cluster is not OK even if all its nodes are up.
 func needsAttention(s *wire.Cluster) bool {
-	return len(s.RejectedFiles) > 0 || slices.ContainsFunc(s.Limits, func(l wire.Limit) bool { return l.Full })
+	return len(s.Problems) > 0 || len(s.RejectedFiles) > 0 || slices.ContainsFunc(s.Limits, func(l wire.Limit) bool { return l.Full })
 }
 
-// statusWarnings has a line for each reason to have no leader, for each rejected file, and for each limit that is full or nearly so.
+// statusWarnings has a line for each problem, for each rejected file, and for each limit that is full or nearly so.
 func statusWarnings(s *wire.Cluster) (lines []string) {
 	for _, problem := range s.Problems {
 		lines = append(lines, "PROBLEM: "+problem+".")

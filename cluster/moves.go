@@ -1,0 +1,172 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"fencepost/cluster/internal/await"
+	"fencepost/fsm/fsmpb"
+)
+
+const (
+	// moverWait is how long one request of a node that has moved waits for it to catch up. It asks again.
+	moverWait = 2 * time.Second
+	moverLook = 50 * time.Millisecond
+)
+
+// ErrUnproven says that a member did not answer at the addresses that it is to have.
+// Nothing has changed.
+var ErrUnproven = errors.New("the member itself does not answer at these addresses")
+
+// proven refuses to change a member's record unless it answers at the new addresses, no other process
+// has the better claim to its id, and it has caught up. False addresses for two of three nodes would
+// leave the cluster without a leader for good, and a stale copy would lose writes (P9). A node that is
+// no member yet proves nothing here: it gets no vote before it answers (promote).
+//
+// It is called on the leader, and before changingMembers, since an address may take long not to
+// answer.
+func (ms *membership) proven(ctx context.Context, node *fsmpb.Node) error {
+	mb := ms.life.member.Load()
+	if mb == nil || mb.raft.State() != raft.Leader {
+		return ErrNoLeader
+	}
+	server, member := mb.server(node.Id)
+	switch {
+	case !member || registered(ms.machine, node) && string(server.Address) == node.RaftAddr:
+		return nil
+	case node.Id == ms.identity.get().ID:
+		return ms.provenLeader(ctx, mb, server, node)
+	}
+	err := ms.provenFollower(ctx, mb, server, node)
+	switch {
+	case err == nil:
+		ms.notices.clear(node.Id)
+	case errors.Is(err, ErrNameInUse):
+		ms.notices.set(node.Id, copyNotice(raft.ServerAddress(node.RaftAddr)))
+	case ctx.Err() == nil:
+		ms.notices.set(node.Id, addressNotice(node.HttpAddr, node.RaftAddr, err))
+	}
+	return err
+}
+
+func addressNotice(httpAddr, raftAddr string, why error) string {
+	return fmt.Sprintf("its addresses %s and %s are not recorded: %v. Check its --advertise-http and --advertise-raft", httpAddr, raftAddr, why)
+}
+
+func (ms *membership) provenFollower(ctx context.Context, mb *member, server raft.Server, node *fsmpb.Node) error {
+	at := raft.ServerAddress(node.RaftAddr)
+	var found location
+	if at == server.Address {
+		found = ms.locator.probeAll(ctx, mb, server.ID, []raft.ServerAddress{at})
+	} else {
+		found = ms.locator.locate(ctx, mb, server, at)
+	}
+	asking, err := found.answerAt(at)
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
+	case found.stale != nil:
+		return fmt.Errorf("%w: %w. It takes over once the member has been silent for %s", ErrNameInUse, found.stale, takeOverAfter)
+	case found.speaker != nil && !found.speaker.is(asking):
+		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(found.speaker.at))
+	}
+	status, err := ms.answersAPI(ctx, node)
+	if err != nil {
+		return err
+	}
+	if at == server.Address {
+		return ms.aloneAtAPI(ctx, node, status, asking)
+	}
+	return ms.awaitMover(ctx, node, status)
+}
+
+// answersAPI checks that the API at a node's address describes itself as that node.
+func (ms *membership) answersAPI(ctx context.Context, node *fsmpb.Node) (PeerStatus, error) {
+	status, err := ms.peers.ask(ctx, ms.cfg.url(node.HttpAddr))
+	if err != nil {
+		return status, fmt.Errorf("%w: %w", ErrUnproven, err)
+	}
+	return status, describes(status, node)
+}
+
+func describes(f PeerStatus, node *fsmpb.Node) error {
+	if f.ID != node.Id || f.Name != node.Name || f.RaftAddr != node.RaftAddr || f.HTTPAddr != node.HttpAddr {
+		return fmt.Errorf("%w: node %s at %s has the Raft address %s", ErrUnproven, f.Name, f.HTTPAddr, f.RaftAddr)
+	}
+	return nil
+}
+
+// aloneAtAPI refuses a copy that advertises the member's Raft address, and an API of its own.
+func (ms *membership) aloneAtAPI(ctx context.Context, node *fsmpb.Node, atAPI PeerStatus, atRaft process) error {
+	if atAPI.Boot != atRaft.Boot {
+		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(atRaft.at))
+	}
+	recorded := ms.machine.Member(node.Id).GetHttpAddr()
+	if atRaft.described() || recorded == "" || recorded == node.HttpAddr {
+		return nil
+	}
+	// Older nodes can be told apart only by what they advertise.
+	if other, err := ms.peers.ask(ctx, ms.cfg.url(recorded)); err == nil && other.ID == node.Id && other.HTTPAddr != node.HttpAddr {
+		return fmt.Errorf("%w: %s", ErrNameInUse, twinEvidence(raft.ServerAddress(recorded)))
+	}
+	return nil
+}
+
+// awaitMover waits until a node at a new Raft address has applied all that this leader has by now.
+// Its route brings it the entries.
+func (ms *membership) awaitMover(ctx context.Context, node *fsmpb.Node, status PeerStatus) (err error) {
+	target := ms.report.Status().Index
+	for began := time.Now(); status.Index < target; {
+		if time.Since(began) >= moverWait || !await.Sleep(ctx, moverLook) {
+			return fmt.Errorf("%w: it has applied entry %d of %d", ErrCatchingUp, status.Index, target)
+		}
+		if status, err = ms.answersAPI(ctx, node); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// provenLeader checks that the leader's own new addresses lead to this process. Whether they do so
+// from other machines, only the followers can tell (reachability.go).
+func (ms *membership) provenLeader(ctx context.Context, mb *member, server raft.Server, node *fsmpb.Node) error {
+	own := ms.report.PeerStatus()
+	if err := describes(own, node); err != nil {
+		return err
+	}
+	if len(mb.configuration().Servers) == 1 { // nobody else can prove them, and nobody is misled
+		return nil
+	}
+	if ms.machine.Member(node.Id).GetHttpAddr() != node.HttpAddr {
+		status, err := ms.answersAPI(ctx, node)
+		if err != nil {
+			return err
+		}
+		if status.Boot != own.Boot {
+			return fmt.Errorf("%w: a copy of this node answers at %s", ErrUnproven, node.HttpAddr)
+		}
+	}
+	if string(server.Address) == node.RaftAddr {
+		return nil
+	}
+	p, err := ms.locator.copies.probe(ctx, mb, server.ID, raft.ServerAddress(node.RaftAddr))
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, node.RaftAddr, err)
+	case p.Boot != own.Boot:
+		return fmt.Errorf("%w: a copy of this node answers at %s", ErrUnproven, node.RaftAddr)
+	}
+	return nil
+}
+
+// answersRaft checks that the node at a Raft address has this id.
+func (ms *membership) answersRaft(mb *member, id raft.ServerID, at raft.ServerAddress) error {
+	if err := mb.transport.Identify(id, at); err != nil {
+		return fmt.Errorf("%w: Raft at %s: %w", ErrUnproven, at, err)
+	}
+	return nil
+}
