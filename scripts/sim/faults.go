@@ -48,6 +48,9 @@ var faults = []fault{
 	{"N29 a random partial partition", 3, cutRandomLinks},
 	{"N30 a follower's Raft link stalls, and it is told to lead", 2, transferToStalled},
 	{"N31 the leader's entries are dropped, its heartbeats are not", 2, dropEntries},
+	{"N40 a node moves", 2, moveOne},
+	{"N40 a majority moves", 1, moveMajority},
+	{"N40 all nodes move", 1, moveAll},
 }
 
 // faultsOfFive leave a majority only in a cluster of five.
@@ -90,6 +93,10 @@ func (w *world) torment(landed map[string]int) {
 		land(w.draw(faultsFor(len(w.hosts)), r), r)
 	}
 	for range w.opts.Faults {
+		if r.IntN(loneEvery) == 0 {
+			land(drawFault(loneFaults, r), r)
+			continue
+		}
 		other, both := w.newRand(), r.IntN(4) == 0
 		var beside sync.WaitGroup
 		if both {

@@ -27,6 +27,8 @@ type host struct {
 	name string // of the host and the node
 	disk *disk
 
+	copyOf string // the name of its node, if that is a copy of another host's
+
 	id       string // changed by replaceMember alone, and read by it, and under change
 	replaced int    // how often it has lost its disk
 	lost     bool   // it has, and nobody has taken it in yet; guarded by change
@@ -64,13 +66,10 @@ func (h *host) start() error {
 	}
 	p := &process{served: make(chan struct{}), exited: make(chan string, 1), gone: make(chan struct{})}
 	cfg := w.config
-	cfg.Name, cfg.HTTPAddr, cfg.RaftAddr = h.name, h.name+":80", string(raftAddress(h.name))
+	h.address(&cfg)
 	cfg.Logger = hclog.NewNullLogger()
 	if w.opts.Log != nil {
 		cfg.Logger = hclog.New(&hclog.LoggerOptions{Name: h.name, Output: w.opts.Log, Level: hclog.Info})
-	}
-	for _, other := range w.hosts {
-		cfg.Peers = append(cfg.Peers, "http://"+other.name+":80")
 	}
 	cfg.Exit = func(why string) {
 		select {
@@ -80,16 +79,16 @@ func (h *host) start() error {
 	}
 	var life context.Context
 	life, p.end = context.WithCancel(context.Background())
-	_, p.trans = raft.NewInmemTransportWithTimeout(raftAddress(h.name), rpcBound)
+	_, p.trans = raft.NewInmemTransportWithTimeout(raft.ServerAddress(cfg.RaftAddr), rpcBound)
 	rate := 1 + maxDrift*(2*w.float()-1)
 	booted := time.Now()
 	store := h.disk.mount()
-	nodes := &http.Transport{DialContext: w.net.dialer(h.name), MaxIdleConnsPerHost: 64}
+	nodes := &http.Transport{DialContext: w.net.nodeDialer(h.name), MaxIdleConnsPerHost: 64}
 	var err error
 	p.node, err = cluster.OpenOn(cfg, cluster.StandIns{
 		ID: h.id, ClusterID: "sim", Voters: voters, Logs: store, Stable: store, HasRoom: store.hasRoom, Snapshots: store,
 		Transport: &transport{memraft.New(p.trans), w.net, h.name, life},
-		Peers:     lateRegistration{&http.Transport{DialContext: w.net.dialer(h.name)}, &w.late},
+		Peers:     lateRegistration{&http.Transport{DialContext: w.net.nodeDialer(h.name)}, &w.late},
 		Clock:     func() time.Time { return booted.Add(time.Duration(float64(time.Since(booted)) * rate)) },
 	})
 	if err != nil {
@@ -164,7 +163,7 @@ func (h *host) stop() bool {
 
 // finish ends what is left of a process that can reach nobody any more.
 func (h *host) finish(p *process) {
-	h.w.disconnect(h.name, p)
+	h.w.disconnect(p)
 	p.end()
 	_ = p.server.Close()
 	p.handler.Close()
@@ -189,22 +188,22 @@ func (h *host) leads() (term uint64, ok bool) {
 func (w *world) connect() {
 	w.peersMu.Lock()
 	defer w.peersMu.Unlock()
-	for _, a := range w.hosts {
-		for _, b := range w.hosts {
-			if pa, pb := a.up.Load(), b.up.Load(); a != b && pa != nil && pb != nil {
-				pa.trans.Connect(raftAddress(b.name), pb.trans)
+	for _, a := range w.machines() {
+		for _, b := range w.machines() {
+			if pa, pb := a.up.Load(), b.up.Load(); pa != nil && pb != nil {
+				pa.trans.Connect(pb.trans.LocalAddr(), pb.trans)
 			}
 		}
 	}
 }
 
-func (w *world) disconnect(name string, p *process) {
+func (w *world) disconnect(p *process) {
 	w.peersMu.Lock()
 	defer w.peersMu.Unlock()
 	p.trans.DisconnectAll()
-	for _, other := range w.hosts {
+	for _, other := range w.machines() {
 		if o := other.up.Load(); o != nil {
-			o.trans.Disconnect(raftAddress(name))
+			o.trans.Disconnect(p.trans.LocalAddr())
 		}
 	}
 }

@@ -116,8 +116,9 @@ func (w *world) takeIn(ctx context.Context, h *host) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+	address := w.net.places.of(h.name).address
 	return p.node.Join(ctx, &fsmpb.Node{
-		Name: h.name, Id: h.id, RaftAddr: string(raftAddress(h.name)), HttpAddr: h.name + ":80", Voter: true,
+		Name: h.name, Id: h.id, RaftAddr: string(raftAddress(address)), HttpAddr: address + ":80", Voter: true,
 		Version: w.config.Version, Understands: fsm.Understands,
 	})
 }

@@ -23,6 +23,8 @@ type network struct {
 	conns map[*conn]struct{}
 	boots map[string]int // how often a host has crashed
 
+	places places
+
 	installs atomic.Int64 // of snapshots, that went well
 }
 
@@ -170,6 +172,7 @@ func (n *network) dialer(from string) func(context.Context, string, string) (net
 		if err != nil {
 			return nil, err
 		}
+		to = clientHost(to)
 		for _, l := range n.between(from, to) {
 			if err := l.pass(ctx); err != nil {
 				return nil, &net.OpError{Op: "dial", Net: "sim", Err: err}

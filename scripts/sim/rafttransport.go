@@ -18,7 +18,6 @@ const rpcBound = time.Second
 const raftPort = ":81"
 
 func raftAddress(host string) raft.ServerAddress { return raft.ServerAddress(host + raftPort) }
-func hostOf(a raft.ServerAddress) string         { return strings.TrimSuffix(string(a), raftPort) }
 
 // transport is Raft's way to the other nodes: the library's own in-memory one, over
 // the links of the network. A message that is held back for longer than rpcBound is
@@ -30,9 +29,13 @@ type transport struct {
 	life context.Context
 }
 
+func (t *transport) hostOf(a raft.ServerAddress) string {
+	return t.net.places.owner(strings.TrimSuffix(string(a), raftPort))
+}
+
 func (t *transport) over(from, to string) error {
 	l := t.net.link(from, to)
-	if l.dropRaft.Load() > 0 {
+	if l.dropRaft.Load() > 0 || to == silent {
 		return t.lose(l)
 	}
 	ctx, cancel := context.WithTimeout(t.life, rpcBound)
@@ -48,21 +51,21 @@ func (t *transport) lose(l *link) error {
 }
 
 func (t *transport) call(to raft.ServerAddress, send func() error) error {
-	if err := t.over(t.host, hostOf(to)); err != nil {
+	if err := t.over(t.host, t.hostOf(to)); err != nil {
 		return err
 	}
-	epoch := t.net.epoch(hostOf(to))
+	epoch := t.net.epoch(t.hostOf(to))
 	if err := send(); err != nil {
 		return err
 	}
-	if t.net.epoch(hostOf(to)) != epoch {
+	if t.net.epoch(t.hostOf(to)) != epoch {
 		return errUnreachable // it crashed meanwhile: what it says now it has not written
 	}
-	return t.over(hostOf(to), t.host)
+	return t.over(t.hostOf(to), t.host)
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if l := t.net.link(t.host, hostOf(to)); len(args.Entries) > 0 && l.dropEntries.Load() > 0 {
+	if l := t.net.link(t.host, t.hostOf(to)); len(args.Entries) > 0 && l.dropEntries.Load() > 0 {
 		return t.lose(l)
 	}
 	return t.call(to, func() error { return t.InmemTransport.AppendEntries(id, to, args, resp) })

@@ -61,7 +61,7 @@ func TestWorlds(t *testing.T) {
 	if len(sum.landed) < len(faults)/2 {
 		t.Errorf("only these faults have landed: %v", sum.landed)
 	}
-	for _, f := range slices.Concat(faultsFor(nodes), commands) {
+	for _, f := range slices.Concat(faultsFor(nodes), loneFaults, commands) {
 		if sum.worlds >= manyWorlds && sum.landed[f.name] == 0 {
 			t.Errorf("%s has never landed in %d worlds", f.name, sum.worlds)
 		}

@@ -77,6 +77,8 @@ type world struct {
 
 	late atomic.Bool // see lateRegistration
 
+	copy atomic.Pointer[host] // runs a copy of a node; nil: none does
+
 	replacing chan struct{} // holds one while a member is replaced
 
 	peersMu sync.Mutex // one change of who reaches whom at a time
