@@ -88,9 +88,11 @@ func TestP9_ARealDiskIsFull(t *testing.T) {
 		small := nodes[0]
 		leads(t, small, nodes)
 		token := mustHold(t, nodes, "guard")
-		within(t, 20*time.Second, "the others know it", func() bool { // it has no API to prove its address, or to ask them by later
-			return small.members.joinNow(t.Context(), small.life.member.Load(), small.cfg.ownRecord(small.identity.get())) == nil
-		})
+		for _, n := range nodes { // they have no API to prove their addresses, or to ask each other by
+			within(t, 20*time.Second, n.cfg.Name+" is recorded", func() bool {
+				return small.members.joinNow(t.Context(), small.life.member.Load(), n.cfg.ownRecord(n.identity.get())) == nil
+			})
+		}
 		free := fill(t, dir)
 		value := make([]byte, 256<<10)
 		written := 0

@@ -867,7 +867,7 @@ export interface components {
             limits?: components["schemas"]["Limit"][];
             /** @description Absent if all nodes that answer use their files as they are on disk. */
             rejected_files?: components["schemas"]["RejectedFile"][];
-            /** @description For people: why the node that answers has no leader, and what to do. Absent while an election can be expected. */
+            /** @description For people: what is wrong, and what to do. Examples are a copy of a node, a wrong address, or why no leader is elected. */
             problems?: string[];
         };
         /** @description Compacted is what a watch ends with that was too slow: list again, and watch from there. */
