@@ -97,6 +97,9 @@ func listNodeLimits(p *testdocs.Page, c cluster.Config) {
 	p.Row("queries of the history", showCount(admission.HistoryPlaces))
 	p.Row("large batches of renewals", showCount(admission.BatchPlaces))
 	p.Row("others", showCount(admission.CommonPlaces))
+	p.Row("lines of all [streams](stream.md) that have been read, and have not begun", showCount(multiplex.MaxStarting))
+	p.Text("A node sends " + showCount(admission.RefusalsPerSecond) + " refusals a second without delay, shared evenly among its clients. A client's further refusals wait for up to " +
+		showTime(admission.RefusalQueue*3/2) + ". That applies to unknown paths, and to every 4xx status but 404, 409 and 412.")
 
 	p.Text("## Connections and buffers")
 	p.Table("what", "limit")
