@@ -47,7 +47,7 @@ type Info struct {
 	// leader's took their place.
 	Abandoned int
 	// Tail says in a sentence what became of an unreadable record at the end of the log; "": there is none.
-	Tail string
+	Tail string `json:",omitempty"`
 
 	Snapshot    Position // the newest
 	CurrentTerm uint64
