@@ -14,7 +14,7 @@ type Cluster struct {
 	// Tokens at or below it are refused on every key.
 	Floor uint64 `json:"floor"`
 	Nodes []Node `json:"nodes"`
-	// Absent if no watermark stays for it.
+	// The lease that keeps the cluster from forgetting deleted keys. Absent if there is none.
 	FloorLease *FloorLease `json:"floor_lease,omitzero"`
 	// The cluster no longer has the node that answers, so nothing else here is current.
 	Removed bool `json:"removed,omitzero"`
@@ -71,12 +71,12 @@ type Caller struct {
 	OldToken bool `json:"old_token,omitempty"`
 }
 
-// FloorLease is the live lease whose old token holds the floor down, so that watermarks of
+// FloorLease is the live lease with the oldest token. It keeps the floor from rising, so that watermarks of
 // deleted keys stay, which count against the data quota.
 type FloorLease struct {
 	Name  string `json:"name"`
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
-	// At least so many stay.
+	// At least this many watermarks of deleted keys are kept because of it.
 	Watermarks int `json:"watermarks"`
 }
 
@@ -135,7 +135,7 @@ type MemberRemoved struct {
 
 // TransferRequest is the body of POST /v1/cluster/transfer.
 type TransferRequest struct {
-	// Name of a member; without it, the voter that is furthest.
+	// Name of a member; without it, the voter whose log is most up to date.
 	To string `json:"to,omitzero" jsonschema:"minLength=1"`
 }
 

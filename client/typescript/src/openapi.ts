@@ -859,7 +859,7 @@ export interface components {
              */
             floor: number;
             nodes: components["schemas"]["Node"][];
-            /** @description Absent if no watermark stays for it. */
+            /** @description The lease that keeps the cluster from forgetting deleted keys. Absent if there is none. */
             floor_lease?: components["schemas"]["FloorLease"];
             /** @description The cluster no longer has the node that answers, so nothing else here is current. */
             removed?: boolean;
@@ -1033,12 +1033,12 @@ export interface components {
             /** Format: int64 */
             watermark: number;
         };
-        /** @description FloorLease is the live lease whose old token holds the floor down, so that watermarks of deleted keys stay, which count against the data quota. */
+        /** @description FloorLease is the live lease with the oldest token. It keeps the floor from rising, so that watermarks of deleted keys stay, which count against the data quota. */
         FloorLease: {
             name: string;
             /** Format: int64 */
             token: number;
-            /** @description At least so many stay. */
+            /** @description At least this many watermarks of deleted keys are kept because of it. */
             watermarks: number;
         };
         /** @description The caller may not do this */
@@ -1943,7 +1943,7 @@ export interface components {
         };
         /** @description TransferRequest is the body of POST /v1/cluster/transfer. */
         TransferRequest: {
-            /** @description Name of a member; without it, the voter that is furthest. */
+            /** @description Name of a member; without it, the voter whose log is most up to date. */
             to?: string;
         };
         /** @description Transferred is the answer to a transfer. */
