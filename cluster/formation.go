@@ -88,7 +88,7 @@ func (rp *reporter) PeerStatus() PeerStatus {
 		f.Problem = err.Error()
 	}
 	f.Unfit = f.Unfit || f.Problem != ""
-	f.Problem = cmp.Or(f.Problem, rp.copies.notices.get(id.ID))
+	f.Problem = cmp.Or(f.Problem, rp.copies.notices.get(id.ID), slowDiskProblem(rp.life.member.Load()))
 	for _, m := range id.Bootstrap {
 		f.Members = append(f.Members, m.ID)
 	}

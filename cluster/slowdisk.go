@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -53,6 +54,18 @@ func (d *slowDisk) logChange(slow time.Duration) {
 		d.cfg.Logger.Info("this node's disk is no longer slow")
 	}
 	d.logged = slow > 0
+}
+
+// slowDiskProblem is what the status says of this node's disk; "": it is not slow.
+func slowDiskProblem(mb *member) string {
+	if mb == nil {
+		return ""
+	}
+	slow := mb.store.Flushes().Slow
+	if slow == 0 {
+		return ""
+	}
+	return fmt.Sprintf("its disk is slow: a flush takes %s. Look for other load on the disk, or replace it", slow.Round(time.Millisecond))
 }
 
 // checkLeader hands leadership over if the other voters can elect a leader and commit without this

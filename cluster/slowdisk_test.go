@@ -276,7 +276,7 @@ func (b *lockedBuffer) count(text string) int {
 	return strings.Count(b.buf.String(), text)
 }
 
-func TestASlowDiskIsLoggedOnce(t *testing.T) {
+func TestTheStatusAndTheLogNameASlowDisk(t *testing.T) {
 	log := &lockedBuffer{}
 	setUp := func(s *sim) {
 		heartbeatsAsOverTCP(s)
@@ -288,6 +288,15 @@ func TestASlowDiskIsLoggedOnce(t *testing.T) {
 		f := s.followers(l)[0]
 		slow(500*time.Millisecond, f)
 		time.Sleep(20 * time.Second)
+		members, err := l.Members(t.Context())
+		if err != nil || len(members) != len(s.nodes) {
+			t.Fatal(members, err)
+		}
+		for _, m := range members {
+			if named := strings.Contains(m.Problem, "a flush takes 500ms"); named != (m.ID == f.id) || m.Unfit {
+				t.Errorf("%s has the slow disk, and the status has %+v", f.cfg.Name, m)
+			}
+		}
 		slow(0, f)
 		time.Sleep(5 * time.Second)
 		for _, line := range []string{"disk is slow", f.cfg.Name + ": this node's disk is slow", f.cfg.Name + ": this node's disk is no longer slow"} {
