@@ -71,6 +71,7 @@ func bootOldMachine(w *world, r *rand.Rand) bool {
 	c, end := w.copyNode(h, w.net.places.of(h.name).address)
 	defer end()
 	w.move(r, []*host{h})
+	w.hold(time.Second) // Raft's configuration changes just after the record
 	switch r.IntN(3) {
 	case 0:
 		w.startCopy(r, h, c)
@@ -83,7 +84,6 @@ func bootOldMachine(w *world, r *rand.Rand) bool {
 		w.expectRecord(h)
 	default: // it meets no leader, only members that know of the move
 		w.calm()
-		time.Sleep(time.Second)
 	}
 	w.leaveOnlyCopy(r, h, c)
 	return true
