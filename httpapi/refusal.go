@@ -30,5 +30,5 @@ func (h *Handler) paceRefusal(x *exchange, p *wire.Problem) {
 		x.ticket.Client = x.caller.Client()
 	}
 	x.body = nil
-	x.ticket.PaceRefusal(x.r.Context())
+	x.ticket.PaceRefusal(x.r.Context(), nil)
 }

@@ -150,3 +150,28 @@ func TestP15_TheEndOfAMalformedStreamIsPaced(t *testing.T) {
 		wait()
 	})
 }
+
+// Each refusal that waits has a goroutine, so the node must not read all that the streams offer.
+func TestP15_AStreamIsNotReadWhileItsRefusalsWait(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const streams, line = 8, `{"id":1,"op":"watch"}` + "\n"
+		a := newAPI(t)
+		var read atomic.Int64
+		for range streams {
+			s := a.openStream()
+			go io.Copy(io.Discard, s.lines)
+			go func() {
+				for range 2 * multiplex.ConnUnits {
+					if _, err := io.WriteString(s.conn, line); err != nil {
+						return
+					}
+					read.Add(1)
+				}
+			}()
+		}
+		synctest.Wait()
+		if got := read.Load(); got < 100 || got > admission.RefusalsPerSecond {
+			t.Errorf("%d lines were read at once, want 100 to %d", got, admission.RefusalsPerSecond)
+		}
+	})
+}

@@ -83,7 +83,11 @@ type operationStream struct {
 	id     string
 	client string
 	caller service.Caller
+	pause  admission.ReadPause
 }
+
+// Ready waits for the refusals of this stream that are held up.
+func (s *operationStream) Ready(ctx context.Context) { s.pause.Wait(ctx) }
 
 // Accept ends the stream if the line is malformed, the caller's credentials have been revoked, or
 // this node no longer leads.
@@ -122,7 +126,7 @@ func (s *operationStream) Farewell(ctx context.Context, why error) []byte {
 	p := s.h.problemOf(why, false, false, s.id, wire.StreamPath)
 	if needsPacing(p) {
 		ticket := admission.Ticket{Control: s.h.admission, Client: s.client}
-		ticket.PaceRefusal(ctx)
+		ticket.PaceRefusal(ctx, nil)
 	}
 	return s.appendAnswer(nil, 0, s.h.node.Status().Index, `,"problem":`, p)
 }

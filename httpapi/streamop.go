@@ -40,7 +40,7 @@ func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
 		p := h.problemOf(err, !read, false, s.id, route.path)
 		status = p.Status
 		if needsPacing(p) {
-			ticket.PaceRefusal(ctx)
+			ticket.PaceRefusal(ctx, &s.pause)
 		} else if status == http.StatusServiceUnavailable {
 			ticket.Pause(ctx)
 		}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -45,11 +46,16 @@ func (r *refusals) delay(client string, now time.Time) time.Duration {
 }
 
 // PaceRefusal holds up a refusal if its client gets very many. It gives back the request's place and
-// its room for a large body first, so that valid requests don't wait for it.
-func (t *Ticket) PaceRefusal(ctx context.Context) {
-	delay := t.Control.refusals.delay(t.Client, time.Now())
+// its room for a large body first, so that valid requests don't wait for it. If it is held up,
+// pause is extended to its end; pause may be nil.
+func (t *Ticket) PaceRefusal(ctx context.Context, pause *ReadPause) {
+	now := time.Now()
+	delay := t.Control.refusals.delay(t.Client, now)
 	if delay == 0 {
 		return
+	}
+	if pause != nil {
+		pause.extend(now.Add(delay))
 	}
 	t.Leave()
 	t.Transferred()
@@ -57,5 +63,32 @@ func (t *Ticket) PaceRefusal(ctx context.Context) {
 	select {
 	case <-time.After(delay):
 	case <-ctx.Done():
+	}
+}
+
+// A ReadPause keeps a stream from being read while refusals of its own are held up. Else
+// thousands would wait at once, and their answers alone would take the processor.
+type ReadPause struct {
+	until atomic.Pointer[time.Time] // nil: there is no pause
+}
+
+func (p *ReadPause) extend(until time.Time) {
+	for {
+		old := p.until.Load()
+		if old != nil && old.After(until) || p.until.CompareAndSwap(old, &until) {
+			return
+		}
+	}
+}
+
+// Wait returns when the pause is over, or ctx has ended.
+func (p *ReadPause) Wait(ctx context.Context) {
+	for p.until.Load() != nil {
+		until := p.until.Swap(nil) // only Wait clears it, and one goroutine calls that
+		select {
+		case <-time.After(time.Until(*until)):
+		case <-ctx.Done():
+			return
+		}
 	}
 }

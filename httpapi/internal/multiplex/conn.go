@@ -98,6 +98,7 @@ func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, gone bool) {
 		}
 		units := int64(1 + len(line)/UnitBytes)
 		c.awaitRoom(units)
+		p.Ready(c.ctx)
 		run, err := c.accept(p, line)
 		if err != nil {
 			return err, false

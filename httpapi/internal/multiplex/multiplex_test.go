@@ -36,6 +36,8 @@ func (e *echo) Accept(line []byte) (Operation, error) {
 	}, nil
 }
 
+func (*echo) Ready(context.Context) {}
+
 func (*echo) Farewell(_ context.Context, why error) []byte { return []byte(why.Error() + "\n") }
 
 // connect sends so many lines on a new connection, as fast as they are read.

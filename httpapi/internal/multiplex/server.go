@@ -56,6 +56,8 @@ type Operation func(ctx context.Context, b []byte) []byte
 
 // A Protocol gives meaning to the lines of one connection. One goroutine calls it.
 type Protocol interface {
+	// Ready waits until the next line may be accepted, or the context ends.
+	Ready(ctx context.Context)
 	// Accept reads a line, which is only valid during the call. An error ends the connection.
 	Accept(line []byte) (Operation, error)
 	// Farewell is the last line. It follows the answers of all that was accepted.
