@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -121,6 +122,35 @@ func TestP7_ARenewedLeaseIsNotCancelled(t *testing.T) {
 
 		if got := l.holderToken(); got != token {
 			t.Errorf("the lease has token %d, want the renewed one, %d", got, token)
+		}
+	})
+}
+
+func TestP10_AWithdrawalWaitsForAnAcquireInFlight(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		l := s.leader()
+		time.AfterFunc(2*time.Second, s.stallCommits(l))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := l.ask(ctx, "db", "k", time.Hour, 0); !errors.Is(err, ErrOutcomeUnknown) {
+			t.Fatalf("the fault did not land: %v", err)
+		}
+
+		r, err := l.Cancel(Withdrawing(t.Context()), time.Now(), &fsmpb.Cancel{Name: "db", Request: acquireOf("k").Request})
+		time.Sleep(1500 * time.Millisecond) // beyond the stall, and within the grace
+
+		if err != nil || !r.Outcome.Cancelled || l.holderToken() != 0 {
+			t.Errorf("got %v %v with token %d holding, want a cancelled request and a free lease", r.Outcome, err, l.holderToken())
+		}
+	})
+}
+
+func TestP10_AnAcquireWithoutAKeyIsNotWithdrawn(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		_, err := s.leader().Cancel(Withdrawing(t.Context()), time.Now(), &fsmpb.Cancel{Name: "db"})
+
+		if !errors.Is(err, ErrOutcomeUnknown) {
+			t.Errorf("got %v, want an unknown outcome", err)
 		}
 	})
 }

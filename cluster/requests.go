@@ -147,7 +147,23 @@ func (n *Node) Cancel(ctx context.Context, received time.Time, c *fsmpb.Cancel) 
 	if ctx.Value(withdrawing{}) == nil {
 		return n.mutate(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
 	}
+	return n.withdraw(ctx, c)
+}
+
+// withdraw is Cancel for a context from Withdrawing.
+func (n *Node) withdraw(ctx context.Context, c *fsmpb.Cancel) (none Reply[*fsmpb.Outcome], err error) {
+	if c.Request == nil {
+		return none, fmt.Errorf("%w: an acquire without an idempotency key can't be cancelled", ErrOutcomeUnknown)
+	}
 	n.waits.Withdraw(ctx, c)
+	var applied bool
+	n.machine.View(func(s *fsm.State) { applied = s.Remembers(c.Principal, c.Request) })
+	if !applied { // its entry may still be in flight, and is applied before this one
+		if err := n.proposer.submit(ctx, n.machine.Tick()); err != nil {
+			return none, err
+		}
+		n.waits.Withdraw(ctx, c)
+	}
 	var remains bool
 	n.machine.View(func(s *fsm.State) { _, _, remains = s.Attempt(c.Principal, c.Request) })
 	return Reply[*fsmpb.Outcome]{Outcome: &fsmpb.Outcome{Name: c.Name, Cancelled: !remains}}, nil
