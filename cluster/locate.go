@@ -58,7 +58,9 @@ func (l location) answerAt(at raft.ServerAddress) (process, error) {
 // processes it chooses the one with the newest log, or else the first, and tells the others that they are copies.
 func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints ...raft.ServerAddress) location {
 	routes, _ := mb.transport.Routes()
-	acknowledged := mb.transport.Matched(s.ID, mb.raft.CurrentTerm()) // before the probes, or the member may have more by now
+	// This comes before the probes, or the member may have more by now. Only committed entries
+	// count: a later leader may have made the member drop the others.
+	acknowledged := min(mb.raft.CommitIndex(), mb.transport.Matched(s.ID, mb.raft.CurrentTerm()))
 	found := lo.probeAll(ctx, mb, s.ID, append([]raft.ServerAddress{s.Address, routes[s.ID]}, hints...))
 	if len(found.answers) == 0 {
 		// A route stays: the process there may have acknowledged entries, and only be restarting.

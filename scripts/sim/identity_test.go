@@ -215,3 +215,39 @@ func TestAClusterFormsWithAFalseAddress(t *testing.T) {
 		})
 	}
 }
+
+// A follower drops the entries of a deposed leader that were never committed. That makes it no copy.
+func TestP9_AFollowerThatDroppedUncommittedEntriesIsNoCopy(t *testing.T) {
+	inQuietWorld(t, Options{Seed: 1, Nodes: 5}, nil, func(t *testing.T, w *world) {
+		w.commit(t)
+		w.calm()
+		deposed := w.leader()
+		follower, majority := w.others(deposed)[0], w.others(deposed)[1:]
+		for _, l := range w.across([]*host{deposed, follower}, majority) {
+			l.cut()
+		}
+		node := deposed.up.Load().node
+		for i := range 40 {
+			go func() {
+				_, _ = node.Acquire(t.Context(), time.Now(), &fsmpb.Acquire{Name: fmt.Sprint("lost/", i), Holder: "h", TtlMs: 60_000})
+			}()
+			time.Sleep(3 * time.Millisecond)
+		}
+		time.Sleep(3 * time.Second)
+		acknowledged, _ := follower.disk.logs.LastIndex()
+
+		for _, l := range w.across([]*host{follower}, majority) {
+			l.heal()
+		}
+
+		for range 1000 {
+			time.Sleep(10 * time.Millisecond)
+			if why := notReady(follower); strings.Contains(why, "is a copy") {
+				t.Fatal(why)
+			}
+		}
+		if last, _ := follower.disk.logs.LastIndex(); last >= acknowledged {
+			t.Errorf("the fault did not land: the follower's log ends at %d, and ended at %d before", last, acknowledged)
+		}
+	})
+}
