@@ -27,6 +27,7 @@ type copyGuard struct {
 	life     *lifecycle
 	notices  *notices
 	boot     string // see process.Boot
+	witness  witness
 
 	storing sync.Mutex             // orders the changes of why, and so is held while one is stored
 	why     atomic.Pointer[string] // the evidence; nil: this node is no copy
@@ -115,7 +116,14 @@ func (g *copyGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, quest
 	case string(id) == g.identity.get().ID && note.From != "" && note.From != g.boot:
 		g.notices.set(string(id), copyNotice(from))
 	}
-	return json.Marshal(g.self(mb))
+	answer := g.self(mb)
+	if note.FindTwin {
+		answer.Twin = g.twinOf(mb, id, from, note.From)
+	}
+	if answer.Twin != nil {
+		g.notices.set(string(id), copyNotice(from))
+	}
+	return json.Marshal(answer)
 }
 
 // probe asks the process at an address to describe itself.

@@ -36,7 +36,7 @@
 //	search.go      finding members that have moved, and saying why there is no leader
 //	moves.go       what a member must prove before its new addresses are recorded
 //	locate.go      which process speaks for a member; processes.go what a probe tells of one
-//	copies.go      a copy of a member's data stays out of elections
+//	copies.go      a copy of a member's data stays out of elections; witness.go finds a clone with the same addresses
 //	reachability.go  followers check the leader's addresses; notices.go what the status says of a member
 //	remove.go      leaving it, and how a node finds out
 //	transfer.go    handing leadership over

@@ -231,6 +231,7 @@ func (n *Node) run(p *parts) error {
 	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
 	n.wg.Go(func() { n.newSlowDisk().watch(n.life.closed, mb) })
 	n.wg.Go(func() { n.finder.run(n.life.closed, mb) })
+	n.wg.Go(func() { n.report.copies.askWitnesses(n.life.closed, mb) })
 	reach := &reachability{
 		cfg: &n.cfg, identity: n.identity, life: n.life, machine: n.machine, peers: n.peers,
 		addresses: n.report.addresses, copies: n.report.copies, transfers: n.transfers, urls: n.registrar.PeerURLs,

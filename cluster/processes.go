@@ -44,6 +44,8 @@ type process struct {
 	Log      logEnd             `json:"log"`
 	Recorded raft.ServerAddress `json:"recorded,omitempty"` // its address in its own copy of Raft's configuration
 	Copy     bool               `json:"copy,omitempty"`     // it knows that it is a copy
+
+	Twin *process `json:"twin,omitempty"` // the answer to probeNote.FindTwin
 }
 
 func (p process) described() bool { return p.Boot != "" }
@@ -67,6 +69,8 @@ type probeNote struct {
 	// Copy is the process.Boot of a process that is a copy, and Why the evidence.
 	Copy string `json:"copy,omitempty"`
 	Why  string `json:"why,omitempty"`
+	// FindTwin asks whether another process answers at the sender's recorded address (witness.go).
+	FindTwin bool `json:"find_twin,omitempty"`
 }
 
 // probe asks the process at an address to describe itself. It fails unless that has this id.

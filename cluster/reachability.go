@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/machine"
 )
@@ -228,6 +230,10 @@ func (r *reachability) askFollowers(ctx context.Context, mb *member, term uint64
 	switch {
 	case noAPI != "" && !atAPI:
 		r.addresses.unreached.Store(&noAPI)
+		healthy := func(id raft.ServerID) bool { return mb.health.healthy(string(id)) }
+		if !atRaft && mb.majorityWithout(r.identity.get().ID, healthy) == nil {
+			return "", false // a successor would need this node's vote, and can't ask for it
+		}
 		return noAPI, false
 	case noRaft != "" && !atRaft:
 		r.addresses.unreached.Store(&noRaft)

@@ -52,6 +52,8 @@ type Report struct {
 	Ignored int `json:"ignored,omitempty"`
 	// Tail says what became of an unreadable record at the end of the log.
 	Tail string `json:"tail,omitempty"`
+	// Copy is the evidence that the directory is a copy of a member's, and so may lack its writes.
+	Copy string `json:"copy,omitempty"`
 	// Floor is the index after the jump: tokens up to it are refused on every key.
 	Floor uint64 `json:"floor"`
 	// LongestTTLMS is the longest time for which somebody outside may believe to
@@ -151,7 +153,9 @@ func (r *Recovery) replay() error {
 	}
 	r.term = max(info.CurrentTerm, r.log.Term)
 	r.report = Report{Node: info.Node, FormerClusterID: info.ClusterID, FormerID: info.ID, Committed: info.Committed, Ignored: r.log.Ignored, Tail: info.Tail}
-	return nil
+	id, err := datadir.ReadIdentity(r.dir.Path)
+	r.report.Copy = id.Copy
+	return err
 }
 
 // refound moves the index and makes the state another cluster's.

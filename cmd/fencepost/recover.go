@@ -111,6 +111,9 @@ func printRecovery(w io.Writer, r *recovery.Report) {
 	if r.Tail != "" {
 		fmt.Fprintf(w, "warning              %s\n", r.Tail)
 	}
+	if r.Copy != "" {
+		fmt.Fprintf(w, "warning              this directory is a copy, and may lack writes that the node has: %s\n", r.Copy)
+	}
 	fmt.Fprintf(w, "floor                %d: tokens up to it are refused on every key, new ones are greater\n", r.Floor)
 	fmt.Fprintf(w, "contents             %d keys; %d leases were held\n", r.Keys, r.Held)
 	fmt.Fprintf(w, "\nWhat other nodes acknowledged after index %d is lost.\n", r.RecoveredTo)

@@ -251,3 +251,23 @@ func TestP9_AFollowerThatDroppedUncommittedEntriesIsNoCopy(t *testing.T) {
 		}
 	})
 }
+
+// On many machines the own name resolves to the machine itself, so a clone never reaches its original.
+func TestP9_ACloneThatCannotReachItsOriginal(t *testing.T) {
+	inQuietWorld(t, Options{Seed: 1}, nil, func(t *testing.T, w *world) {
+		w.commit(t)
+		w.calm()
+		h, r := w.others(w.leader())[0], w.newRand()
+		c, _ := w.copyNode(h, copyHost)
+		w.net.places.set(copyHost, place{copyHost, h.name, h.name})
+		for _, l := range w.net.between(c.name, h.name) {
+			l.cut()
+		}
+
+		w.startCopy(r, h, c)
+
+		w.expectCopy(c)
+		w.leaveOnlyCopy(r, h, c)
+		w.calm()
+	})
+}
