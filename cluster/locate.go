@@ -58,9 +58,7 @@ func (l location) answerAt(at raft.ServerAddress) (process, error) {
 // processes it chooses the one with the newest log, or else the first, and tells the others that they are copies.
 func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints ...raft.ServerAddress) location {
 	routes, _ := mb.transport.Routes()
-	// This comes before the probes, or the member may have more by now. Only committed entries
-	// count: a later leader may have made the member drop the others.
-	acknowledged := min(mb.raft.CommitIndex(), mb.transport.Matched(s.ID, mb.raft.CurrentTerm()))
+	known := knownOf(mb, s.ID)
 	found := lo.probeAll(ctx, mb, s.ID, append([]raft.ServerAddress{s.Address, routes[s.ID]}, hints...))
 	if len(found.answers) == 0 {
 		// A route stays: the process there may have acknowledged entries, and only be restarting.
@@ -77,7 +75,7 @@ func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints 
 			lo.copies.tellCopy(ctx, mb, s.ID, p, twinEvidence(best.at))
 		}
 	}
-	if why := staleness(mb, s, best, acknowledged); why != "" {
+	if why := known.staleness(best); why != "" {
 		abstains := lo.copies.tellCopy(ctx, mb, s.ID, best, why)
 		if best.at != s.Address && !(abstains && lo.mayCatchUp(mb, s.ID, best.at == routes[s.ID])) {
 			mb.transport.SetRoute(s.ID, "")
@@ -114,10 +112,27 @@ func (lo *locator) probeAll(ctx context.Context, mb *member, id raft.ServerID, a
 	return found
 }
 
+// knowledge is what this node knows of a member at one moment. That moment must precede the probes,
+// which can take seconds. Otherwise a member that has moved and caught up meanwhile would look stale.
+type knowledge struct {
+	ownLog logEnd
+	server raft.Server // at least as new as ownLog
+	// Only committed entries count: a later leader may have made the member drop the others.
+	acknowledged uint64
+}
+
+func knownOf(mb *member, id raft.ServerID) (k knowledge) {
+	k.ownLog = mb.logEnd()
+	k.server, _ = mb.server(string(id))
+	k.acknowledged = min(mb.raft.CommitIndex(), mb.transport.Matched(id, mb.raft.CurrentTerm()))
+	return k
+}
+
 // staleness is the evidence that a process lacks entries that the member has had; "": there is none.
-func staleness(mb *member, s raft.Server, p process, acknowledged uint64) string {
+func (k knowledge) staleness(p process) string {
+	s, acknowledged := k.server, k.acknowledged
 	unknown := transport.NoAddress(s.ID)
-	missedMove := p.at != s.Address && p.Recorded != s.Address && p.Recorded != "" && p.Recorded != unknown && s.Address != unknown
+	missedMove := s.Address != "" && p.at != s.Address && p.Recorded != s.Address && p.Recorded != "" && p.Recorded != unknown && s.Address != unknown
 	switch {
 	case !p.described():
 		return ""
@@ -125,7 +140,7 @@ func staleness(mb *member, s raft.Server, p process, acknowledged uint64) string
 		return "it was found to be a copy, and has not caught up since"
 	case p.Log.Index < acknowledged:
 		return fmt.Sprintf("its log ends at entry %d, but its identity has acknowledged entry %d", p.Log.Index, acknowledged)
-	case missedMove && mb.logEnd().newerThan(p.Log):
+	case missedMove && k.ownLog.newerThan(p.Log):
 		return fmt.Sprintf("its data is from before its identity moved to %s", s.Address)
 	}
 	return ""

@@ -271,3 +271,29 @@ func TestP9_ACloneThatCannotReachItsOriginal(t *testing.T) {
 		w.calm()
 	})
 }
+
+// A probe of the mover's old address can take seconds, during which the move is recorded and the log grows.
+func TestP9_AMoverIsNeverTakenForACopy(t *testing.T) {
+	for seed := range uint64(4) {
+		inQuietWorld(t, Options{Seed: seed, Nodes: 5}, nil, func(t *testing.T, w *world) {
+			w.commit(t)
+			w.calm()
+			r := w.newRand()
+			for range 3 {
+				h := w.others(w.leader())[r.IntN(4)]
+				h.crash()
+				w.net.places.move(h.name)
+				w.must(h.start())
+
+				for range 120 {
+					w.commit(t)
+					time.Sleep(50 * time.Millisecond)
+					if why := notReady(h); strings.Contains(why, "is a copy") {
+						t.Fatalf("seed %d: %s: %s", seed, h.name, why)
+					}
+				}
+				w.calm()
+			}
+		})
+	}
+}
