@@ -63,7 +63,7 @@ func runClone(w *world, r *rand.Rand) bool {
 
 // bootOldMachine moves a node, and then starts what it has left behind.
 func bootOldMachine(w *world, r *rand.Rand) bool {
-	if !w.calm() {
+	if !mayMove() || !w.calm() {
 		return false
 	}
 	h := w.hosts[r.IntN(len(w.hosts))]
@@ -127,7 +127,7 @@ func (w *world) leaveOnlyCopy(r *rand.Rand, h, c *host) {
 
 // replaceByCopy ends a node for good while its stale copy runs. That catches up and takes its place.
 func replaceByCopy(w *world, r *rand.Rand) bool {
-	if !w.calm() {
+	if !mayMove() || !w.calm() {
 		return false
 	}
 	h := w.hosts[r.IntN(len(w.hosts))]
