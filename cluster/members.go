@@ -298,7 +298,9 @@ func (ro *roster) Members(ctx context.Context) []Member {
 		if node.Id == status.ID {
 			list[i].Healthy, list[i].AppliedIndex, list[i].LastContact = ro.report.Ready() == nil, status.Index, status.LastContact
 			own := ro.report.PeerStatus()
-			list[i].Permissions, list[i].Condition, list[i].Problem = own.Permissions, own.Condition, own.Problem
+			list[i].Permissions = own.Permissions
+			list[i].Condition = own.Condition
+			list[i].Problem = own.Problem
 			continue
 		}
 		list[i].Problem = ro.notices.get(node.Id)

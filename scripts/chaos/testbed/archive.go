@@ -2,10 +2,10 @@ package testbed
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
+	"fencepost/client"
 	"fencepost/httpapi/wire"
 )
 
@@ -24,20 +24,21 @@ func Compacting(c *Cluster, entries, trailing int) (others []*Node) {
 	return others
 }
 
-// HandOver stops the node that keeps the whole log, if it leads, so that another does.
+// HandOver transfers leadership away from the node that keeps the whole log, if that leads.
+// A restart could take so long that the node would be sent a snapshot.
 func (c *Cluster) HandOver(ctx context.Context, l Leadership) (Leadership, error) {
 	if l.Node != c.Nodes[0] {
 		return l, nil
 	}
-	if !l.Node.Claim() {
-		return l, ErrBusy
-	}
-	defer l.Node.Release()
-	if err := l.Node.Terminate(); err != nil {
+	operator, err := client.New([]string{l.Node.URL()})
+	if err != nil {
 		return l, err
 	}
-	next, err := c.Leader(ctx, l.Term)
-	return next, errors.Join(err, l.Node.Restart(ctx))
+	defer operator.Close()
+	if _, err := operator.Transfer(ctx, ""); err != nil {
+		return l, fmt.Errorf("transfer leadership from %s: %w", l.Node.Name, err)
+	}
+	return c.Leader(ctx, l.Term)
 }
 
 // votersBound is for a new member to get what it lacks, and be promoted.
