@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -29,12 +28,13 @@ type copyGuard struct {
 	boot     string // see process.Boot
 	witness  witness
 
-	storing sync.Mutex             // orders the changes of why, and so is held while one is stored
+	// storing holds one while why is changed and stored. A mutex would stop the simulator's fake time.
+	storing chan struct{}
 	why     atomic.Pointer[string] // the evidence; nil: this node is no copy
 }
 
 func newCopyGuard(cfg *Config, id *identity, life *lifecycle, notices *notices) *copyGuard {
-	return &copyGuard{cfg: cfg, identity: id, life: life, notices: notices, boot: datadir.RandomHex(8)}
+	return &copyGuard{cfg: cfg, identity: id, life: life, notices: notices, boot: datadir.RandomHex(8), storing: make(chan struct{}, 1)}
 }
 
 // load must be called before Raft starts.
@@ -69,8 +69,8 @@ func (g *copyGuard) Abstains() error {
 
 // markCopy makes this node abstain. A leader doesn't: it has all writes, or is about to be deposed.
 func (g *copyGuard) markCopy(mb *member, why string) {
-	g.storing.Lock()
-	defer g.storing.Unlock()
+	g.storing <- struct{}{}
+	defer func() { <-g.storing }()
 	if g.why.Load() != nil || mb.raft.State() == raft.Leader {
 		return
 	}
@@ -83,8 +83,8 @@ func (g *copyGuard) markCopy(mb *member, why string) {
 
 // markMember ends the abstention of a node that the leader has recorded, and that has caught up since.
 func (g *copyGuard) markMember(mb *member) {
-	g.storing.Lock()
-	defer g.storing.Unlock()
+	g.storing <- struct{}{}
+	defer func() { <-g.storing }()
 	if g.why.Load() == nil {
 		return
 	}
