@@ -34,7 +34,7 @@ cluster: build ## start three processes on the same ports (NODES=5; stop: script
 	@scripts/cluster.sh start $(NODES)
 
 kill-leaders: build ## kill one leader after the other for a minute, and see what clients notice
-	@$(GO) run ./scripts/killleaders
+	@$(GO) run ./scripts/cmd/killleaders
 
 test: ## the tests, except the long ones (about four minutes; TESTFLAGS=-shuffle=on)
 	GO=$(GO) scripts/test.sh short -skip '$(TOOL_TESTS)' $(TESTFLAGS)
@@ -47,24 +47,24 @@ databases: ## the guard with PostgreSQL, MariaDB, MySQL and SQLite: 10,000 trans
 
 integrations: build ## the Python and TypeScript packages, Kubernetes controllers, gocron, goose, storage recipes, Terraform, the web page and the packages
 	cd client/python && FENCEPOST_TEST_TOOLS=all python3 -m unittest
-	FENCEPOST_TEST_TOOLS=all $(GO) test -tags python,typescript -vet=off -count 1 -timeout 20m ./scripts/python ./scripts/typescript
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags python,typescript -vet=off -count 1 -timeout 20m ./scripts/tests/python ./scripts/tests/typescript
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
 	FENCEPOST_TEST_TOOLS=all $(GO) test -count 1 -timeout 20m -run '$(TOOL_TESTS)' ./cmd/fencepost ./scripts
-	cd scripts/browser && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_OPERATIONS=$${OPERATIONS:-1000000} $(GO) test -vet=off -count 1 -timeout 20m
+	cd scripts/tests/browser && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_OPERATIONS=$${OPERATIONS:-1000000} $(GO) test -vet=off -count 1 -timeout 20m
 
 # These tests mostly wait for timeouts of other programs, so many run at once.
 edges: ## clients and recipes with nginx, DNS and a packet filter, in network namespaces (needs root)
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags edges -count 1 -vet=off -ldflags=-w -parallel 10 -timeout 20m -run '^TestEdge' ./cmd/fencepost
 
 conformance: ## the Go, Python and TypeScript clients against three nodes behind a fault proxy (needs root)
-	FENCEPOST_TEST_TOOLS=all $(GO) test -tags conformance -count 1 -vet=off -ldflags=-w -timeout 20m ./scripts/conformance
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags conformance -count 1 -vet=off -ldflags=-w -timeout 20m ./scripts/tests/conformance
 
 partitions: build ## 256 partitions with PostgreSQL through 100 joins, kills and pauses; 10,000 on one worker
 	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags partitions -vet=off -count 1 -timeout 20m -run Partitions
 	$(GO) test -tags partitions -vet=off -count 1 -run TenThousand ./client/partition
 
 deployments: ## deploy/compose.yaml and kubernetes.yaml with the real Compose, API server and scheduler
-	FENCEPOST_TEST_TOOLS=all $(GO) test -tags deployments -vet=off -count 1 ./scripts/deployments
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags deployments -vet=off -count 1 ./scripts/tests/deployments
 
 cross: ## compile and vet the product for macOS and Windows
 	GO=$(GO) scripts/cross.sh
@@ -88,7 +88,7 @@ fuzz: ## fuzz the parsers of untrusted input, a minute for each target (FUZZTIME
 bench: build ## speed, memory with 100,000 leases, and outage after kill -9: three processes on loopback (about four minutes)
 	scripts/bench.sh
 	scripts/bench.sh --hold 100000 --works acquire-release,write --clients 64
-	$(GO) run ./scripts/killleaders -for 20s
+	$(GO) run ./scripts/cmd/killleaders -for 20s
 
 pgo: build ## record a new CPU profile, by which the compiler optimizes 'make build' (two minutes)
 	scripts/pgo.sh
@@ -103,7 +103,7 @@ planted: ## put known bugs into a copy of the sources: each must be found (a few
 	scripts/planted.sh
 
 compat: ## check upgrades, stored data, clients and names against the released commits (needs the git history, and the databases)
-	$(GO) test -tags compat -count 1 -v -parallel 4 -timeout 30m ./scripts/compat
+	$(GO) test -tags compat -count 1 -v -parallel 4 -timeout 30m ./scripts/tests/compat
 	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags compat -vet=off -count 1 -run '^TestCompat'
 
 cuts: ## 50 times: a host under 'fencepost lock' is cut off, and the next takes over

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 func wantHeldAndWaiting(t *testing.T, cluster *memcluster.Cluster, wantHeld, wantWaiters int) {

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/bubble"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 // base waits until nothing is left of what a client did, or says what is.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // What other lease services are known to have got wrong: writes with outdated tokens.

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // What other lease services are known to have got wrong: keeping a lease.

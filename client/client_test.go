@@ -15,8 +15,8 @@ import (
 	"go.uber.org/goleak"
 
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/testtools"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // connectToOne is a client that is told of one node only, n2; n1 leads.

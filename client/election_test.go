@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // Candidates lead in turn, one at a time; who observes sees each, and nobody

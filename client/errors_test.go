@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // An error names what it is about, but not a whole megabyte of it.

@@ -11,7 +11,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 // endpoints are those of a cluster that runs for the example; a program has them

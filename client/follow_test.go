@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // changingMembers is a network of six nodes that all serve, of which only some are members.

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // told collects lines, of hooks and of a log.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 const ttl = 5 * time.Second

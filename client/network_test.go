@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"fencepost/httpapi"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 // network is one client's way to the nodes n1, n2 and n3, in memory and so in fake

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 func onceSucceeds(context.Context, *Lease, OnceRun) error { return nil }

@@ -25,7 +25,7 @@ import (
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 // gatedNode lets a test hold up and see what reaches a node in memory.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // A proxy sees no request that is silent for long, and the cluster never sees the waiter disconnected.

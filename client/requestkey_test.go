@@ -17,8 +17,8 @@ import (
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 func remembered(cluster *memcluster.Cluster) (n int) {

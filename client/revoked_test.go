@@ -13,8 +13,8 @@ import (
 	"fencepost/httpapi"
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 // newGuarded is a client that may acquire a/ and b/, and a function that takes a/ away. It needs a bubble.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // late delays the request, which is lost if the client gives up meanwhile.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/testca"
+	"fencepost/scripts/testkit/testca"
 )
 
 // tlsRig is a server that notes which certificate its client shows, and that client's files.

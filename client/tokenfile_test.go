@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // tokenGate lets only some tokens through to a node, and ends open requests whose token it drops.

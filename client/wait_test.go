@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // wait starts an acquisition that stands in the queue.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // stream answers with these lines, and then ends.

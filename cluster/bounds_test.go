@@ -15,7 +15,7 @@ import (
 	"fencepost/cluster/datadir"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // Known cases of what grows without a bound, and of what goes on at a bound.

@@ -16,7 +16,7 @@ import (
 	"fencepost/cluster/certs"
 	"fencepost/cluster/transport"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/testca"
+	"fencepost/scripts/testkit/testca"
 )
 
 // Known cases of certificates: expiry, rotation, clock skew. Files are real, time is

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // slowSnapshots take a second for 50 KiB, and say when one begins and is cancelled.

@@ -8,7 +8,7 @@ import (
 
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // addressed is a node's record as it would be with these addresses.

@@ -76,7 +76,7 @@ func (n *Node) raftConfig(notify chan bool) *raft.Config {
 	return c
 }
 
-// StandIns take the place of disk, network and clock in a simulation (scripts/sim).
+// StandIns take the place of disk, network and clock in a simulation (scripts/tests/sim).
 // The rest of the node is the one that Open makes.
 type StandIns struct {
 	ID, ClusterID string

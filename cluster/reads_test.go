@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"fencepost/fsm"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // A leader that stood still may have been replaced meanwhile. It answers no

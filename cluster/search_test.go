@@ -13,7 +13,7 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // moveTo restarts all nodes at these addresses, each with these peers. One whose address is "down" stays down.

@@ -15,7 +15,7 @@ import (
 	"fencepost/cluster/datadir"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // sim is a whole cluster in fake time: real nodes and real Raft on transports

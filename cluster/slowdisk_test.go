@@ -16,7 +16,7 @@ import (
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/gate"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/memraft"
+	"fencepost/scripts/testkit/memraft"
 )
 
 // handOverBound is how long a leader with a slow disk may go on leading.

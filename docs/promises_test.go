@@ -64,7 +64,7 @@ func TestPromisesNameWhatExists(t *testing.T) {
 				name, found := q[1], false
 				switch {
 				case m[1] == "Planted bugs":
-					found = exists("../scripts/planted/" + name + ".patch")
+					found = exists("../scripts/tests/planted/" + name + ".patch")
 				case m[1] == "Tests":
 					found = tests[name] || exists("../fsm/testdata/scripts/"+name)
 				case strings.HasSuffix(name, ".go"):

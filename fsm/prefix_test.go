@@ -10,7 +10,7 @@ import (
 
 	"fencepost/fsm/fsmpb"
 	"fencepost/fsm/internal/table"
-	"fencepost/scripts/check/model"
+	"fencepost/scripts/testkit/check/model"
 )
 
 // An entry's work is bounded in records and in bytes, and the entries together miss no key.

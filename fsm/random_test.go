@@ -13,7 +13,7 @@ import (
 
 	"fencepost/fsm/fsmpb"
 	"fencepost/fsm/internal/table"
-	"fencepost/scripts/check/model"
+	"fencepost/scripts/testkit/check/model"
 )
 
 // TestRandomAgainstModel applies random entries to the state machine and to the

@@ -13,7 +13,7 @@ import (
 
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/internal/admission"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // fill takes all places of a class for a second, as if for requests with a body of so many bytes.

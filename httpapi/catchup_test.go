@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fencepost/cluster"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // inProcess is a transport that calls a handler.

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // With a limit of requests a second, renewals and releases are refused last.

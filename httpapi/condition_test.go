@@ -7,7 +7,7 @@ import (
 
 	"fencepost/httpapi/internal/admission"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 func TestStatusShowsAThrottledClient(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"fencepost/httpapi/internal/connection"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // Above the limit, the connection ends that has been idle for longest, and none on which a request

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fencepost/cluster/certs"
-	"fencepost/scripts/testca"
+	"fencepost/scripts/testkit/testca"
 )
 
 func TestAnOpenConnectionIsRefusedOnceItsCAIsDropped(t *testing.T) {

@@ -23,7 +23,7 @@ import (
 	"fencepost/cluster/backup"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 // memory is a node that is a cluster of its own, and whose clock only moves when told.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"fencepost/httpapi/internal/admission"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // A query may wait for the history's files or for other nodes, and large writes must not wait behind it.

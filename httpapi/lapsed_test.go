@@ -13,8 +13,8 @@ import (
 
 	"fencepost/cluster/certs"
 	"fencepost/httpapi/access"
-	"fencepost/scripts/bubble"
-	"fencepost/scripts/testca"
+	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/testca"
 )
 
 // certified is a client with a certificate that lasts an hour. It needs a bubble.

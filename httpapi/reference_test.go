@@ -16,7 +16,7 @@ import (
 
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/testdocs"
+	"fencepost/scripts/testkit/testdocs"
 )
 
 // apiPage generates the API reference, from the same sources as the OpenAPI document.

@@ -16,7 +16,7 @@ import (
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/internal/terraform"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/testdocs"
+	"fencepost/scripts/testkit/testdocs"
 )
 
 func TestReferenceOfLimits(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"fencepost/httpapi/internal/admission"
 	"fencepost/httpapi/internal/multiplex"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // floodTime is how long a flood lasts, in fake time.

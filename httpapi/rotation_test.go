@@ -12,7 +12,7 @@ import (
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // editPermissions changes the file, and waits until it has been reloaded. It needs a bubble, and Source.Run.

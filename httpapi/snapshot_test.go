@@ -18,7 +18,7 @@ import (
 	"fencepost/cluster/backup"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // The backups of a memory: its restores are one begin, one chunk and one commit.

@@ -21,7 +21,7 @@ import (
 	"fencepost/httpapi/internal/multiplex"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 const getLine = `{"id":1,"op":"get_lease","name":"jobs/a"}`

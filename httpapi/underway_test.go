@@ -17,7 +17,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/internal/forward"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // pipes is a listener in memory, for servers in fake time.

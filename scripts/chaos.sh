@@ -2,7 +2,7 @@
 # Three or five nodes, a load, and faults of all kinds; every answer is checked. It ends
 # with a table of the outage that each fault caused, and the line "N passed, N failed".
 # Exit 1 if any failed, 2 if a run could not be carried through. What it does:
-# scripts/chaos/doc.go. How to add a fault: scripts/chaos/faults/doc.go.
+# scripts/cmd/chaos/doc.go. How to add a fault: scripts/cmd/chaos/faults/doc.go.
 #
 #   scripts/chaos.sh                                  every nemesis, about twenty minutes
 #   NODES=5 scripts/chaos.sh                          the same with five nodes; both may run at once
@@ -61,7 +61,7 @@ fi
 [[ -x $bin ]] || (cd "$root" && go build -o "$bin" ./cmd/fencepost) || fail "building $bin failed"
 mkdir -p "$root/bin"
 tool=$root/bin/chaos-$nodes # a run of the other size may be building its own
-(cd "$root" && go build -o "$tool" ./scripts/chaos) || fail "building the load failed"
+(cd "$root" && go build -o "$tool" ./scripts/cmd/chaos) || fail "building the load failed"
 # The nodes read FENCEPOST_<FLAG> themselves; this one is none of theirs.
 unset FENCEPOST_BIN
 exec "$tool" -bin "$bin" "${arguments[@]}" "$@"

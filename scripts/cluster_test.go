@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 func TestMain(m *testing.M) { testtools.Main(m) }

@@ -13,8 +13,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"fencepost/scripts/testca"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testca"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // systemd accepts the units, and gives the services a good mark for what they can't do.

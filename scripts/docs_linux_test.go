@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // shellSetup makes the examples cheap and independent of the machine's speed. make uses the binary

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // Three machines, each with its own network and /etc, get their folders as the manual says, and run

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/nodes"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // Go knows where this host's repositories are without asking it, and git is sent to a local one.

@@ -14,7 +14,7 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 bin=${FENCEPOST_BIN:-$root/bin/fencepost}
 mkdir -p "$root/bin"
 [[ -x $bin ]] || (cd "$root" && go build -o "$bin" ./cmd/fencepost)
-(cd "$root" && go build -o bin/chaos ./scripts/chaos)
+(cd "$root" && go build -o bin/chaos ./scripts/cmd/chaos)
 unset FENCEPOST_BIN # the nodes read FENCEPOST_<FLAG> themselves
 ulimit -n "$(ulimit -Hn)"
 exec taskset -c 1 "$root/bin/chaos" overload -bin "$bin" "$@"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the checkers: puts one known bug after the other (scripts/planted) into a
+# Checks the checkers: puts one known bug after the other (scripts/tests/planted) into a
 # copy of the sources, and demands that the simulator, or the test that the patch
 # names, finds it. The last line is "N passed, N failed": a bug that is not found has
 # failed, and so has a patch that does not apply any more.
@@ -11,18 +11,18 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-git ls-files -z | grep -zv '^scripts/planted/' | xargs -0 cp --parents -t "$work"
+git ls-files -z | grep -zv '^scripts/tests/planted/' | xargs -0 cp --parents -t "$work"
 passed=0 failed=0
 plants=()
 read -ra names <<<"${PLANT:-*}"
 for name in "${names[@]}"; do
-  if ! found=$(compgen -G "scripts/planted/$name.patch" | sort); then
-    echo "planted: scripts/planted has no bug named $name" >&2
+  if ! found=$(compgen -G "scripts/tests/planted/$name.patch" | sort); then
+    echo "planted: scripts/tests/planted has no bug named $name" >&2
     exit 2
   fi
   mapfile -t -O "${#plants[@]}" plants <<<"$found"
 done
-for plant in scripts/planted/*.patch; do
+for plant in scripts/tests/planted/*.patch; do
   if ! patch -d "$work" --dry-run -s -p1 -F0 <"$plant" >/dev/null; then
     echo "FAIL $(basename "$plant" .patch): the patch does not apply any more"
     exit 1
@@ -31,7 +31,7 @@ done
 for plant in "${plants[@]}"; do
   name=$(basename "$plant" .patch)
   run=$(sed -n 's/^run: //p' "$plant")
-  run=${run:-go test -count 1 -run TestWorlds ./scripts/sim}
+  run=${run:-go test -count 1 -run TestWorlds ./scripts/tests/sim}
   patch -d "$work" -s -p1 -F0 <"$plant" >/dev/null
   began=$SECONDS
   status=0

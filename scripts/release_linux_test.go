@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // Whoever builds a release again, somewhere else and at another time, gets the same bytes. The programs

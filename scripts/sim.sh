@@ -21,7 +21,7 @@ export SIM_DIR=${SIM_DIR:-$work}
 pids=()
 trap 'for p in "${pids[@]}"; do kill "$p" 2>/dev/null || true; done' EXIT
 
-go test -c -o "$work/sim.test" ./scripts/sim
+go test -c -o "$work/sim.test" ./scripts/tests/sim
 began=$SECONDS
 for ((i = 0; i < jobs; i++)); do
   GOGC=${GOGC:-400} SIM_FAILOVERS=$(((failovers + jobs - 1) / jobs)) SIM_SEED=$((seed + i * 100000)) \

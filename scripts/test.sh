@@ -20,8 +20,8 @@ packages=$("$go" list ./...)
 for package in $packages; do
   dir=.${package#"$module"}
   case $dir in
-  ./fsm* | ./scripts/check* | ./docs | ./scripts | ./scripts/internal/longtests) sequential+=("$dir") ;;
-  ./cmd/fencepost | ./cluster | ./cluster/storage | ./scripts/sim | ./scripts/killleaders | ./scripts/nodes) costly+=("$dir") ;;
+  ./fsm* | ./scripts/testkit/check* | ./docs | ./scripts | ./scripts/cmd/longtests) sequential+=("$dir") ;;
+  ./cmd/fencepost | ./cluster | ./cluster/storage | ./scripts/tests/sim | ./scripts/cmd/killleaders | ./scripts/testkit/nodes) costly+=("$dir") ;;
   ./cmd/fencepost/internal/server | ./cmd/fencepost/internal/bench | ./httpapi | ./httpapi/internal/terraform) costly+=("$dir") ;;
   ./client | ./client/partition) costly+=("$dir") ;;
   ./cmd/*/debuglog | ./cmd/*/display | ./cmd/*/exit | ./cmd/*/options | ./cmd/*/status) sequential+=("$dir") ;;
@@ -35,7 +35,7 @@ run() { "$go" test "${flags[@]}" "$@" || failed=1; }
 # run_long RACE DIR... runs the tests of these packages that depend on -short.
 run_long() {
   local found dir pattern dirs=() patterns=
-  found=$("$go" run ./scripts/internal/longtests "${@:2}")
+  found=$("$go" run ./scripts/cmd/longtests "${@:2}")
   [[ -n $found ]] || return 0
   while read -r dir pattern; do
     dirs+=("$dir") patterns+="|$pattern"

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"fencepost/scripts/nodes"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // The sources pass through the states between two releases: a commit, a changed tree, a later

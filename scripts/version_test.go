@@ -93,7 +93,7 @@ func TestVersionsThatAreReleasedHaveUpgradeNotesAndChecks(t *testing.T) {
 			continue
 		}
 		wantInFile(t, "docs/operations/upgrades.md", "\n## From "+r.version+"\n")
-		wantInFile(t, "scripts/compat/builds_test.go", `"`+r.commit)
+		wantInFile(t, "scripts/tests/compat/builds_test.go", `"`+r.commit)
 		wantInFile(t, "guard/databases/compat_test.go", `"`+r.commit)
 	}
 }

@@ -18,9 +18,9 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi"
-	"fencepost/scripts/bubble"
-	"fencepost/scripts/memcluster"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/memcluster"
+	"fencepost/scripts/testkit/testtools"
 )
 
 func TestMain(m *testing.M) { testtools.Main(m) }

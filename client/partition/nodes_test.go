@@ -9,8 +9,8 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/nodes"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // The permissions that the guide names are enough, and each of them is needed.

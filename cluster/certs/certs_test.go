@@ -19,7 +19,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"fencepost/cluster/certs"
-	"fencepost/scripts/testca"
+	"fencepost/scripts/testkit/testca"
 )
 
 const day = 24 * time.Hour

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fencepost/cluster/certs"
-	"fencepost/scripts/testca"
+	"fencepost/scripts/testkit/testca"
 )
 
 func TestNoRequestUsesAPooledConnectionOfADroppedCA(t *testing.T) {

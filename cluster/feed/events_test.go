@@ -15,7 +15,7 @@ import (
 
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // some are events of an entry; renewals are told apart by their kind.

@@ -19,7 +19,7 @@ import (
 	"fencepost/cluster/storage"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/testdir"
+	"fencepost/scripts/testkit/testdir"
 )
 
 // stoppedNode is the directory of a stopped node whose log has these entries. Unless at is 0, it

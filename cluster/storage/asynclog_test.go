@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // heldLog is a log whose appends wait for leave, each for one value.

@@ -15,7 +15,7 @@ import (
 	"fencepost/cluster/datadir"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/testdir"
+	"fencepost/scripts/testkit/testdir"
 )
 
 // newDir is the data directory of a node that has just entered a cluster.

@@ -13,7 +13,7 @@ import (
 	"fencepost/cluster/datadir"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/testdir"
+	"fencepost/scripts/testkit/testdir"
 )
 
 // madeLog makes a data directory with these entries and, unless at is 0, an

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 func TestEntriesBehindASlowWriteShareTheNextOne(t *testing.T) {

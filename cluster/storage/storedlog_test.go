@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"fencepost/scripts/testdir"
+	"fencepost/scripts/testkit/testdir"
 )
 
 func readUnchanged(t *testing.T, dir string) (Info, []Entry) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // A process that was stopped in the middle of a write and goes on has no stalled

@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/certs"
-	"fencepost/scripts/bubble"
-	"fencepost/scripts/testca"
+	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/testca"
 )
 
 // listening accepts connections on a port of this machine.

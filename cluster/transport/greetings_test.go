@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"fencepost/cluster/certs"
-	"fencepost/scripts/bubble"
-	"fencepost/scripts/testca"
+	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/testca"
 )
 
 // silent opens connections from this address that say nothing.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // heartbeatsOnly reads snapshots, answers heartbeats, and fails appends.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fencepost/cluster/certs"
-	"fencepost/scripts/testca"
+	"fencepost/scripts/testkit/testca"
 )
 
 // Whoever has a certificate of a dropped CA can't go on with a connection that is open. Others can.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // Scripts rely on these numbers, so the tests have their own copy.

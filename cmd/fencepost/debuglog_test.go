@@ -12,8 +12,8 @@ import (
 
 	"fencepost/cluster/storage"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/check"
-	"fencepost/scripts/testdir"
+	"fencepost/scripts/testkit/check"
+	"fencepost/scripts/testkit/testdir"
 )
 
 // dump is what 'debug log' prints.

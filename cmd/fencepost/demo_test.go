@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // running are the processes of this program file, which is this test's alone.

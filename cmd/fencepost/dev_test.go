@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"fencepost/cmd/fencepost/internal/server"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // devPort is a port for the first node of 'fencepost dev', whose others are free, too.

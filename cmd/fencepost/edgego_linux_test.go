@@ -1,6 +1,6 @@
 //go:build edges
 
-// What only the Go client and the program have. scripts/conformance tests what all clients share.
+// What only the Go client and the program have. scripts/tests/conformance tests what all clients share.
 
 package main
 

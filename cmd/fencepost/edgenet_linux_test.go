@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"testing"
 
-	"fencepost/scripts/testnet"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testnet"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // edgenetProgram is set in the child process of edgenetEnter, to the path of fencepost.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // edgeproxyMarked matches the packets of the programs that edgeproxyMark has wrapped.

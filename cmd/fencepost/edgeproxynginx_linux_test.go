@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"fencepost/client"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // edgeproxyNginx runs nginx with one site on port 80. It returns a function that reads one of its logs.

@@ -11,7 +11,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/nodes"
+	"fencepost/scripts/testkit/nodes"
 )
 
 // historyCluster runs commands against real nodes that have permissions and take snapshots often.

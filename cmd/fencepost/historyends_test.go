@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"fencepost/scripts/nodes"
+	"fencepost/scripts/testkit/nodes"
 )
 
 func TestHistoryTellsEndsAndReasonsApart(t *testing.T) {

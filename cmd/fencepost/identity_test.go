@@ -10,7 +10,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/nodes"
+	"fencepost/scripts/testkit/nodes"
 )
 
 // copyOf copies the data directory of a stopped node, and gives the copy addresses of its own.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"fencepost/scripts/nodes"
-	"fencepost/scripts/testdir"
+	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/testdir"
 )
 
 // A folder needs no flag, wherever it is, and nor does the admin's configuration.

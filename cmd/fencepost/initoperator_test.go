@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"fencepost/scripts/nodes"
+	"fencepost/scripts/testkit/nodes"
 )
 
 // An operator runs the console lines of the manual in a shell, and does what their comments say.

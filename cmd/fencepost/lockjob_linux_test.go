@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // groupEscapes are the ways in which a job's $WORK can leave its process group.

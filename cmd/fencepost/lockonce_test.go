@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fencepost/cmd/fencepost/internal/display"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // onceLock starts lock with a shell script, and with limits that a busy machine can't reach.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // terminalScripts are the programs that the command lines of these tests use.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/testca"
+	"fencepost/scripts/testkit/testca"
 )
 
 // Every metric that the alerts, the dashboard and the documentation name is in the answer of a real node.

@@ -12,7 +12,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/nodes"
+	"fencepost/scripts/testkit/nodes"
 )
 
 // mover is a cluster with a holder, whose nodes a test gives other addresses.

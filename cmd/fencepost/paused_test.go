@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // The nodes are paused for longer than A's TTL of 2s after each step of the story.

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/nodes"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/testtools"
 )
 
 func TestMain(m *testing.M) { testtools.Main(m) }

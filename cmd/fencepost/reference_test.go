@@ -12,7 +12,7 @@ import (
 
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/options"
-	"fencepost/scripts/testdocs"
+	"fencepost/scripts/testkit/testdocs"
 )
 
 func TestReferenceOfCommands(t *testing.T) {

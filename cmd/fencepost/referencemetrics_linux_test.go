@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"fencepost/scripts/testdocs"
+	"fencepost/scripts/testkit/testdocs"
 )
 
 // The page lists what a real node serves. Only Linux has all metrics.

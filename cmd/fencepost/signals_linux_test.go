@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/nodes"
-	"fencepost/scripts/testca"
+	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/testca"
 )
 
 func mustSucceed(t *testing.T, err error) {

@@ -16,7 +16,7 @@ import (
 
 	"fencepost/fsm"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/check"
+	"fencepost/scripts/testkit/check"
 )
 
 // P1, P5: a cluster of real processes is backed up at a token about 100 and runs

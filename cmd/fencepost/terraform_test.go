@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"fencepost/cmd/fencepost/internal/lock"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // terraformer is somebody who works with Terraform, in a directory of his own.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // terraformPrograms returns OpenTofu, and Terraform if that is installed, too. They differ in how they unlock.

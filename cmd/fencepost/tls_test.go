@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"fencepost/cluster/certs"
-	"fencepost/scripts/testca"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testca"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // documentedCertificates runs the lines of docs/operations/tls.md that make certificates,

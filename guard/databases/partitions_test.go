@@ -23,7 +23,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/guard"
-	"fencepost/scripts/nodes"
+	"fencepost/scripts/testkit/nodes"
 )
 
 const fewestWorkers, mostWorkers = 3, 10

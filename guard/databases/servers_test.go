@@ -21,7 +21,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"fencepost/guard"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // A server is a database of a test's own, in a temporary directory.

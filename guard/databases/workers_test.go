@@ -24,7 +24,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"fencepost/guard"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // The tests start this program again as worker processes, so that they can stop and kill them.

@@ -9,7 +9,7 @@ import (
 	"fencepost/client"
 	"fencepost/httpapi/wire"
 	"fencepost/integrations/trial"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // noAnswer is a cluster that can't be reached.

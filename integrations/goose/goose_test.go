@@ -24,8 +24,8 @@ import (
 	"fencepost/guard"
 	"fencepost/httpapi/wire"
 	"fencepost/integrations/trial"
-	"fencepost/scripts/bubble"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/testtools"
 )
 
 func TestMain(m *testing.M) { trial.Main(m, map[string]trial.Program{"migrate": migrate}) }

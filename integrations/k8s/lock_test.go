@@ -14,7 +14,7 @@ import (
 	"fencepost/client"
 	"fencepost/httpapi/wire"
 	"fencepost/integrations/trial"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 func TestMain(m *testing.M) { trial.Main(m, map[string]trial.Program{"controller": controller}) }

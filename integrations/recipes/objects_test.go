@@ -17,7 +17,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/integrations/trial"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // The recipe's surroundings.

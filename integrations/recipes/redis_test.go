@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"fencepost/integrations/trial"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // A redis is a server with the page's settings.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"fencepost/client"
-	"fencepost/scripts/nodes"
+	"fencepost/scripts/testkit/nodes"
 )
 
 // A Cluster is three nodes of a test.

@@ -1,4 +1,4 @@
-"""Lets scripts/conformance drive the Python client: adapter.py sync, or adapter.py async.
+"""Lets scripts/tests/conformance drive the Python client: adapter.py sync, or adapter.py async.
 The protocol is in docs/reference/clients.md."""
 
 from __future__ import annotations

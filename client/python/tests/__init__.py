@@ -1,1 +1,1 @@
-"""What scripts/conformance does not check. Run python3 -m unittest in client/python, after make build."""
+"""What scripts/tests/conformance does not check. Run python3 -m unittest in client/python, after make build."""

@@ -1,4 +1,4 @@
-// The adapter for scripts/conformance. docs/reference/clients.md describes its protocol.
+// The adapter for scripts/tests/conformance. docs/reference/clients.md describes its protocol.
 import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import {

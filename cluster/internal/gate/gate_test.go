@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 var errClosed, errTurnedAway = errors.New("closed"), errors.New("turned away")

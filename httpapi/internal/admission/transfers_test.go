@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // Large answers and bodies take only so much memory. For another one the oldest is cut off,

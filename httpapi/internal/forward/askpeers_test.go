@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"fencepost/client"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 // silentNetwork drops all packets, like the way to a machine that is off.

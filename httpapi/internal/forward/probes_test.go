@@ -10,7 +10,7 @@ import (
 
 	"fencepost/cluster"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 func TestNoDetourLeadsToAnotherCluster(t *testing.T) {

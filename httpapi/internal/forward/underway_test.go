@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // However many requests are under way, one look is shared by all, which ends

@@ -12,7 +12,7 @@ import (
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/bubble"
+	"fencepost/scripts/testkit/bubble"
 )
 
 // startNode starts a real cluster of one node in fake time, and returns when it leads.

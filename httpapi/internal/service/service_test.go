@@ -15,7 +15,7 @@ import (
 	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 // newService has the operations of a cluster in memory, where alice may use jobs/, and bob nothing.

@@ -15,7 +15,7 @@ import (
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 const name = "tf/a"

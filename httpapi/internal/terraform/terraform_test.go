@@ -17,7 +17,7 @@ import (
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 // writesOfThreeParts: one to begin, two parts, and the head.

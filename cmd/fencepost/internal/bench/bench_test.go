@@ -16,7 +16,7 @@ import (
 	"fencepost/client"
 	"fencepost/httpapi"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/memcluster"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 // benchNode is a leader that checks what the load sends: that a lease is released

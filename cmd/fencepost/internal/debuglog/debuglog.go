@@ -44,7 +44,7 @@ func Print(log *storage.StoredLog, from, to uint64, out io.Writer, asJSON bool) 
 }
 
 // logInfo is the first line of a dump in JSON. Its field names are kept, and so
-// are those of logEntry: scripts/check reads them.
+// are those of logEntry: scripts/testkit/check reads them.
 type logInfo struct {
 	Node        string           `json:"node"`
 	ID          string           `json:"id"`

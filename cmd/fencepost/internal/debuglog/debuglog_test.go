@@ -12,7 +12,7 @@ import (
 
 	"fencepost/cluster/storage"
 	"fencepost/fsm/fsmpb"
-	"fencepost/scripts/check"
+	"fencepost/scripts/testkit/check"
 )
 
 // shown are entries of every kind, and what a person sees of them.

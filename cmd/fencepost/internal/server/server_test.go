@@ -13,7 +13,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/httpapi"
-	"fencepost/scripts/testtools"
+	"fencepost/scripts/testkit/testtools"
 )
 
 func TestDevHidesElectionsButNotDiskErrors(t *testing.T) {

@@ -1,0 +1,313 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"fencepost/client"
+	"fencepost/httpapi/access"
+	"fencepost/scripts/cmd/chaos/load"
+	"fencepost/scripts/cmd/chaos/testbed"
+)
+
+const (
+	acceptanceTTL = 5 * time.Second
+	perClient     = 10 // leases that one client renews
+)
+
+// acceptance is `chaos overload`: the nodes share one processor, the floods have another, and
+// holders renew their leases through all of it. Its exit status is 1 if one of them lost a
+// lease, if the leader changed, or if a flood was none.
+func acceptance(args []string) (code int, err error) {
+	s := new(settings)
+	f := flag.NewFlagSet("overload", flag.ContinueOnError)
+	f.StringVar(&s.bin, "bin", "bin/fencepost", "program under test")
+	each := f.Duration("time", 10*time.Second, "of each flood but the first")
+	first := f.Duration("mix", 30*time.Second, "of the first one: writes, acquisitions, lists and watches")
+	holders := f.Int("holders", 500, "leases that are renewed")
+	only := f.String("floods", "", "which, as mix,streams; all if empty")
+	busy := f.Int("busy", 0, "how many endless loops share the nodes' processor")
+	withAuth := f.Bool("auth", false, "with permissions: the holders are one principal, and the floods another")
+	if err := f.Parse(args); err != nil {
+		return 2, err
+	}
+	if err := s.workDir(); err != nil {
+		return 2, err
+	}
+	defer func() {
+		if code == 0 {
+			err = os.RemoveAll(s.work)
+		} else {
+			fmt.Println("logs:", s.work)
+		}
+	}()
+	c, err := testbed.NewCluster(s.bin, s.work, 3, false, nil)
+	if err != nil {
+		return 2, err
+	}
+	for _, n := range c.Nodes {
+		n.Flags = n.Flags[:4] // their logs are compacted as usual
+		n.Wrap = func(cmd *exec.Cmd) *exec.Cmd {
+			return exec.Command("taskset", append([]string{"-c", "0"}, cmd.Args...)...)
+		}
+	}
+	var holder, flooder string // their bearer tokens
+	if *withAuth {
+		if holder, flooder, err = guard(c); err != nil {
+			return 2, err
+		}
+	}
+	ctx := context.Background()
+	if err := c.Start(ctx); err != nil {
+		return 2, err
+	}
+	defer c.Close()
+	h, err := startRenewers(ctx, c, *holders, holder, flooder)
+	if err != nil {
+		return 2, err
+	}
+	defer h.close()
+	for range *busy {
+		stop, err := startBusyLoop()
+		if err != nil {
+			return 2, err
+		}
+		defer stop()
+	}
+	ok, floods := true, 0
+	for _, f := range []struct {
+		kind        string
+		connections int
+		time        time.Duration
+	}{
+		{load.FloodMix, 4000, *first}, {load.FloodRenewals, 200, *each}, {load.FloodRenewal, 4000, *each}, {load.FloodValues, 500, *each}, {load.FloodWatches, 9000, *each},
+		{load.FloodIdle, 5000, *each}, {load.FloodHeaders, 2000, *each}, {load.FloodBodies, 1500, *each}, {load.FloodEndless, 200, *each},
+		{load.FloodStreams, 200, *each}, {load.FloodUnreadStreams, 200, *each},
+		{load.FloodRefusedStreams, 32, 2 * *each}, {load.FloodRefused, 4000, *each},
+	} {
+		if *only != "" && !slices.Contains(strings.Split(*only, ","), f.kind) {
+			continue
+		}
+		passed, err := h.under(ctx, c, f.kind, f.connections, f.time)
+		if err != nil {
+			return 2, err
+		}
+		ok, floods = ok && passed, floods+1
+	}
+	if *only != "" && floods != len(strings.Split(*only, ",")) {
+		return 2, fmt.Errorf("-floods %s names an unknown flood, or one twice", *only)
+	}
+	lost := h.lostLeases()
+	fmt.Printf("%d of %d leases lost\n", lost, *holders)
+	for _, how := range c.Crashes() {
+		fmt.Println(how)
+	}
+	if lost > 0 || !ok || len(c.Crashes()) > 0 {
+		return 1, nil
+	}
+	return 0, nil
+}
+
+// startBusyLoop takes a share of the nodes' processor, as another program on their machine would.
+func startBusyLoop() (stop func(), err error) {
+	cmd := exec.Command("taskset", "-c", "0", "sh", "-c", "while :; do :; done")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	return func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait() // it was killed
+	}, nil
+}
+
+// renewers are clients that renew leases, and how long their renewals take.
+type renewers struct {
+	clients []*client.Client
+	guard   *client.Lease // for writes
+	token   uint64        // for the flood's
+	flooder string        // the bearer token of the flood
+
+	mu       sync.Mutex // guards what follows
+	lost     int
+	renewals []time.Duration
+	failed   int
+}
+
+// guard gives the cluster permissions, and makes this process and the holders one principal, and
+// the floods another.
+func guard(c *testbed.Cluster) (holder, flooder string, err error) {
+	p, file := access.New(), filepath.Join(c.Dir, "auth.yaml")
+	holder, flooder = rand.Text(), rand.Text()
+	all, some := []string{""}, []string{"flood"}
+	p.Principals["holder"] = &access.Principal{TokenHash: access.Hash(holder), Acquire: all, Write: all, Read: all}
+	p.Principals["flooder"] = &access.Principal{TokenHash: access.Hash(flooder), Acquire: some, Write: some, Read: all, Watch: all}
+	for _, n := range c.Nodes {
+		n.Flags = append(n.Flags, "--auth-file", file)
+	}
+	return holder, flooder, errors.Join(access.Save(file, p), c.UseToken(holder))
+}
+
+func startRenewers(ctx context.Context, c *testbed.Cluster, leases int, holder, flooder string) (*renewers, error) {
+	h := &renewers{flooder: flooder}
+	hooks := client.Hooks{Lost: func(*client.Lease, error) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.lost++
+	}}
+	for i := 0; i < leases; i += perClient {
+		cl, err := client.New(c.Endpoints(i/perClient), client.WithTransport(timed{h, &http.Transport{}}), client.WithHooks(hooks), client.WithBearerToken(holder))
+		if err != nil {
+			return nil, err
+		}
+		h.clients = append(h.clients, cl)
+		for j := range min(perClient, leases-i) {
+			if _, err := cl.Acquire(ctx, fmt.Sprint("held/", i+j), client.TTL(acceptanceTTL)); err != nil {
+				return nil, err
+			}
+		}
+	}
+	var err error
+	if h.guard, err = h.clients[0].Acquire(ctx, "guard", client.TTL(time.Hour)); err != nil {
+		return nil, err
+	}
+	forFlood, err := client.New(c.Endpoints(0), client.WithBearerToken(flooder))
+	if err != nil {
+		return nil, err
+	}
+	defer forFlood.Close()
+	l, err := forFlood.Grant(ctx, load.FloodLease, client.Holder("flood"), client.TTL(time.Hour))
+	if err != nil {
+		return nil, err
+	}
+	h.token = l.Token
+	value := []byte(strings.Repeat("v", 500<<10)) // to be asked for and not read
+	for i := range 20 {
+		if _, err := h.clients[0].Put(ctx, fmt.Sprint("large", i), value, h.guard.Guard(client.Held)); err != nil {
+			return nil, err
+		}
+	}
+	return h, nil
+}
+
+func (h *renewers) lostLeases() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.lost
+}
+
+func (h *renewers) close() {
+	for _, c := range h.clients {
+		c.Close()
+	}
+}
+
+// timed measures renewals.
+type timed struct {
+	h    *renewers
+	next http.RoundTripper
+}
+
+func (t timed) RoundTrip(r *http.Request) (*http.Response, error) {
+	began := time.Now()
+	resp, err := t.next.RoundTrip(r)
+	if strings.HasSuffix(r.URL.Path, "/renew") {
+		t.h.mu.Lock()
+		defer t.h.mu.Unlock()
+		t.h.renewals = append(t.h.renewals, time.Since(began))
+		if err != nil || resp.StatusCode != http.StatusOK {
+			t.h.failed++
+		}
+	}
+	return resp, err
+}
+
+// under lets a flood come and go, and prints how the holders and the nodes got through it.
+// It has passed if it landed, and the leader stayed.
+func (h *renewers) under(ctx context.Context, c *testbed.Cluster, kind string, connections int, hold time.Duration) (passed bool, err error) {
+	h.mu.Lock()
+	h.renewals, h.failed = nil, 0
+	lost := h.lost
+	h.mu.Unlock()
+	before, err := c.Leader(ctx, 0)
+	if err != nil {
+		return false, err
+	}
+	urls := c.Endpoints(0)
+	if kind == load.FloodValues || kind == load.FloodWatches {
+		urls = []string{before.Node.URL()}
+	}
+	args := []string{"-kind", kind, "-connections", fmt.Sprint(connections), "-time", hold.String(), "-token", fmt.Sprint(h.token)}
+	wait, err := load.StartFlood(ctx, []string{"taskset", "-c", "1"}, h.flooder, append(args, urls...))
+	if err != nil {
+		return false, err
+	}
+	r, err := wait()
+	if err != nil {
+		return false, err
+	}
+	recovery, err := h.recover(ctx)
+	if err != nil {
+		return false, err
+	}
+	after, err := c.Leader(ctx, 0)
+	if err != nil {
+		return false, err
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	landed := r.Landed() >= connections
+	fmt.Printf("%s, %d connections, %s: %d answered, %d refused, %d unknown, %d held, %d broken\n", kind, connections, hold, r.Answered, r.Refused, r.Unknown, r.Held, r.Broken)
+	if !landed {
+		fmt.Println("  THE LOAD DID NOT LAND")
+	}
+	fmt.Printf("  leases lost %d; renewals %s, %d failed and were repeated\n", h.lost-lost, quantiles(h.renewals), h.failed)
+	var refused []time.Duration
+	for _, ms := range r.RefusedMS {
+		refused = append(refused, time.Duration(ms)*time.Millisecond)
+	}
+	fmt.Printf("  refusals %s; %d leaders came and went; a write was quick again after %s\n", quantiles(refused), after.Term-before.Term, recovery.Round(time.Millisecond))
+	for _, n := range c.Nodes {
+		fmt.Printf("  %s had %d MiB at most\n", n.Name, testbed.PeakMemory(n)>>10)
+	}
+	if after.Term != before.Term {
+		fmt.Println("  THE LEADER CHANGED")
+	}
+	return landed && after.Term == before.Term, nil
+}
+
+// recover is how long it takes until a write takes less than 100 ms.
+func (h *renewers) recover(ctx context.Context) (time.Duration, error) {
+	began := time.Now()
+	for {
+		sent := time.Now()
+		_, err := h.clients[0].Put(ctx, "recovered", nil, h.guard.Guard(client.Held))
+		if err != nil {
+			return 0, fmt.Errorf("a write after the flood: %w", err)
+		}
+		if time.Since(sent) < 100*time.Millisecond {
+			return time.Since(began), nil
+		}
+	}
+}
+
+func quantiles(all []time.Duration) string {
+	if len(all) == 0 {
+		return "none"
+	}
+	slices.Sort(all)
+	at := func(percent int) time.Duration { return all[(len(all)-1)*percent/100].Round(time.Millisecond) }
+	return fmt.Sprintf("%d: p50 %s, p99 %s, at most %s", len(all), at(50), at(99), at(100))
+}

@@ -1,0 +1,234 @@
+package faults
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"fencepost/client"
+	"fencepost/scripts/cmd/chaos/load"
+	"fencepost/scripts/cmd/chaos/testbed"
+)
+
+// halfSnapshot is N21: a node was away for so long that the leader has to send it a
+// snapshot, and when half of that is there, the leader is killed. The state is so large
+// that sockets cannot hold what is left.
+type halfSnapshot struct {
+	r          *rand.Rand
+	written    int
+	compacting []*testbed.Node // those that send snapshots
+	claimed    []*testbed.Node // the follower, and the leader from its kill on
+}
+
+const (
+	halfEntries  = 1000
+	halfTrailing = 1000
+	// ballastKeys are of as many bytes as a value may have.
+	ballastKeys  = 80
+	ballastBytes = 256 << 10
+	mostBytes    = 2 << 20 // that have come, at which the leader is killed
+	awayBound    = 90 * time.Second
+	sentBound    = 20 * time.Second
+	atMostBehind = 100 // of what a follower has, so many entries it may not have applied
+	brokenBound  = 10 * time.Second
+	stagings     = 5
+)
+
+func (a *halfSnapshot) Prepare(_ context.Context, c *testbed.Cluster) (undo func() error, err error) {
+	a.compacting = testbed.Compacting(c, halfEntries, halfTrailing)
+	// Two nodes that write large snapshots, on a machine that may be slow, must stay
+	// leader and follower for as long as it takes.
+	for _, n := range c.Nodes {
+		n.Flags = append(n.Flags, "--heartbeat-timeout", "2s", "--election-timeout", "2s", "--leader-lease", "2s")
+	}
+	return nil, nil
+}
+
+// writer is a client with a lease, that writes values of a size.
+func (a *halfSnapshot) writer(ctx context.Context, c *testbed.Cluster) (write func(key string, size int) error, end func() error, err error) {
+	cl, err := client.New(c.Endpoints(0), client.WithAttemptTimeout(5*time.Second), client.WithTransport(c.Recorder.Transport("ballast", &http.Transport{DisableCompression: true})))
+	if err != nil {
+		return nil, nil, err
+	}
+	l, err := cl.Grant(ctx, "ballast", client.Holder("ballast"), client.TTL(load.MinTTL), client.Wait(load.CallBound))
+	if err != nil {
+		return nil, nil, errors.Join(err, cl.Close())
+	}
+	return func(key string, size int) error {
+		a.written++
+		value := bytes.Repeat(fmt.Appendf(nil, "ballast %7d\n", a.written), size/16)
+		_, err := cl.Put(ctx, "ballast/"+key, value, client.Write{Token: l.Token})
+		return err
+	}, cl.Close, nil
+}
+
+// load makes the state large.
+func (a *halfSnapshot) load(ctx context.Context, c *testbed.Cluster) error {
+	ctx, cancel := context.WithTimeout(ctx, awayBound)
+	defer cancel()
+	write, end, err := a.writer(ctx, c)
+	if err != nil {
+		return err
+	}
+	for err == nil && a.written < ballastKeys {
+		err = write(fmt.Sprintf("k%03d", a.written), ballastBytes)
+	}
+	return errors.Join(err, end())
+}
+
+func (a *halfSnapshot) land(ctx context.Context, c *testbed.Cluster) (*landing, error) {
+	if err := a.load(ctx, c); err != nil {
+		return nil, err
+	}
+	at := c.Recorder.Now()
+	for range stagings {
+		l, err := c.Leader(ctx, 0)
+		if err == nil {
+			l, err = c.HandOver(ctx, l)
+		}
+		if err != nil {
+			return nil, err
+		}
+		leader, follower := l.Node, a.compacting[0]
+		if leader == follower {
+			follower = a.compacting[1]
+		}
+		if !follower.Claim() {
+			return nil, testbed.ErrBusy
+		}
+		a.claimed = []*testbed.Node{follower}
+		got, err := a.stage(ctx, c, leader, follower)
+		if err == nil {
+			return &landing{
+				at: at, what: fmt.Sprintf("%s is killed when %s has %d bytes of its snapshot", leader.Name, follower.Name, got),
+				hold: testbed.Between(a.r, 0, 3*time.Second),
+				heal: func(ctx context.Context) (string, error) {
+					defer releaseAll(a.claimed)
+					return "it did not get the whole", errors.Join(leader.Restart(ctx), follower.Restart(ctx), noHalf(ctx, follower))
+				},
+			}, nil
+		}
+		again := errors.Join(leader.Restart(ctx), follower.Restart(ctx))
+		releaseAll(a.claimed)
+		if again != nil || !errors.Is(err, testbed.ErrBusy) {
+			return nil, errors.Join(err, again)
+		}
+	}
+	return nil, fmt.Errorf("%w: in %d attempts another led, or was too quick", testbed.ErrMissed, stagings)
+}
+
+// stage takes the follower away until the leader's log no longer has what it lacks,
+// lets it come back, stops it when a snapshot begins to come, and kills the leader.
+// ErrBusy: another led meanwhile, or all of the snapshot was on its way.
+func (a *halfSnapshot) stage(ctx context.Context, c *testbed.Cluster, leader, follower *testbed.Node) (got int64, err error) {
+	s := testbed.Status(ctx, follower)
+	if s == nil {
+		return 0, testbed.ErrBusy
+	}
+	if err := follower.Kill(); err != nil {
+		return 0, err
+	}
+	if err := a.forget(ctx, c, leader, s.Index+atMostBehind); err != nil {
+		return 0, err
+	}
+	said, before := logSize(follower), halves(follower)
+	if err := follower.Start(); err != nil {
+		return 0, err
+	}
+	half, part := "", 1+a.r.Int64N(mostBytes)
+	for end := time.Now().Add(sentBound); half == ""; time.Sleep(time.Millisecond) {
+		for _, path := range halves(follower) {
+			if info, err := os.Stat(filepath.Join(path, "state.bin")); err == nil && info.Size() >= part && !slices.Contains(before, path) {
+				half = path
+			}
+		}
+		if half == "" && time.Now().After(end) {
+			return 0, testbed.ErrBusy
+		}
+	}
+	if strings.Contains(saidSince(follower, said), "starting snapshot up to") {
+		return 0, testbed.ErrBusy // it is its own
+	}
+	if !leader.Claim() {
+		return 0, testbed.ErrBusy
+	}
+	a.claimed = append(a.claimed, leader)
+	err = errors.Join(follower.Signal(syscall.SIGSTOP), leader.Kill())
+	if info, errGone := os.Stat(filepath.Join(half, "state.bin")); errGone == nil {
+		got = info.Size()
+	}
+	if err := errors.Join(err, follower.Signal(syscall.SIGCONT)); err != nil {
+		return 0, err
+	}
+	for end := time.Now().Add(brokenBound); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		for _, words := range []string{"failed to copy snapshot", "failed to receive whole snapshot"} {
+			if strings.Contains(saidSince(follower, said), words) {
+				return got, nil
+			}
+		}
+	}
+	return 0, testbed.ErrBusy
+}
+
+// forget writes until the log of a leader begins after an index. Each compaction logs where the
+// log began before it.
+func (a *halfSnapshot) forget(ctx context.Context, c *testbed.Cluster, leader *testbed.Node, index uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, awayBound)
+	defer cancel()
+	write, end, err := a.writer(ctx, c)
+	if err != nil {
+		return err
+	}
+	said := logSize(leader)
+	for err == nil && beginsAt(saidSince(leader, said)) <= index {
+		if now := testbed.Status(ctx, leader); now != nil && now.Leader != leader.Name {
+			err = testbed.ErrBusy
+			break
+		}
+		err = write("small", 16)
+	}
+	if err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("%s did not remove the entries up to %d within %s", leader.Name, index, awayBound)
+	}
+	return errors.Join(err, end())
+}
+
+// beginsAt is where the log of a node began when it last compacted it.
+func beginsAt(said string) (index uint64) {
+	for _, m := range regexp.MustCompile(`compacting logs: from=(\d+)`).FindAllStringSubmatch(said, -1) {
+		index, _ = strconv.ParseUint(m[1], 10, 64)
+	}
+	return index
+}
+
+// halves are the unfinished snapshots of a node.
+func halves(n *testbed.Node) []string {
+	paths, _ := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*.tmp")) // a bad pattern is its only error
+	return paths
+}
+
+// noHalf waits until a node has no unfinished snapshot; its own may be under way.
+func noHalf(ctx context.Context, n *testbed.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, tidyBound)
+	defer cancel()
+	for {
+		left := halves(n)
+		if len(left) == 0 {
+			return nil
+		}
+		if testbed.Sleep(ctx, 50*time.Millisecond) != nil {
+			return fmt.Errorf("%s keeps an unfinished snapshot: %s", n.Name, left[0])
+		}
+	}
+}

@@ -1,0 +1,84 @@
+package testbed
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"sync"
+	"time"
+
+	"fencepost/scripts/testkit/nodes"
+)
+
+const (
+	readyBound = 30 * time.Second
+	StopBound  = 15 * time.Second
+)
+
+// A Node is one server process, which one attack at a time may claim. The fields of its
+// nodes.Node may be changed before the cluster starts, or by its attacker while it is down.
+type Node struct {
+	*nodes.Node
+	addr string // its own, in the namespace; also what its packets come from
+
+	claimed sync.Mutex // by whoever attacks it
+	faults  *Timeline
+	healthy func() // ends the impairment of the present claim
+}
+
+// Claim takes the node for an attack; false: another has it. Until it is released, the node
+// is no part of a healthy majority.
+func (n *Node) Claim() bool {
+	if !n.claimed.TryLock() {
+		return false
+	}
+	n.healthy = n.faults.ImpairNodes(n)
+	return true
+}
+
+func (n *Node) Release() {
+	n.healthy()
+	n.claimed.Unlock()
+}
+
+// Restart starts the process, if none runs, and waits until it is ready. One that
+// ends instead is started again: that it ended is a finding, see Cluster.Crashes, and
+// no reason not to look at what follows.
+func (n *Node) Restart(ctx context.Context) (err error) {
+	for range 3 {
+		if !n.Running() {
+			if err := n.Start(); err != nil {
+				return err
+			}
+		}
+		if err = n.Ready(ctx); err == nil || n.Running() {
+			break
+		}
+	}
+	return err
+}
+
+// Ready waits until the node says that it is.
+func (n *Node) Ready(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, readyBound)
+	defer cancel()
+	return n.WaitReady(ctx)
+}
+
+var highWater = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
+
+// PeakMemory is in KiB; 0: not known.
+func PeakMemory(n *Node) int {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID()))
+	if err != nil {
+		return 0
+	}
+	found := highWater.FindSubmatch(status)
+	if found == nil {
+		return 0
+	}
+	kib, _ := strconv.Atoi(string(found[1]))
+	return kib
+}

@@ -1,0 +1,15 @@
+// The tests of the web page. They are a module of their own, so that the product does not depend on chromedp.
+module fencepost/scripts/tests/browser
+
+go 1.26.0
+
+require fencepost v0.0.0
+
+require (
+	github.com/chromedp/cdproto v0.161.4
+	github.com/chromedp/chromedp v0.24.8
+)
+
+require github.com/go-json-experiment/json v1.27.2 // indirect
+
+replace fencepost => ../../..

@@ -1,0 +1,165 @@
+//go:build compat
+
+package compat
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// patience ends a check that hangs. No check depends on how fast anything is.
+const patience = 3 * time.Minute
+
+// A version is a source tree and the program built from it.
+type version struct{ name, commit, source, module, program string }
+
+var (
+	// format1 came before 0.1.0. Its data moves through a backup.
+	format1 = &version{name: "2ad92b1", commit: "2ad92b1c0082d5d847ccb5eb286b05b004a69610"}
+	v010    = &version{name: "28f7d6a", commit: "28f7d6ae82104d1a4321868c75f1c198bb43e082"}
+	v020    = &version{name: "90f1772", commit: "90f177254a181252384ae801ca39ac292c09df70"}
+	// releases are upgraded node by node. The oldest comes first.
+	releases = []*version{v010, v020}
+	older    = append([]*version{format1}, releases...)
+	current  = &version{name: "current"}
+)
+
+// since returns the releases from first on, for a check of something that first introduced.
+func since(first *version) []*version { return releases[slices.Index(releases, first):] }
+
+// has reports whether v is this release, or later.
+func (v *version) has(release *version) bool {
+	return v == current || slices.Contains(since(release), v)
+}
+
+func TestMain(m *testing.M) {
+	if err := buildAndRun(m); err != nil {
+		fmt.Fprintln(os.Stderr, "compat:", err)
+		os.Exit(1)
+	}
+}
+
+func buildAndRun(m *testing.M) (err error) {
+	if current.source, err = filepath.Abs("../../.."); err != nil {
+		return err
+	}
+	for _, v := range older {
+		if _, err := output(command(context.Background(), current.source, "git", "cat-file", "-e", v.commit+"^{commit}")); err != nil {
+			return fmt.Errorf("the released commit %s is not in the git history. In a shallow clone, run 'git fetch --unshallow'; "+
+				"without a clone, make one.\n%w", v.name, err)
+		}
+	}
+	temp, err := os.MkdirTemp("", "fencepost-compat-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(temp)
+	dir := cmp.Or(os.Getenv("COMPAT_DIR"), temp)
+	if !filepath.IsAbs(dir) {
+		return fmt.Errorf("COMPAT_DIR is %q: give an absolute path", dir)
+	}
+	for _, v := range append([]*version{current}, older...) {
+		fmt.Println("building", v.name)
+		parent := dir
+		if v == current {
+			parent = temp // several working trees may share COMPAT_DIR
+		}
+		if err := v.build(filepath.Join(parent, v.name)); err != nil {
+			return fmt.Errorf("building %s: %w", v.name, err)
+		}
+	}
+	m.Run()
+	return nil
+}
+
+func (v *version) build(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	v.program = filepath.Join(dir, "fencepost")
+	var steps [][]string
+	if v.commit != "" {
+		v.source = dir
+		steps = [][]string{{"git", "-C", current.source, "archive", "-o", dir + ".tar", v.commit}, {"tar", "xf", dir + ".tar"}}
+	}
+	steps = append(steps, []string{"go", "build", "-buildvcs=false", "-o", v.program, "./cmd/fencepost"})
+	if _, err := os.Stat(v.program); err == nil {
+		steps = nil // an earlier run has built this commit
+	}
+	for _, step := range steps {
+		if _, err := output(command(context.Background(), v.source, step[0], step[1:]...)); err != nil {
+			return err
+		}
+	}
+	module, err := output(command(context.Background(), v.source, "go", "list", "-m"))
+	v.module = strings.TrimSpace(module)
+	return err
+}
+
+// command leaves out the caller's FENCEPOST_ variables, which may name a real cluster.
+func command(ctx context.Context, dir, program string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Dir = dir
+	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(v string) bool { return strings.HasPrefix(v, "FENCEPOST_") })
+	return cmd
+}
+
+// output returns stdout. An error includes stderr.
+func output(cmd *exec.Cmd) (string, error) {
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("%s: %w\n%s", cmd, err, &stderr)
+	}
+	return string(out), err
+}
+
+func mustOutput(t *testing.T, cmd *exec.Cmd) string {
+	t.Helper()
+	out, err := output(cmd)
+	must(t, err)
+	return strings.TrimSpace(out)
+}
+
+// mustFail returns the error message of a command that has to exit with this code, and name the reason.
+func mustFail(t *testing.T, cmd *exec.Cmd, code int, reason string) string {
+	t.Helper()
+	_, err := cmd.Output()
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
+		t.Fatalf("%s: got %v, want exit code %d", cmd, err, code)
+	}
+	if exit.ExitCode() != code || !bytes.Contains(exit.Stderr, []byte(reason)) {
+		t.Fatalf("%s: got %v and %s, want exit code %d and %q", cmd, err, exit.Stderr, code, reason)
+	}
+	return string(exit.Stderr)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// forEach runs a check for each version, in parallel.
+func forEach(t *testing.T, versions []*version, check func(*testing.T, *version)) {
+	t.Parallel()
+	for _, v := range versions {
+		t.Run(v.name, func(t *testing.T) {
+			t.Parallel()
+			check(t, v)
+		})
+	}
+}

@@ -1,0 +1,170 @@
+//go:build compat
+
+package compat
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"fencepost/client"
+	"fencepost/scripts/testkit/nodes"
+)
+
+// A cluster is three processes on loopback, each of any version.
+type cluster struct {
+	*nodes.TestCluster // its directory is also the working directory of commands
+	t                  *testing.T
+	api                *client.Client
+	founder            *version // that all nodes had at first
+}
+
+// patientFlags set timeouts that a busy machine does not reach.
+func patientFlags() []string {
+	return []string{"--heartbeat-timeout=1s", "--election-timeout=1s", "--leader-lease=1s", "--disk-bound=1h", "--waiter-grace=1h"}
+}
+
+// startCluster starts nodes of a version, with a permissions file that it wrote, if it has permissions.
+func startCluster(t *testing.T, v *version) *cluster {
+	c := &cluster{t: t, founder: v, TestCluster: nodes.Prepare(t, nodes.Config{
+		Program: v.program, Permissions: v != format1,
+		Flags: append(patientFlags(), "--snapshot-entries=100"),
+	})}
+	for _, n := range c.Nodes {
+		n.Wrap = func(cmd *exec.Cmd) *exec.Cmd { return command(context.Background(), c.Dir, cmd.Path, cmd.Args[1:]...) }
+		n.OnCrash = func(state *os.ProcessState) { t.Errorf("%s has exited: %s", n.Name, state) }
+	}
+	options := []client.Option{client.WithPatience(patience), client.WithConnectTimeout(patience)}
+	if c.Token != "" {
+		options = append(options, client.WithBearerToken(c.Token))
+	}
+	var err error
+	c.api, err = client.New(c.URLs(), options...)
+	must(t, err)
+	t.Cleanup(func() { c.api.Close() })
+	c.start(v, c.Nodes...)
+	return c
+}
+
+func (c *cluster) endpoints() string { return strings.Join(c.URLs(), ",") }
+
+// start starts nodes, and waits until the whole cluster is healthy.
+func (c *cluster) start(v *version, stopped ...*nodes.Node) {
+	c.t.Helper()
+	for _, n := range stopped {
+		n.Program = v.program
+		must(c.t, n.Start())
+	}
+	c.eventually(c.healthy)
+}
+
+func (c *cluster) healthy() error {
+	for _, n := range c.Nodes {
+		if _, err := c.get(n, "/readyz"); err != nil {
+			return err
+		}
+	}
+	s, err := c.api.Cluster(c.t.Context())
+	if err == nil && (len(s.Nodes) != len(c.Nodes) || slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return !n.Healthy || n.Role != "voter" })) {
+		err = fmt.Errorf("not all nodes are healthy voters: %+v", s.Nodes)
+	}
+	return err
+}
+
+// eventually retries until f succeeds. It fails at once if a node exits, as one does whose state
+// differs from the leader's.
+func (c *cluster) eventually(f func() error) {
+	c.t.Helper()
+	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+		err := f()
+		if err == nil {
+			return
+		}
+		if time.Now().After(end) || c.t.Failed() {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+func (c *cluster) get(n *nodes.Node, path string) (string, error) {
+	_, body, err := c.answer(n, path, http.StatusOK)
+	return string(body), err
+}
+
+// answer sends a GET request. Any other status than the wanted one is an error.
+func (c *cluster) answer(n *nodes.Node, path string, want int) (http.Header, []byte, error) {
+	r, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, n.URL()+path, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	r.Header.Set("Authorization", "Bearer "+c.Token)
+	answer, err := (&http.Client{Timeout: patience}).Do(r)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer answer.Body.Close()
+	body, err := io.ReadAll(answer.Body)
+	if answer.StatusCode != want {
+		err = fmt.Errorf("GET %s at %s: %s: %s", path, n.Name, answer.Status, body)
+	}
+	return answer.Header, body, err
+}
+
+// client prepares a program that uses this cluster.
+func (c *cluster) client(program string, args ...string) *exec.Cmd {
+	cmd := command(c.t.Context(), c.Dir, program, args...)
+	cmd.Env = append(cmd.Env, "FENCEPOST_ENDPOINTS="+c.endpoints(), "FENCEPOST_AUTH_TOKEN="+c.Token, "FENCEPOST_TIMEOUT="+patience.String())
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return cmd
+}
+
+// cli runs a command that has to succeed.
+func (c *cluster) cli(v *version, args ...string) string {
+	c.t.Helper()
+	return mustOutput(c.t, c.client(v.program, args...))
+}
+
+func (c *cluster) acquire(v *version, lease string) (token string) {
+	c.t.Helper()
+	return c.cli(v, "acquire", lease, "--holder=compat", "--ttl=1h", "-o", "token")
+}
+
+// transfer makes a node the leader, with the flag that format1 had for it.
+func (c *cluster) transfer(to *nodes.Node) {
+	c.t.Helper()
+	c.eventually(func() error {
+		out, err := output(c.client(current.program, "cluster", "transfer", "--to", to.Name))
+		if err == nil && !strings.HasPrefix(out, to.Name) {
+			err = fmt.Errorf("transfer to %s: %s", to.Name, out)
+		}
+		return err
+	})
+}
+
+// awaitSnapshots adds log entries until every node has written a snapshot.
+func (c *cluster) awaitSnapshots() {
+	c.t.Helper()
+	g, err := c.api.Grant(c.t.Context(), "filler", client.TTL(time.Hour))
+	must(c.t, err)
+	c.eventually(func() error {
+		for range 10 {
+			_, err := c.api.Renew(c.t.Context(), "filler", g.Token, time.Hour)
+			must(c.t, err)
+		}
+		for _, n := range c.Nodes {
+			if found, _ := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*[0-9]")); len(found) == 0 {
+				return fmt.Errorf("%s has no snapshot", n.Name)
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,185 @@
+//go:build compat
+
+package compat
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"fencepost/scripts/testkit/nodes"
+)
+
+// upgrade restarts nodes with the current version, one at a time.
+func (c *cluster) upgrade(all ...*nodes.Node) {
+	c.t.Helper()
+	for _, n := range all {
+		c.Terminate(n)
+		c.start(current, n)
+	}
+}
+
+// saveLargeState saves a Terraform state that needs log format 3, and reads it back.
+func (c *cluster) saveLargeState(at *nodes.Node, seed byte) (state string) {
+	c.t.Helper()
+	id := fmt.Sprint("run", seed)
+	lock := fmt.Sprintf(`{"ID":%q,"Who":"w"}`, id)
+	state = randomText(seed, 4<<20+1000)
+	c.terraform(at, "LOCK", "", lock, 200)
+	c.terraform(at, "POST", "?ID="+id, state, 200)
+	c.terraform(at, "UNLOCK", "", lock, 200)
+	c.wantState(at, state)
+	return state
+}
+
+func (c *cluster) wantState(at *nodes.Node, want string) {
+	c.t.Helper()
+	if got := c.terraform(at, "GET", "", "", 200); got != want {
+		c.t.Fatalf("%s serves a state of %d bytes, want %d: %.30q", at.Name, len(got), len(want), got)
+	}
+}
+
+// wantExit starts a stopped member with an old version, which has to exit at what it doesn't understand.
+func (c *cluster) wantExit(v *version, n *nodes.Node) {
+	c.t.Helper()
+	before := len(n.Logs())
+	n.Program = v.program
+	must(c.t, n.Launch(n.Command(), true))
+	must(c.t, n.WaitExit(patience))
+	if log := n.Logs()[before:]; n.ExitState().Success() || !strings.Contains(log, "unknown to this version") {
+		c.t.Fatalf("%s at %s ended with %s, and logged:\n%s", n.Name, v.name, n.ExitState(), log)
+	}
+}
+
+// wantAdvice waits for a line of the status that names the node, and says what to do.
+func (c *cluster) wantAdvice(n *nodes.Node) {
+	c.t.Helper()
+	c.eventually(func() error {
+		status, _ := output(c.client(current.program, "cluster", "status")) // the text counts, whatever the exit code
+		for line := range strings.Lines(strings.ToLower(status)) {
+			if strings.Contains(line, n.Name) && strings.Contains(line, "log format") && strings.Contains(line, "install") {
+				return nil
+			}
+		}
+		return fmt.Errorf("the status has no advice on %s:\n%s", n.Name, status)
+	})
+}
+
+// The cluster has data of format 3 from 0.2.0, and is then upgraded. The old node meets format 4 in
+// its log, with a leader and without one, and then in its snapshot.
+func TestAMemberThatGoesBackAfterTheUpgradeExits(t *testing.T) {
+	forEach(t, releases, func(t *testing.T, v *version) {
+		c := startCluster(t, v020)
+		n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+		state := c.saveLargeState(n1, 1)
+		c.upgrade(n1, n2, n3)
+		c.transfer(n1)
+
+		c.Terminate(n3)
+		c.wantExit(v, n3)
+		c.wantAdvice(n3)
+		c.wantState(n2, state)
+		state = c.saveLargeState(n2, 2)
+		c.start(current, n3)
+
+		c.Terminate(n3)
+		c.Kill(n1)
+		c.wantExit(v, n3)
+		c.start(current, n1, n3)
+		c.wantState(n3, state)
+
+		for _, n := range c.Nodes {
+			c.awaitNewSnapshot(n)
+		}
+		c.Terminate(n3)
+		c.wantExit(v, n3)
+		c.wantAdvice(n3)
+		c.start(current, n3)
+		c.transfer(n3)
+		c.wantState(n3, state)
+	})
+}
+
+// awaitNewSnapshot adds log entries until the node has written another snapshot.
+func (c *cluster) awaitNewSnapshot(n *nodes.Node) {
+	c.t.Helper()
+	snapshots := func() string {
+		found, _ := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*[0-9]")) // the pattern is valid
+		return fmt.Sprint(found)
+	}
+	before := snapshots()
+	c.eventually(func() error {
+		for range 20 {
+			_, err := c.api.Release(c.t.Context(), "filler", 1)
+			must(c.t, err)
+		}
+		if snapshots() == before {
+			return fmt.Errorf("%s has no new snapshot", n.Name)
+		}
+		return nil
+	})
+}
+
+// Format 4 can't be recorded yet, and no entry so far needs more than format 1.
+func TestAMemberThatGoesBackTooFarDuringTheUpgradeExits(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, v020)
+	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	state := c.saveLargeState(n1, 1)
+	c.upgrade(n1)
+	c.transfer(n1)
+
+	c.Terminate(n3)
+	c.wantExit(v010, n3)
+	c.wantAdvice(n3)
+	c.wantState(n2, state)
+	c.saveLargeState(n1, 2)
+	c.start(v020, n3)
+}
+
+func TestAnEmptyNodeOfAnOldVersionIsNotAdmitted(t *testing.T) {
+	forEach(t, releases, func(t *testing.T, v *version) {
+		c := startCluster(t, current)
+		n1, n3 := c.Nodes[0], c.Nodes[2]
+		c.transfer(n1)
+		c.Terminate(n3)
+		must(t, os.RemoveAll(n3.Dir))
+		n3.Program = v.program
+		must(t, n3.Start())
+		c.eventually(func() error {
+			if !strings.Contains(n3.Logs(), "the cluster uses format") {
+				return fmt.Errorf("%s does not say why it waits:\n%s", n3.Name, n3.LogTail())
+			}
+			return nil
+		})
+		c.wantAdvice(n3)
+		c.saveLargeState(n1, 1)
+		c.upgrade(n3)
+	})
+}
+
+// The calls that format 4 changes leave nothing in the log or in a snapshot that closes the way back.
+func TestRollbackBeforeTheLastNodeIsUpgraded(t *testing.T) {
+	forEach(t, releases, func(t *testing.T, v *version) {
+		c := startCluster(t, v)
+		n1, n2 := c.Nodes[0], c.Nodes[1]
+		c.upgrade(n1, n2)
+		c.transfer(n1)
+		token := c.acquire(current, "db")
+		c.cli(current, "kv", "put", "kept", "value", "--token", token)
+		c.cli(current, "kv", "put", "tmp/a", "value", "--token", token)
+		mustFail(t, c.client(current.program, "unblock", "db", "--yes"), 1, "no lease from before")
+		if v != v010 {
+			c.cli(current, "kv", "delete-prefix", "tmp/", "--yes")
+			c.cli(current, "snapshot", "save", "mixed.fp")
+		}
+		c.awaitSnapshots()
+		for _, n := range []*nodes.Node{n2, n1} {
+			c.Terminate(n)
+			c.start(v, n)
+		}
+		c.wantValue(v, "kept", "value")
+	})
+}

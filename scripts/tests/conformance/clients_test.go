@@ -1,0 +1,179 @@
+//go:build conformance && linux
+
+package conformance
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"fencepost/scripts/testkit/testtools"
+	"fencepost/scripts/tests/typescript"
+)
+
+// root is the repository's, where adapters run.
+const root = "../../.."
+
+var adapterFlag = flag.String("adapter", "", "check only the client behind this shell command, which runs in the repository's root")
+
+// A subject is a client under test.
+type subject struct {
+	name string
+	// prepare builds the adapter, or skips if a tool is missing, and returns the shell command that runs it.
+	prepare func(*testing.T) string
+}
+
+func subjects() []subject {
+	if *adapterFlag != "" {
+		return []subject{{"adapter", func(*testing.T) string { return *adapterFlag }}}
+	}
+	return []subject{
+		{"go", func(t *testing.T) string { return buildGoAdapter(t) }},
+		{"python", script("python3", "-B client/python/conformance/adapter.py sync")},
+		{"asyncio", script("python3", "-B client/python/conformance/adapter.py async")},
+		{"typescript", func(t *testing.T) string {
+			return "exec node '" + typescript.Build(t, root) + "/dist/conformance/adapter.js'"
+		}},
+	}
+}
+
+// script is the prepare function of an adapter that needs only an interpreter.
+func script(interpreter, arguments string) func(*testing.T) string {
+	return func(t *testing.T) string {
+		testtools.Need(t, interpreter)
+		return "exec " + interpreter + " " + arguments
+	}
+}
+
+func buildGoAdapter(t *testing.T, flags ...string) (command string) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "goadapter")
+	build := exec.Command("go", append(append([]string{"build", "-ldflags=-w", "-o", path}, flags...), "./goadapter")...)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("building the Go adapter: %v\n%s", err, out)
+	}
+	return "exec '" + path + "'"
+}
+
+// A testCase's name begins with the rule of docs/reference/clients.md that it checks.
+type testCase struct {
+	name string
+	run  func(*scene)
+}
+
+func cases() []testCase {
+	return []testCase{
+		{"C1 every error code", everyCode},
+		{"C1 every error code after a lost answer", everyCodeAfterALostAnswer},
+		{"C1 no answer", noAnswer},
+		{"C1 nobody listens", nobodyListens},
+		{"C1 held by another", heldByAnother},
+		{"C2 answers of a proxy", answersOfAProxy},
+		{"C2 a grant without a token", foreignGrant},
+		{"C2 http_proxy", forwardProxy},
+		{"C3 lost answers", lostAnswers},
+		{"C3 duplicate requests", duplicateRequests},
+		{"C3 late request", lateRequest},
+		{"C4 a node that resets", badNode(reset)},
+		{"C4 a node that hangs", badNode(hang)},
+		{"C4 a node that trickles", badNode(trickle)},
+		{"C4 a node without a leader", badNode(refuse("no_leader"))},
+		{"C4 every kind of bad address", everyKindOfBadAddress},
+		{"C4 a name moves to another address", nameMovesToAnotherAddress},
+		{"C4 leader kill", leaderKill},
+		{"C4 hung leader", hungLeader},
+		{"C5 late grant", lateGrant},
+		{"C5 late renewal", lateRenewal},
+		{"C5 the wait is not counted", waitIsNotCounted},
+		{"C6 kept beyond its TTL", keptBeyondItsTTL},
+		{"C6 two hung nodes", twoHungNodes},
+		{"C6 the first name server is silent", firstNameServerIsSilent},
+		{"C6 all name servers are silent", allNameServersAreSilent},
+		{"C7 cut off", cutOff},
+		{"C7 paused process", pausedProcess},
+		{"C7 blocked event loop", blockedEventLoop},
+		{"C7 ended by the cluster", endedByTheCluster},
+		{"C7 ended unnoticed", endedUnnoticed},
+		{"C8 released after the work", releasedAfterTheWork},
+		{"C8 cancelled wait", cancelledWait},
+		{"C8 cancel crosses the grant", cancelCrossesTheGrant},
+		{"C8 cancel overtakes the acquire", cancelOvertakesTheAcquire},
+		{"C8 unknown acquire", unknownAcquire},
+		{"C9 place over a failover", placeOverAFailover},
+		{"C9 long wait", longWait},
+		{"C9 wait at a hung node", waitAtAHungNode},
+		{"C9 wait behind nginx", waitBehindNginx},
+		{"C9 wait outlasts an outage", waitOutlastsAnOutage},
+		{"C9 the place is gone", placeIsGone},
+		{"C10 all nodes are replaced", allNodesAreReplaced},
+		{"C11 guarded keys", guardedKeys},
+		{"C11 transactions", transactions},
+		{"C12 15-digit tokens", largeTokens},
+		{"C12 16-digit tokens", largestTokens},
+		{"C12 names that need escaping", awkwardNames},
+		{"C12 invalid names", invalidNames},
+		{"C12 values", values},
+		{"C13 broken streams", brokenStreams},
+		{"C13 silent stream", silentStream},
+		{"C13 compacted", compacted},
+		{"C14 once for a value", onceForAValue},
+		{"C14 once per period", oncePerPeriod},
+		{"C14 at most once", atMostOnce},
+		{"C14 a run that cannot be recorded", onceThatCannotBeRecorded},
+		{"C15 TLS and bearer tokens", bearerTokens},
+		{"C15 client certificates", clientCertificates},
+		{"C15 a revoked waiter", revokedWaiter},
+		{"C15 a waiter is revoked after several attempts", revokedAfterSeveralAttempts},
+		{"C15 the name is verified", nameIsVerified},
+		{"C15 secrets stay secret", secretsStaySecret},
+		{"C16 the token file is reread", tokenFileIsReread},
+		{"C16 a broken token file", brokenTokenFile},
+		{"C16 a removed CA", removedCA},
+		{"C16 a certificate that is not valid", invalidReplacement},
+		{"C17 a refused token is retried", refusedTokenIsRetried},
+		{"C17 a wait moves to the new token", waitMovesToTheNewToken},
+		{"C17 token, certificate and CA rotate, and the nodes restart", everythingRotates},
+		{"C18 each renewal takes 2.2 s", slowRenewals(10*time.Second, slowness)},
+		{"C18 each renewal takes half the TTL", slowRenewals(16*time.Second, 8*time.Second)},
+		{"C18 an overdue renewal counts from its sending", overdueRenewalCountsFromItsSending},
+		{"C18 slow renewals end with the lease", slowRenewalsEndWithTheLease},
+		{"C18 a slow acquire", slowAcquire},
+		{"C18 every request is slow", everyRequestIsSlow},
+	}
+}
+
+// programVariable passes the fencepost binary to a suite that a test runs.
+const programVariable = "FENCEPOST_TEST_PROGRAM"
+
+func TestMain(m *testing.M) {
+	flag.Set("test.parallel", "24") // most cases wait; the command line overrides this
+	if program := os.Getenv(programVariable); program != "" {
+		testtools.UseProgram(program)
+		m.Run()
+		return
+	}
+	testtools.Main(m)
+}
+
+func TestClients(t *testing.T) {
+	t.Parallel()
+	shared := newScene(t, "", nil)
+	shared.ownCluster()
+	shared.restore(0)
+	meter := shared.meterStalls()
+	for _, subject := range subjects() {
+		t.Run(subject.name, func(t *testing.T) {
+			t.Parallel()
+			command := subject.prepare(t)
+			for _, c := range cases() {
+				t.Run(c.name, func(t *testing.T) {
+					t.Parallel()
+					meter.run(t, func(t testing.TB) { c.run(newScene(t, command, shared.cluster)) })
+				})
+			}
+		})
+	}
+}

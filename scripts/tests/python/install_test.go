@@ -1,0 +1,81 @@
+//go:build python && linux
+
+package python
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"fencepost/scripts/testkit/clienttest"
+	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/testtools"
+)
+
+// systemPython sees Debian's packages.
+const systemPython = "/usr/bin/python3"
+
+func TestMain(m *testing.M) { testtools.Main(m) }
+
+func newShell(t *testing.T) *clienttest.Shell {
+	s := clienttest.NewShell(t)
+	s.Env = append(s.Env, "PIP_CONFIG_FILE=/dev/null")
+	return s
+}
+
+func TestTheInstalledClientRunsItsExamples(t *testing.T) {
+	t.Parallel()
+	testtools.Need(t, "git", "mypy", "psql")
+	sources := newShell(t)
+	if out, err := sources.Try(systemPython, "-c", "import setuptools, build, pip, psycopg, venv, wheel"); err != nil {
+		testtools.Missing(t, "needs Debian's Python packages: "+out)
+	}
+	if err := os.CopyFS(filepath.Join(sources.Dir, "client/python"), os.DirFS("../../../client/python")); err != nil {
+		t.Fatal(err)
+	}
+	sources.Run("sh", "-c", "git init -q && git add . && git -c user.name=test -c user.email=test@localhost commit -qm test")
+	sources.Run(systemPython, "-m", "build", "--no-isolation", "--outdir", "dist", "client/python")
+
+	for name, source := range map[string]string{
+		"wheel": onlyFile(t, sources.Dir+"/dist/*.whl"),
+		"sdist": onlyFile(t, sources.Dir+"/dist/*.tar.gz"),
+		"git":   "git+file://" + sources.Dir + "#subdirectory=client/python",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newShell(t)
+			install(s, source)
+			runExamples(s)
+			if name == "wheel" { // a user's type checker
+				s.Run("mypy", "--strict", "--follow-imports=silent", "--python-executable", "venv/bin/python", "pay.py", "report.py")
+			}
+		})
+	}
+}
+
+func onlyFile(t *testing.T, pattern string) string {
+	t.Helper()
+	files, _ := filepath.Glob(pattern)
+	if len(files) != 1 {
+		t.Fatalf("%s matches %v, want one file", pattern, files)
+	}
+	return files[0]
+}
+
+// install makes a virtual environment, which must get the typed package and nothing else.
+func install(s *clienttest.Shell, source string) {
+	s.Run(systemPython, "-m", "venv", "--system-site-packages", "--without-pip", "venv")
+	s.Run("venv/bin/python", "-m", "pip", "install", "--no-index", "--no-build-isolation", "--disable-pip-version-check", source)
+	packages := filepath.Dir(filepath.Dir(onlyFile(s.T, s.Dir+"/venv/lib/*/site-packages/fencepost/py.typed")))
+	s.Expect("fencepost", "ls", "--ignore=fencepost-*.dist-info", packages)
+	s.Expect(packages+"/fencepost/__init__.py", "venv/bin/python", "-c", "import fencepost; print(fencepost.__file__)")
+}
+
+func runExamples(s *clienttest.Shell) {
+	s.WriteExamples("../../../docs/guide/python.md", "python", "pay.py", "report.py")
+	cluster := nodes.Start(s.T, nodes.Config{Program: testtools.Program(s.T), Flags: nodes.StableFlags()})
+	s.Env = append(s.Env, "FENCEPOST_ENDPOINTS="+strings.Join(cluster.URLs(), ","))
+	s.Pay("venv/bin/python", "pay.py")
+	s.Expect("put b'done'", "venv/bin/python", "report.py")
+}

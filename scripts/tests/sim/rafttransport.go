@@ -1,0 +1,97 @@
+package sim
+
+import (
+	"context"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"fencepost/scripts/testkit/memraft"
+)
+
+// rpcBound is how long a message of Raft, or its answer, is waited for.
+const rpcBound = time.Second
+
+// raftPort is needed because the API registers a node only if its Raft address is host:port.
+const raftPort = ":81"
+
+func raftAddress(host string) raft.ServerAddress { return raft.ServerAddress(host + raftPort) }
+
+// transport is Raft's way to the other nodes: the library's own in-memory one, over
+// the links of the network. A message that is held back for longer than rpcBound is
+// lost; so is an answer, and then the other side has done what it was asked.
+type transport struct {
+	*memraft.Transport
+	net  *network
+	host string
+	life context.Context
+}
+
+func (t *transport) hostOf(a raft.ServerAddress) string {
+	return t.net.places.owner(strings.TrimSuffix(string(a), raftPort))
+}
+
+func (t *transport) over(from, to string) error {
+	l := t.net.link(from, to)
+	if l.dropRaft.Load() > 0 || to == silent {
+		return t.lose(l)
+	}
+	ctx, cancel := context.WithTimeout(t.life, rpcBound)
+	defer cancel()
+	return l.pass(ctx)
+}
+
+// lose drops a message, which its sender learns by the timeout.
+func (t *transport) lose(l *link) error {
+	l.dropped.Add(1)
+	rest(t.life, rpcBound)
+	return errUnreachable
+}
+
+func (t *transport) call(to raft.ServerAddress, send func() error) error {
+	if err := t.over(t.host, t.hostOf(to)); err != nil {
+		return err
+	}
+	epoch := t.net.epoch(t.hostOf(to))
+	if err := send(); err != nil {
+		return err
+	}
+	if t.net.epoch(t.hostOf(to)) != epoch {
+		return errUnreachable // it crashed meanwhile: what it says now it has not written
+	}
+	return t.over(t.hostOf(to), t.host)
+}
+
+func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if l := t.net.link(t.host, t.hostOf(to)); len(args.Entries) > 0 && l.dropEntries.Load() > 0 {
+		return t.lose(l)
+	}
+	return t.call(to, func() error { return t.InmemTransport.AppendEntries(id, to, args, resp) })
+}
+
+func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return t.call(to, func() error { return t.InmemTransport.RequestVote(id, to, args, resp) })
+}
+
+func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return t.call(to, func() error { return t.InmemTransport.RequestPreVote(id, to, args, resp) })
+}
+
+func (t *transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	return t.call(to, func() error { return t.InmemTransport.TimeoutNow(id, to, args, resp) })
+}
+
+func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	err := t.call(to, func() error { return t.InmemTransport.InstallSnapshot(id, to, args, resp, data) })
+	if err == nil && resp.Success {
+		t.net.installs.Add(1)
+	}
+	return err
+}
+
+// AppendEntriesPipeline: fencepost runs without.
+func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
