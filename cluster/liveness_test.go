@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/fsm"
+	"fencepost/scripts/testkit/poll"
 )
 
 // lossyNetwork loses the Raft messages that a test chooses. Their senders wait for the timeout.
@@ -309,7 +310,7 @@ func TestALeaderThatFreezesWhileItSendsASnapshotIsReplaced(t *testing.T) {
 				f := s.followers(l)[0]
 				s.cut(f)
 				l.mustAcquire("db", time.Minute)
-				eventually(t, "the receiver is a "+state.String(), func() bool { return f.life.member.Load().raft.State() == state })
+				poll.Eventually(t, "the receiver is a "+state.String(), func() bool { return f.life.member.Load().raft.State() == state })
 				data, frozen := io.Pipe()
 				defer frozen.Close()
 				sender, at := attackerOf(f)

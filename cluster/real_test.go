@@ -9,6 +9,7 @@ import (
 	"fencepost/cluster/datadir"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -121,16 +122,6 @@ func startAlone(t *testing.T, dir, name string) *Node {
 			t.Errorf("close: %v", err)
 		}
 	})
-	eventually(t, "it leads", func() bool { return n.lead.ready.term() != 0 })
+	poll.Eventually(t, "it leads", func() bool { return n.lead.ready.term() != 0 })
 	return n
-}
-
-// eventually polls until ok, within a bound that only a fault exceeds.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within 20 s: %s", what)
-		}
-	}
 }

@@ -20,6 +20,7 @@ import (
 	"fencepost/cluster/recovery"
 	"fencepost/cluster/storage"
 	"fencepost/fsm/fsmpb"
+	"fencepost/scripts/testkit/poll"
 )
 
 // onSmallDisk runs the test again in a process with a mount namespace of its own,
@@ -89,7 +90,7 @@ func TestP9_ARealDiskIsFull(t *testing.T) {
 		leads(t, small, nodes)
 		token := mustHold(t, nodes, "guard")
 		for _, n := range nodes { // they have no API to prove their addresses, or to ask each other by
-			within(t, 20*time.Second, n.cfg.Name+" is recorded", func() bool {
+			poll.Within(t, 20*time.Second, n.cfg.Name+" is recorded", func() bool {
 				return small.members.joinNow(t.Context(), small.life.member.Load(), n.cfg.ownRecord(n.identity.get())) == nil
 			})
 		}
@@ -113,7 +114,7 @@ func TestP9_ARealDiskIsFull(t *testing.T) {
 		}
 		free()
 		at := nodes[1].Status().Index
-		within(t, 30*time.Second, "the node that was full takes part again", func() bool {
+		poll.Within(t, 30*time.Second, "the node that was full takes part again", func() bool {
 			return small.Ready() == nil && small.Status().Index >= at
 		})
 		t.Logf("%d writes until it gave leadership away", written)
@@ -280,20 +281,10 @@ func beSomebody(t *testing.T, cfg Config, id string, of []datadir.Server) {
 	}
 }
 
-// within polls, on a real disk where there is no fake time.
-func within(t *testing.T, bound time.Duration, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(bound); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within %s: %s", bound, what)
-		}
-	}
-}
-
 // leads makes a node the leader.
 func leads(t *testing.T, n *Node, nodes []*Node) {
 	t.Helper()
-	within(t, 20*time.Second, "this node leads", func() bool {
+	poll.Within(t, 20*time.Second, "this node leads", func() bool {
 		for _, other := range nodes {
 			if other != n && other.life.member.Load().raft.State() == raft.Leader {
 				_ = other.life.member.Load().raft.LeadershipTransferToServer(raft.ServerID(n.identity.get().ID), raft.ServerAddress(n.cfg.RaftAddr)).Error()
@@ -305,7 +296,7 @@ func leads(t *testing.T, n *Node, nodes []*Node) {
 
 func onLeader(t *testing.T, nodes []*Node, what string, do func(context.Context, *Node) error) {
 	t.Helper()
-	within(t, 30*time.Second, what, func() bool {
+	poll.Within(t, 30*time.Second, what, func() bool {
 		for _, n := range nodes {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			err := do(ctx, n)

@@ -18,6 +18,7 @@ import (
 	"fencepost/cluster/recovery"
 	"fencepost/cluster/storage"
 	"fencepost/fsm/fsmpb"
+	"fencepost/scripts/testkit/poll"
 )
 
 // lonelyNode runs a cluster of one on a real disk, that keeps three entries behind
@@ -375,7 +376,7 @@ func TestP9_StartingEndsARecovery(t *testing.T) {
 		t.Errorf("it started as %+v", id)
 	}
 	// Recorded under its own address, as the only member.
-	eventually(t, "it has recorded itself", func() bool {
+	poll.Eventually(t, "it has recorded itself", func() bool {
 		m := n.machine.Members()
 		return len(m) == 1 && m[0].Id == report.ID && m[0].RaftAddr == n.cfg.RaftAddr
 	})

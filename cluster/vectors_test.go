@@ -21,6 +21,7 @@ import (
 	"fencepost/cluster/storage"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
+	"fencepost/scripts/testkit/poll"
 )
 
 // The data directory of a node is a vector of the format, too (see package fsm):
@@ -135,7 +136,7 @@ func killedDirectory(t *testing.T) (dir string) {
 
 func work(t *testing.T, n *Node, name string) {
 	t.Helper()
-	eventually(t, "it has recorded itself", func() bool {
+	poll.Eventually(t, "it has recorded itself", func() bool {
 		m := n.machine.Members()
 		return len(m) == 1 && m[0].RaftAddr == n.cfg.RaftAddr
 	})

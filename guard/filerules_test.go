@@ -19,6 +19,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 func fileToken(n uint64) Token { return Token{Lease: "deploy", Number: n} }
@@ -42,12 +44,10 @@ func fileTouch(t *testing.T, path string, token Token) error {
 // fileAwaitClaim waits until somebody with this token waits for the file.
 func fileAwaitClaim(t *testing.T, path string, number uint64) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		if found, _ := filepath.Glob(fmt.Sprintf("%s.claims/%d-*", path, number)); len(found) > 0 {
-			return
-		}
-	}
-	t.Fatalf("token %d does not wait for %s", number, path)
+	poll.Eventually(t, fmt.Sprintf("token %d waits for %s", number, path), func() bool {
+		found, _ := filepath.Glob(fmt.Sprintf("%s.claims/%d-*", path, number))
+		return len(found) > 0
+	})
 }
 
 func TestASwitchedLinkKeepsItsWatermark(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/storage"
+	"fencepost/scripts/testkit/poll"
 )
 
 type nullFSM struct{}
@@ -82,17 +83,6 @@ func attacked(t *testing.T, hold chan struct{}) (r *raft.Raft, o *storage.Store,
 	return r, o, nt, lt.LocalAddr()
 }
 
-func await10(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for range 5000 {
-		if ok() {
-			return
-		}
-		time.Sleep(2 * time.Millisecond)
-	}
-	t.Fatal("never: " + what)
-}
-
 func header(n *raft.NetworkTransport) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: 3, ID: []byte("N"), Addr: n.EncodePeer("N", n.LocalAddr())}
 }
@@ -101,7 +91,7 @@ func header(n *raft.NetworkTransport) raft.RPCHeader {
 // next command with the NEW term; the new leader's own entry there counts as a duplicate.
 func TestP9_AHeartbeatDoesNotRaiseTheTermUnderALeader(t *testing.T) {
 	r, o, n, l := attacked(t, nil)
-	await10(t, "L leads", func() bool { return r.State() == raft.Leader && r.Barrier(time.Second).Error() == nil })
+	poll.Eventually(t, "L leads", func() bool { return r.State() == raft.Leader && r.Barrier(time.Second).Error() == nil })
 	old := r.CurrentTerm()
 	o.Lead(old)
 	base := r.LastIndex()
@@ -112,7 +102,7 @@ func TestP9_AHeartbeatDoesNotRaiseTheTermUnderALeader(t *testing.T) {
 		t.Fatalf("the heartbeat did not arrive: %v", err)
 	}
 	f := r.Apply([]byte("never committed"), time.Second)
-	await10(t, "the command is dispatched, or refused", func() bool { return r.LastIndex() > base || f.Error() != nil })
+	poll.Eventually(t, "the command is dispatched, or refused", func() bool { return r.LastIndex() > base || f.Error() != nil })
 	var got raft.Log
 	o.GetLog(base+1, &got)
 	t.Logf("L led term %d; its log at %d: term %d %v %q", old, base+1, got.Term, got.Type, got.Data)
@@ -152,7 +142,7 @@ func TestP1_ALateVoteMakesNoSecondLeaderOfATerm(t *testing.T) {
 	}
 	// N stays silent, so L leads sooner or later. Its first entry tells in which term.
 	var first raft.Log
-	await10(t, "L leads", func() bool { return o.GetLog(base+1, &first) == nil })
+	poll.Eventually(t, "L leads", func() bool { return o.GetLog(base+1, &first) == nil })
 	if first.Term <= termOfN {
 		t.Errorf("TWO LEADERS: L leads term %d, and N term %d", first.Term, termOfN)
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"fencepost/httpapi/access"
+	"fencepost/scripts/testkit/poll"
 )
 
 // guardedCluster is three nodes, each with its own copy of the operator's permissions file. Waiters
@@ -51,7 +52,7 @@ func (c *guardedCluster) run(n *process, token, line string) (code int, output s
 
 func (c *guardedCluster) awaitOutput(n *process, line, want string) {
 	c.t.Helper()
-	eventually(c.t, fmt.Sprintf("%s at %s says %q", line, n.name, want), func() bool {
+	poll.Eventually(c.t, fmt.Sprintf("%s at %s says %q", line, n.name, want), func() bool {
 		_, out := c.run(n, c.admin, line)
 		return regexp.MustCompile(want).MatchString(out)
 	})
@@ -83,7 +84,7 @@ func (c *guardedCluster) restart(n *process) {
 }
 
 func (c *guardedCluster) roles() (leader, follower *process) {
-	eventually(c.t, "there is a leader", func() bool {
+	poll.Eventually(c.t, "there is a leader", func() bool {
 		url := c.get(c.nodes[0], "/readyz").header.Get("Fencepost-Leader")
 		i := slices.IndexFunc(c.nodes, func(n *process) bool { return n.url == url })
 		if i >= 0 {
@@ -124,7 +125,7 @@ func TestTheNodeSecretRotatesWhileNodesLagAndRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(outdated)
-	eventually(t, "Raft refuses the old secret", func() bool { return strings.Contains(outdated.Logs(), "does not know the secret") })
+	poll.Eventually(t, "Raft refuses the old secret", func() bool { return strings.Contains(outdated.Logs(), "does not know the secret") })
 	if c.get(outdated, "/readyz").status == http.StatusOK {
 		t.Error("a node with the old secret has joined")
 	}
@@ -187,7 +188,7 @@ func TestARevokedWaiterLeavesTheQueue(t *testing.T) {
 					w.answered <- answerOf(resp)
 				}
 			}()
-			eventually(t, w.name+" waits", func() bool { return strings.Contains(queue(), w.name) })
+			poll.Eventually(t, w.name+" waits", func() bool { return strings.Contains(queue(), w.name) })
 		}
 		for _, w := range waiters[i] {
 			for edit := range edits {
@@ -209,14 +210,14 @@ func TestARevokedWaiterLeavesTheQueue(t *testing.T) {
 		code, _, stderr := command(t, "", "lock", "job", "--wait", "forever", "--holder", "locker", "--endpoints", follower.url, "--auth-token", locker, "--", "true")
 		locked <- fmt.Sprint("exit ", code, ": ", stderr)
 	}()
-	eventually(t, "lock waits", func() bool { return strings.Contains(queue(), "locker") })
+	poll.Eventually(t, "lock waits", func() bool { return strings.Contains(queue(), "locker") })
 	authSays(t, c.file, "revoke locker --acquire job", 0, "")
 	c.deliver(c.nodes...)
 	if got := <-locked; strings.HasPrefix(got, "exit 0") || !strings.Contains(got, "locker may not acquire job") || queue() != "[]" {
 		t.Errorf("lock: %s; the queue is %s", got, queue())
 	}
 	audited := regexp.MustCompile(`refused: principal=rev2 from=127\S+ via=127`)
-	eventually(t, "the leader logs the address of a follower's client", func() bool { return audited.MatchString(leader.Logs()) })
+	poll.Eventually(t, "the leader logs the address of a follower's client", func() bool { return audited.MatchString(leader.Logs()) })
 }
 
 func TestThePermissionForBackupsIsEnoughToSaveOne(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/poll"
 )
 
 // What other lease services are known to have got wrong, and only real processes can show.
@@ -26,7 +27,7 @@ func TestP9_ASingleNodeReadsWhatItHad(t *testing.T) {
 		c.kill(n)
 		c.start(n)
 		var lease answer
-		eventually(t, "the node answers a read", func() bool {
+		poll.Eventually(t, "the node answers a read", func() bool {
 			lease = c.get(n, "/v1/leases/db")
 			return lease.status != 0 && lease.status != 503
 		})
@@ -100,7 +101,7 @@ func TestP10_ARollingRestart(t *testing.T) {
 	for _, n := range c.nodes {
 		led[c.leader()] = true
 		before := done.Load()
-		eventually(t, "the load goes on", func() bool { return done.Load() > before+20 || t.Failed() })
+		poll.Eventually(t, "the load goes on", func() bool { return done.Load() > before+20 || t.Failed() })
 		c.signal(n, syscall.SIGTERM)
 		n.waitGone(t)
 		c.start(n)
@@ -209,7 +210,7 @@ func TestP12_WaitingThroughNodesThatDie(t *testing.T) {
 	// Both are back in line by their clients' own doing, well within the time that
 	// a new leader waits for them.
 	c.mustAcquire("clock", 6*time.Second)
-	eventually(t, "six seconds have passed", func() bool { return c.get(c.leader(leader), "/v1/leases/clock").body["held"] == false })
+	poll.Eventually(t, "six seconds have passed", func() bool { return c.get(c.leader(leader), "/v1/leases/clock").body["held"] == false })
 	select {
 	case g := <-granted:
 		t.Fatalf("%s was granted a lease that is held", g.who)

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 func expect(t *testing.T, what string, a answer, status int, code, reason string) {
@@ -65,11 +67,11 @@ func TestP4_P5_P6_FenceOnRealProcesses(t *testing.T) {
 	}
 
 	var short uint64
-	eventually(t, "a short lease is granted", func() bool { // a retried acquire may find it expired
+	poll.Eventually(t, "a short lease is granted", func() bool { // a retried acquire may find it expired
 		short = c.mustDo("POST", "/v1/leases/short/acquire", `{"holder":"test","ttl_ms":300}`).number("token")
 		return short != 0
 	})
-	eventually(t, "the short lease ends", func() bool { return c.get(c.leader(), "/v1/leases/short").body["held"] == false })
+	poll.Eventually(t, "the short lease ends", func() bool { return c.get(c.leader(), "/v1/leases/short").body["held"] == false })
 	expect(t, "held after expiry", c.put("s", short, "x", "Fencing-Guard", "held"), 412, "stale_token", "not_held")
 	expect(t, "latest after expiry", c.put("s", short, "x"), 200, "", "")
 }
@@ -123,7 +125,7 @@ func TestP1_P9_KillTheLeaderUnderLoad(t *testing.T) {
 		c.leader(l)
 		c.start(l)
 		c.awaitReady(c.nodes...)
-		eventually(t, "the load goes on", func() bool { return counts[0].Load() > before || t.Failed() })
+		poll.Eventually(t, "the load goes on", func() bool { return counts[0].Load() > before || t.Failed() })
 	}
 	stop.Store(true)
 	wg.Wait()
@@ -199,16 +201,16 @@ func TestP7_HolderOutlivesAPausedLeader(t *testing.T) {
 	})
 	c.signal(l, syscall.SIGSTOP)
 	next := c.leader(l)
-	eventually(t, "a lease of the same TTL begins", func() bool {
+	poll.Eventually(t, "a lease of the same TTL begins", func() bool {
 		return c.do(next, "POST", "/v1/leases/clock/acquire", fmt.Sprintf(`{"holder":"test","ttl_ms":%d}`, ttl.Milliseconds())).status == 200
 	})
-	eventually(t, "the pause is longer than the TTL, by the new leader's clock", func() bool {
+	poll.Eventually(t, "the pause is longer than the TTL, by the new leader's clock", func() bool {
 		return c.get(next, "/v1/leases/clock").body["held"] == false || t.Failed()
 	})
 	c.signal(l, syscall.SIGCONT)
 	c.awaitReady(c.nodes...)
 	before := renewals.Load()
-	eventually(t, "renewals go on", func() bool { return renewals.Load() > before+5 || t.Failed() })
+	poll.Eventually(t, "renewals go on", func() bool { return renewals.Load() > before+5 || t.Failed() })
 	stop.Store(true)
 	wg.Wait()
 	a := c.mustDo("GET", "/v1/leases/job", "")
@@ -239,7 +241,7 @@ func TestP9_WipedNodeIsANewNode(t *testing.T) {
 	if newID == oldID || newCluster != cluster {
 		t.Fatalf("id %s, was %s; cluster %s, was %s", newID, oldID, newCluster, cluster)
 	}
-	eventually(t, "it is a voter in its old name's place", func() bool {
+	poll.Eventually(t, "it is a voter in its old name's place", func() bool {
 		voters, others := 0, 0
 		for _, m := range c.mustDo("GET", "/v1/cluster", "").list("nodes") {
 			if m["id"] == oldID {

@@ -8,13 +8,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // awaitStatus waits until 'cluster status' exits with 0 and prints all of want.
 func (c *processes) awaitStatus(token string, want ...string) (out string) {
 	c.t.Helper()
 	defer func() { c.t.Log(out) }()
-	eventually(c.t, fmt.Sprintf("the status has %q", want), func() bool {
+	poll.Eventually(c.t, fmt.Sprintf("the status has %q", want), func() bool {
 		args := []string{"cluster", "status", "--endpoints", c.urls()}
 		if token != "" {
 			args = append(args, "--auth-token", token)
@@ -62,7 +64,7 @@ func TestP15_MemoryLimitOfRealNodes(t *testing.T) {
 		c.mustDo("DELETE", fmt.Sprint("/v1/kv/", key), "", "Fencing-Token", fmt.Sprint(token))
 	}
 	c.awaitStatus("", "OK: 1 of 1")
-	eventually(t, "a value fits again", func() bool { return put(0).status == 200 })
+	poll.Eventually(t, "a value fits again", func() bool { return put(0).status == 200 })
 }
 
 func TestStatusShowsTheWatchLimitsOfAFollower(t *testing.T) {
@@ -71,7 +73,7 @@ func TestStatusShowsTheWatchLimitsOfAFollower(t *testing.T) {
 	c.awaitMembers()
 	n := c.follower()
 	var watch *http.Response
-	eventually(t, "the status shows both limits", func() bool { // an election can end a watch
+	poll.Eventually(t, "the status shows both limits", func() bool { // an election can end a watch
 		if r, err := http.Get(n.url + "/v1/watch"); err == nil {
 			t.Cleanup(func() { r.Body.Close() })
 			if r.StatusCode == http.StatusOK {

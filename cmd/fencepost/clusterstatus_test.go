@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/poll"
 )
 
 // The lease that keeps old watermarks is named, and nothing is said where there is none.
@@ -45,7 +46,7 @@ func TestStatusAfterARestartWithoutAQuorum(t *testing.T) {
 	}
 	alone := c.nodes[1]
 	c.start(alone)
-	eventually(t, "it answers", func() bool { return c.get(alone, "/v1/cluster").status == 200 })
+	poll.Eventually(t, "it answers", func() bool { return c.get(alone, "/v1/cluster").status == 200 })
 	out, code := c.command([]*process{alone}, "cluster", "status")
 	if code != exitUnavailable || !strings.HasPrefix(out, "NO QUORUM: 0 of 3 voters are ready, 1 answer") || !strings.Contains(out, alone.name+" ") {
 		t.Errorf("exit %d:\n%s", code, out)

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // changeJournal calls change with the journal file of a stopped node that has text, and the offset of that.
@@ -56,7 +58,7 @@ func TestP9_AFlippedBitInTheLastGrantGivesNobodyTheLease(t *testing.T) {
 	if err := damaged.Launch(exec.Command(c.bin, damaged.args...), true); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the damaged node exits or serves", func() bool { return !damaged.running() || c.get(damaged, "/readyz").status == 200 })
+	poll.Eventually(t, "the damaged node exits or serves", func() bool { return !damaged.running() || c.get(damaged, "/readyz").status == 200 })
 	const byB = `{"holder":"B","ttl_ms":60000}`
 	if damaged.running() {
 		t.Fatalf("the damaged node serves, and B gets %s", c.mustDo("POST", "/v1/leases/the-last-grant/acquire", byB))

@@ -13,6 +13,7 @@ import (
 	"fencepost/cluster/storage"
 	"fencepost/fsm/fsmpb"
 	"fencepost/scripts/testkit/check"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testdir"
 )
 
@@ -90,7 +91,7 @@ func TestP9_DumpOfKilledNodes(t *testing.T) {
 	}
 	// With all members on record nothing but a Tick commits behind this, and it names
 	// what the leader has applied.
-	eventually(t, "all members are on record", func() bool {
+	poll.Eventually(t, "all members are on record", func() bool {
 		known := 0
 		for _, m := range c.mustDo("GET", "/v1/cluster", "").list("nodes") {
 			if m["http_addr"] != "" && m["role"] == "voter" {
@@ -101,7 +102,7 @@ func TestP9_DumpOfKilledNodes(t *testing.T) {
 	})
 	last := c.mustAcquire("held", time.Minute)
 	grants[last] = "held"
-	eventually(t, "a Tick follows", func() bool { return c.mustDo("GET", "/v1/cluster", "").number("index") > last })
+	poll.Eventually(t, "a Tick follows", func() bool { return c.mustDo("GET", "/v1/cluster", "").number("index") > last })
 	if out, errs, code := dump(t, c.nodes[0].dir); code != exitRefused || out != "" || !strings.Contains(errs, "in use: stop the node first") {
 		t.Errorf("a running node: %d %s%s", code, out, errs)
 	}

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -135,7 +136,7 @@ func TestDemoKilled(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "its servers run", func() bool { return len(running(t, bin)) >= 4 })
+	poll.Eventually(t, "its servers run", func() bool { return len(running(t, bin)) >= 4 })
 	t.Cleanup(func() { // none, unless the test has failed
 		for _, p := range running(t, bin) {
 			if pid, err := strconv.Atoi(p); err == nil {
@@ -146,5 +147,5 @@ func TestDemoKilled(t *testing.T) {
 	cmd.Process.Kill()
 	out.Close()
 	cmd.Wait()
-	eventually(t, "they are gone", func() bool { return len(running(t, bin)) == 0 })
+	poll.Eventually(t, "they are gone", func() bool { return len(running(t, bin)) == 0 })
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -48,7 +49,7 @@ func edgeproxyGuarded(n *edgenet) (c *processes, worker, ops string) {
 
 // edgeproxyRoles returns the leader and its followers, without a token.
 func edgeproxyRoles(c *processes) (leader *process, followers []*process) {
-	eventually(c.t, "a node leads", func() bool {
+	poll.Eventually(c.t, "a node leads", func() bool {
 		followers = nil
 		for _, n := range c.nodes {
 			if c.get(n, "/readyz").header.Get("Fencepost-Leader") == n.url {
@@ -73,7 +74,7 @@ type edgeproxyCaller struct {
 func (k edgeproxyCaller) want(status int, method, path, body string, header ...string) (a answer) {
 	k.c.t.Helper()
 	header = append([]string{"Idempotency-Key", rand.Text(), "Authorization", "Bearer " + k.token}, header...)
-	eventually(k.c.t, method+" "+path+" is answered", func() bool {
+	poll.Eventually(k.c.t, method+" "+path+" is answered", func() bool {
 		a = k.c.do(k.at, method, path, body, header...)
 		return a.status != 0 && a.status < 500
 	})
@@ -87,7 +88,7 @@ func (k edgeproxyCaller) want(status int, method, path, body string, header ...s
 func (k edgeproxyCaller) watch(prefix string) (sees func(text string) bool) {
 	k.c.t.Helper()
 	var resp *http.Response
-	eventually(k.c.t, "a watch is open", func() bool {
+	poll.Eventually(k.c.t, "a watch is open", func() bool {
 		req, _ := http.NewRequestWithContext(k.c.t.Context(), "GET", k.at.url+"/v1/watch?prefix="+prefix, nil)
 		req.Header.Set("Authorization", "Bearer "+k.token)
 		var err error
@@ -118,7 +119,7 @@ func edgeproxyEveryCall(worker, ops edgeproxyCaller, name string) {
 	worker.want(200, "POST", lease+"/renew", held)
 	worker.want(403, "POST", "/v1/leases/other/acquire", `{"holder":"first"}`)
 	ops.want(403, "PUT", "/v1/kv/jobs/"+name, "the token is another principal's", fence...)
-	eventually(t, "a write without an Idempotency-Key is applied", func() bool {
+	poll.Eventually(t, "a write without an Idempotency-Key is applied", func() bool {
 		return worker.c.do(worker.at, "PUT", "/v1/kv/jobs/"+name, name, append(fence, "Authorization", "Bearer "+worker.token)...).status == 200
 	})
 	if got := worker.want(200, "GET", "/v1/kv/jobs/"+name, ""); string(got.raw) != name {
@@ -137,7 +138,7 @@ func edgeproxyEveryCall(worker, ops edgeproxyCaller, name string) {
 	go func() {
 		waited <- worker.c.do(worker.at, "POST", lease+"/acquire", wait, append(key, "Authorization", "Bearer "+worker.token)...)
 	}()
-	eventually(t, "the second waits", func() bool { return worker.want(200, "GET", lease, "").number("queue_length") == 1 })
+	poll.Eventually(t, "the second waits", func() bool { return worker.want(200, "GET", lease, "").number("queue_length") == 1 })
 	sees := worker.watch("jobs/" + name)
 	worker.want(200, "POST", lease+"/release", held)
 	if a := <-waited; a.status != 200 {
@@ -176,7 +177,7 @@ func TestEdgeProxyANodeThatIsCutOffForwards(t *testing.T) {
 	cutRaft := func() *edgenetRule {
 		_, port, _ := strings.Cut(victim.raft, ":")
 		rule := net.drop("tcp dport " + port)
-		eventually(t, "it has lost its leader", func() bool { return strings.Contains(string(c.get(victim, "/readyz").raw), "no leader") })
+		poll.Eventually(t, "it has lost its leader", func() bool { return strings.Contains(string(c.get(victim, "/readyz").raw), "no leader") })
 		return rule
 	}
 	cutAPI := func(n *process) *edgenetRule {
@@ -213,7 +214,7 @@ func TestEdgeProxyANodeThatIsCutOffForwards(t *testing.T) {
 
 	t.Log("it reaches nobody")
 	raft, rest := cutRaft(), cutAPI(peer)
-	eventually(t, "it says that nothing was accepted", func() bool {
+	poll.Eventually(t, "it says that nothing was accepted", func() bool {
 		return c.do(victim, "POST", "/v1/leases/jobs/"+rand.Text()+"/acquire", `{"holder":"h"}`, "Authorization", "Bearer "+workerToken).text("code") == "no_leader"
 	})
 	for _, rule := range []*edgenetRule{raft, api, rest} {

@@ -9,12 +9,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // edgeproxyAwaitLog waits until a node that keeps running has logged a line with all these texts.
 func edgeproxyAwaitLog(t *testing.T, n *process, texts ...string) {
 	t.Helper()
-	eventually(t, n.name+" logs "+strings.Join(texts, " and "), func() bool {
+	poll.Eventually(t, n.name+" logs "+strings.Join(texts, " and "), func() bool {
 		if !n.running() {
 			t.Fatalf("%s has exited", n.name)
 		}

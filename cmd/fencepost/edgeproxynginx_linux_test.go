@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -76,7 +77,7 @@ func TestEdgeProxyTheShippedNginxServesEverything(t *testing.T) {
 	}
 	for _, base := range []string{"http://127.0.0.1", "http://127.0.0.1:81/fencepost"} {
 		writes := 20
-		eventually(t, "a stream passes "+base, func() bool {
+		poll.Eventually(t, "a stream passes "+base, func() bool {
 			writes++ // so that nginx's turns don't always bring a follower
 			return edgeproxyBusyClient(edgeproxyCaller{c, &process{url: base}, workerToken}, writes) > 0
 		})
@@ -247,13 +248,13 @@ func TestEdgeProxyWaitersOutlastADefaultNginx(t *testing.T) {
 		} else {
 			clients = append(clients, start(lock, "lock", "busy", "--ttl", "1m", "--wait", "forever", "--", "sh", "-c", fmt.Sprintf("echo %d >> order", i)))
 		}
-		eventually(t, "the next one waits", func() bool { return lease("busy").number("queue_length") == uint64(i+1) })
+		poll.Eventually(t, "the next one waits", func() bool { return lease("busy").number("queue_length") == uint64(i+1) })
 	}
 	queued := time.Now()
 	clients = append(clients,
 		start(lock, "lock", "go-holder", "--ttl", "15s", "--", "sh", "-c", "for i in $(seq 300); do test -e done && break; sleep 1; done"),
 		start(python, "-c", "import fencepost, os, time\nwith fencepost.Lease('python-holder', ttl=15) as l:\n while not os.path.exists('done'): time.sleep(1); l.check()"))
-	eventually(t, "both hold", func() bool {
+	poll.Eventually(t, "both hold", func() bool {
 		return lease("go-holder").body["held"] == true && lease("python-holder").body["held"] == true
 	})
 

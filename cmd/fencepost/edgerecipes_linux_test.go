@@ -23,6 +23,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -72,12 +73,12 @@ func (s *recipeSite) remove(name string) {
 
 func (s *recipeSite) awaitJob() {
 	s.t.Helper()
-	eventually(s.t, "the job runs", func() bool { _, err := os.Stat(s.dir + "/running"); return err == nil })
+	poll.Eventually(s.t, "the job runs", func() bool { _, err := os.Stat(s.dir + "/running"); return err == nil })
 }
 
 func (s *recipeSite) awaitWaiters(lease string, count uint64) {
 	s.t.Helper()
-	eventually(s.t, "the others wait", func() bool {
+	poll.Eventually(s.t, "the others wait", func() bool {
 		return s.do(s.nodes[0], "GET", "/v1/leases/"+lease, "", "Authorization", "Bearer "+s.token).number("queue_length") == count
 	})
 }
@@ -296,7 +297,7 @@ func TestEdgeRecipeShell(t *testing.T) {
 	s.begin([]string{s.bin, "lock", "counter", "--", "fencepost", "lock", "other", "--", "env", "FENCEPOST_WAIT=0s", "hurried.sh"}).want(exitNotAcquired, "lease_held")
 	// A failed read must not start the count again.
 	blind := addPrincipal(t, s.dir+"/auth.yaml", "blind", "--acquire", "", "--write", "")
-	eventually(t, "the node knows the principal", func() bool {
+	poll.Eventually(t, "the node knows the principal", func() bool {
 		return s.do(s.nodes[0], "GET", "/v1/kv/visits", "", "Authorization", "Bearer "+blind).status == http.StatusForbidden
 	})
 	s.begin(count, "FENCEPOST_AUTH_TOKEN="+blind).want(1, "may not read")

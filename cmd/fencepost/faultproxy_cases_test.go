@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/poll"
 )
 
 // holds checks that the lease is held with this token, by a linearizable read.
@@ -55,7 +56,7 @@ func TestP11_TheGrantOfAWaiterIsDropped(t *testing.T) {
 	c.once("queued", "queued")
 	// Longer than a waiter whose client has gone is waited for: by their clock.
 	c.mustAcquire("clock", 3*time.Second)
-	eventually(t, "three seconds have passed", func() bool { return c.get(c.leader(), "/v1/leases/clock").body["held"] == false })
+	poll.Eventually(t, "three seconds have passed", func() bool { return c.get(c.leader(), "/v1/leases/clock").body["held"] == false })
 	c.holds("queued", g.Token)
 }
 

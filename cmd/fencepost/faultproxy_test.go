@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/poll"
 )
 
 // fault is what a faultProxy does to a request.
@@ -141,7 +142,7 @@ func relay(w http.ResponseWriter, a answer) {
 func (p *faultProxy) landed(f fault, status int) *exchange {
 	p.t.Helper()
 	var x *exchange
-	eventually(p.t, "the fault lands", func() bool {
+	poll.Eventually(p.t, "the fault lands", func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if len(p.met) > 0 {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // The waiter sends one more byte before it disconnects. net/http then stops watching the
@@ -21,11 +23,11 @@ func TestP12_AWaiterThatHasJustDisconnectedDoesNotKeepTheLease(t *testing.T) {
 		}
 		const body = `{"holder":"gone","ttl_ms":3600000,"wait_ms":300000}`
 		fmt.Fprintf(conn, "POST /v1/leases/%s/acquire HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", name, len(body), body)
-		eventually(t, "a waiter "+name, func() bool { return c.get(n, "/v1/leases/"+name).number("queue_length") == 1 })
+		poll.Eventually(t, "a waiter "+name, func() bool { return c.get(n, "/v1/leases/"+name).number("queue_length") == 1 })
 		fmt.Fprint(conn, "\n")
 		conn.Close()
 		c.release(name, token)
-		eventually(t, "the grant "+name+" is taken back", func() bool {
+		poll.Eventually(t, "the grant "+name+" is taken back", func() bool {
 			l := c.get(n, "/v1/leases/"+name)
 			return l.number("last_token") > token && l.number("token") == 0
 		})

@@ -12,6 +12,7 @@ import (
 	"fencepost/client"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 // historyCluster runs commands against real nodes that have permissions and take snapshots often.
@@ -42,7 +43,7 @@ func (c historyCluster) expect(got string, patterns ...string) {
 // whole is the output of a command once it has no gap: other nodes, which fill gaps, may be slow to answer.
 func (c historyCluster) whole(token string, at *nodes.Node, args ...string) (out string) {
 	c.t.Helper()
-	eventually(c.t, fmt.Sprint(args, " has no gap at ", at.Name), func() bool {
+	poll.Eventually(c.t, fmt.Sprint(args, " has no gap at ", at.Name), func() bool {
 		out = c.run(token, at, 0, args...)
 		return !strings.Contains(out, "no node that answered")
 	})
@@ -60,7 +61,7 @@ func (c historyCluster) compact(token string, all ...*nodes.Node) {
 	for _, n := range all {
 		taken := func() int { return strings.Count(n.Logs(), "took a snapshot") }
 		before := taken()
-		eventually(c.t, n.Name+" takes two more snapshots", func() bool { write(); return taken() >= before+2 })
+		poll.Eventually(c.t, n.Name+" takes two more snapshots", func() bool { write(); return taken() >= before+2 })
 	}
 }
 
@@ -123,7 +124,7 @@ func TestHistoryLastsThroughSnapshotsAndRestarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer fp.Close()
-	eventually(t, "the list of refusals has no gap", func() bool {
+	poll.Eventually(t, "the list of refusals has no gap", func() bool {
 		listed, err = fp.Refusals(t.Context(), "", client.Past{})
 		return err == nil && len(listed.Gaps) == 0
 	})
@@ -146,7 +147,7 @@ func TestHistoryLastsThroughSnapshotsAndRestarts(t *testing.T) {
 	c.StartAll()
 	c.run(jobs, n1, 0, "acquire", "afterwards")
 	c.expect(c.whole(jobs, n1, "history", lease), whole...)
-	eventually(t, "the node says that it can't write its history", func() bool { return strings.Contains(n1.Logs(), "the history can't be written") })
+	poll.Eventually(t, "the node says that it can't write its history", func() bool { return strings.Contains(n1.Logs(), "the history can't be written") })
 }
 
 func TestSinceIsChecked(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"fencepost/client"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 // copyOf copies the data directory of a stopped node, and gives the copy addresses of its own.
@@ -33,7 +34,7 @@ func (m *mover) awaitReport(n *nodes.Node, wants ...string) {
 			m.t.Logf("the last status at %s:\n%s", n.URL(), report)
 		}
 	}()
-	eventually(m.t, "the status has "+strings.Join(wants, " and "), func() bool {
+	poll.Eventually(m.t, "the status has "+strings.Join(wants, " and "), func() bool {
 		_, report, _ = command(m.t, "", "cluster", "status", "--endpoints", n.URL())
 		return !strings.HasPrefix(report, "OK") && !slices.ContainsFunc(wants, func(want string) bool { return !strings.Contains(report, want) })
 	})
@@ -45,7 +46,7 @@ func (m *mover) grantAt(n *nodes.Node, name string) (token uint64) {
 	c, err := client.New([]string{n.URL()})
 	m.must(err)
 	defer c.Close()
-	eventually(m.t, n.Name+" grants "+name, func() bool {
+	poll.Eventually(m.t, n.Name+" grants "+name, func() bool {
 		g, err := c.Grant(m.ctx, name, client.Holder("A"), client.TTL(time.Hour))
 		if err == nil {
 			token = g.Token

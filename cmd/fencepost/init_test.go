@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testdir"
 )
 
@@ -45,7 +46,7 @@ func TestInitFoldersWorkWhereverTheyAreCopied(t *testing.T) {
 		servers = append(servers, p)
 	}
 	admin := moved("admin")
-	eventually(t, "the cluster is up", func() bool {
+	poll.Eventually(t, "the cluster is up", func() bool {
 		_, out, _ := command(t, "", "cluster", "status", "--config", admin)
 		return strings.HasPrefix(out, "OK: 3 of 3")
 	})

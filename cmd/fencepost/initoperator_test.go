@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 // An operator runs the console lines of the manual in a shell, and does what their comments say.
@@ -156,7 +157,7 @@ func (o *operator) awaitVoters() {
 			o.t.Log("the last status:\n" + last)
 		}
 	}()
-	eventually(o.t, want, func() bool {
+	poll.Eventually(o.t, want, func() bool {
 		_, out, errs := command(o.t, "", "cluster", "status", "--config", o.file("admin/fencepost.yaml"))
 		last = cmp.Or(out, errs)
 		return strings.HasPrefix(out, want)

@@ -28,6 +28,7 @@ import (
 	"fencepost/httpapi"
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/poll"
 )
 
 // All credentials and all nodes are replaced, by the commands in the manual, while 20 holders
@@ -113,14 +114,14 @@ func startJobs(o *operator) *jobs {
 			j.leases = append(j.leases, l)
 		}
 	}
-	eventually(t, "all hold their leases", func() bool { return len(j.look()) == holders })
+	poll.Eventually(t, "all hold their leases", func() bool { return len(j.look()) == holders })
 	lock("payroll/0", "standby")
-	eventually(t, "the first standby waits", func() bool { return len(j.look()["payroll/0"].Waiters) == 1 })
+	poll.Eventually(t, "the first standby waits", func() bool { return len(j.look()["payroll/0"].Waiters) == 1 })
 	go func() {
 		_, err := acquire("payroll/0", client.Wait(client.Forever))
 		j.standby <- err
 	}()
-	eventually(t, "the second standby waits", func() bool { j.first = j.look(); return len(j.first["payroll/0"].Waiters) == 2 })
+	poll.Eventually(t, "the second standby waits", func() bool { j.first = j.look(); return len(j.first["payroll/0"].Waiters) == 2 })
 	return j
 }
 
@@ -159,7 +160,7 @@ func (j *jobs) look() map[string]wire.Lease {
 func (j *jobs) awaitRenewals() {
 	j.t.Helper()
 	before := j.look()
-	eventually(j.t, "all holders renew", func() bool {
+	poll.Eventually(j.t, "all holders renew", func() bool {
 		now, renewed := j.look(), 0
 		for name, first := range j.first {
 			if now[name].Token != first.Token {
@@ -190,7 +191,7 @@ func (j *jobs) finish() {
 		holder := fmt.Sprint("job", i)
 		if i == lockHolders {
 			holder = "standby"
-			eventually(t, "the first standby has the lease", func() bool { return j.look()["payroll/0"].Holder == holder })
+			poll.Eventually(t, "the first standby has the lease", func() bool { return j.look()["payroll/0"].Holder == holder })
 		}
 		fifo, err := os.OpenFile(filepath.Join(j.jobs, holder), os.O_RDWR, 0) // doesn't wait for a reader
 		if err != nil {
@@ -207,7 +208,7 @@ func (j *jobs) finish() {
 			t.Errorf("%s ended with %d: %s", holder, code, l.errs)
 		}
 	}
-	eventually(t, "the second standby has the lease", func() bool { return len(j.standby) > 0 })
+	poll.Eventually(t, "the second standby has the lease", func() bool { return len(j.standby) > 0 })
 	if err := <-j.standby; err != nil {
 		t.Error(err)
 	}
@@ -222,7 +223,7 @@ func awaitCertificates(o *operator) {
 			text, _ := os.ReadFile(at + ".crt")
 			want, _ := pem.Decode(text)
 			source := openCertificates(o.t, certs.Files{Cert: at + ".crt", Key: at + ".key", CA: at + "-ca.crt"})
-			eventually(o.t, name+" shows its new certificate for "+use, func() bool {
+			poll.Eventually(o.t, name+" shows its new certificate for "+use, func() bool {
 				c, err := tls.Dial("tcp", address, source.ClientConfig())
 				if err != nil {
 					return false
@@ -311,7 +312,7 @@ func checkRefused(o *operator, old string) {
 				return onRaft(old, current) != nil && strings.Contains(o.running[name].Logs(), "unknown authority")
 			}},
 		} {
-			eventually(t, name+" "+check.what, check.ok)
+			poll.Eventually(t, name+" "+check.what, check.ok)
 		}
 	}
 

@@ -16,6 +16,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/poll"
 )
 
 // fillKeys writes the keys prefix0, prefix1 and so on, each with the value "value".
@@ -155,7 +156,7 @@ func TestP15_DeleteByPrefixAtTheQuotas(t *testing.T) {
 		t.Fatalf("the leases are not full: %v", a)
 	}
 	n := 0
-	eventually(t, "the requests are full", func() bool {
+	poll.Eventually(t, "the requests are full", func() bool {
 		n++
 		return refused(c.put("small", token, "v", "Idempotency-Key", fmt.Sprint(n)), "--max-requests")
 	})

@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // The nodes are removed one after the other, each while it leads, and all stay among the endpoints.
@@ -25,7 +27,7 @@ func TestRemovingTheLastMemberIsRefused(t *testing.T) {
 	}
 	remove(first)
 	remove(c.leader())
-	eventually(t, "the first knows that it was removed", func() bool { return c.get(first, "/v1/cluster").body["removed"] == true })
+	poll.Eventually(t, "the first knows that it was removed", func() bool { return c.get(first, "/v1/cluster").body["removed"] == true })
 	expectCommand(t, nil, exitUnavailable, "Put a running member into --endpoints", "cluster", "remove", c.nodes[0].name, "--endpoints="+first.url)
 	for _, force := range []string{"--force=false", "--force"} {
 		out := expectCommand(t, nil, 1, "it is the last voter, which not even --force removes", "cluster", "remove", c.nodes[0].name, force, all)

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // Wrapper, command and what the command has started end together, and the
@@ -108,7 +110,7 @@ func TestWrapperCommandAndLeaseEndTogether(t *testing.T) {
 			t.Fatalf("write under the lease: %s", a)
 		}
 		l.signal(syscall.SIGKILL)
-		eventually(t, "the command is gone", func() bool { return !alive(pid) })
+		poll.Eventually(t, "the command is gone", func() bool { return !alive(pid) })
 		// What it may still have on the way is fenced.
 		next := c.lock(t, "orphan", "--", "true")
 		next.wantExit(0)
@@ -123,7 +125,7 @@ func TestWrapperCommandAndLeaseEndTogether(t *testing.T) {
 func leaseTakenAway(t *testing.T, c *processes) {
 	t.Parallel()
 	// A busy machine may not run the shell between the two signals, so one of several runs must see the TERM.
-	eventually(t, "the command is asked to end before it is killed", func() bool {
+	poll.Eventually(t, "the command is asked to end before it is killed", func() bool {
 		return slices.Equal(takeLeaseAway(t, c), []string{"asked"}) || t.Failed()
 	})
 }

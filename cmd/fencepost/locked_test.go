@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // locked is a running `fencepost lock`. Its output goes to a file, so that what
@@ -84,7 +86,7 @@ func (l *locked) signal(s syscall.Signal) {
 func (l *locked) lines(count int) []string {
 	l.t.Helper()
 	var lines []string
-	eventually(l.t, fmt.Sprintf("the command has written %d lines", count), func() bool {
+	poll.Eventually(l.t, fmt.Sprintf("the command has written %d lines", count), func() bool {
 		select {
 		case <-l.done:
 			lines = l.written()

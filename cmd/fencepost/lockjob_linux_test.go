@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -152,12 +153,12 @@ func TestBlockedStderrDoesNotDelayTheKill(t *testing.T) {
 	// The test reads stderr only after lock has ended, so yes fills the pipe.
 	l := c.lock(t, "blocked", "--ttl", "10s", "--", "sh", "-c", `trap "" TERM; yes >&2 & echo $! $FENCEPOST_TOKEN; wait`)
 	yes, token := l.pids()[0], uint64(l.pids()[1])
-	eventually(t, "the pipe is full", func() bool {
+	poll.Eventually(t, "the pipe is full", func() bool {
 		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", yes))
 		return strings.Contains(string(stat), "(yes) S")
 	})
 	c.release("blocked", token)
-	eventually(t, "the job is gone", func() bool { return !alive(yes) })
+	poll.Eventually(t, "the job is gone", func() bool { return !alive(yes) })
 }
 
 // A shell's process substitution is a child of lock, but no part of the job.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -41,7 +42,7 @@ func onceGate(t *testing.T) (wait string, open func()) {
 
 func onceAwaitWaiters(t *testing.T, c *processes, name string, count uint64) {
 	t.Helper()
-	eventually(t, "the others wait", func() bool { return c.get(c.nodes[0], "/v1/leases/"+name).number("queue_length") == count })
+	poll.Eventually(t, "the others wait", func() bool { return c.get(c.nodes[0], "/v1/leases/"+name).number("queue_length") == count })
 }
 
 func TestLockOnce(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -181,7 +182,7 @@ func ctrlCArrivesOnce(t *testing.T, s *shell, redirection string) {
 	s.press("fencepost lock $L -- ./count " + redirection + "\n")
 	s.see("working")
 	s.press(ctrlC)
-	eventually(t, "the command got INT", func() bool { return s.file("ints") != "" })
+	poll.Eventually(t, "the command got INT", func() bool { return s.file("ints") != "" })
 	// lock forwards signals in order, so a second INT would come before this.
 	if err := exec.Command("sh", "-c", "kill -USR1 "+strings.TrimSpace(s.file("lock.pid"))).Run(); err != nil {
 		t.Fatal(err)

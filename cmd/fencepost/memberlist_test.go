@@ -7,6 +7,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/poll"
 )
 
 // Clients poll the members. If each poll probed the other nodes, one dead node would hold up all of them.
@@ -23,7 +24,7 @@ func TestClientsListTheMembersWithoutProbes(t *testing.T) {
 		}
 		return listed, probed
 	}
-	eventually(t, "a full status has probed both peers", func() bool { _, probed := status(); return probed == 2 })
+	poll.Eventually(t, "a full status has probed both peers", func() bool { _, probed := status(); return probed == 2 })
 	if listed, probed := status(wire.HeaderPrefer, wire.PreferMinimal); listed != 3 || probed != 0 {
 		t.Errorf("got %d members, %d of them probed; want 3 and 0", listed, probed)
 	}
@@ -37,7 +38,7 @@ func TestClientsListTheMembersWithoutProbes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	eventually(t, "the client asks for the members", func() bool {
+	poll.Eventually(t, "the client asks for the members", func() bool {
 		cl.Get(t.Context(), "k") // only a client in use does
 		return prefer.Load() != nil
 	})

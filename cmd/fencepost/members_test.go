@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // addNode starts one more server that knows the others, and waits until it has a vote.
@@ -49,7 +51,7 @@ func (c *processes) member(name string) map[string]any {
 
 func (c *processes) awaitRole(name, role string) {
 	c.t.Helper()
-	eventually(c.t, name+" is a "+role, func() bool {
+	poll.Eventually(c.t, name+" is a "+role, func() bool {
 		m := c.member(name)
 		return m != nil && m["role"] == role && m["healthy"] == true
 	})
@@ -148,7 +150,7 @@ func TestP9_RemovingTheLeader(t *testing.T) {
 	expect(t, "once more", c.mustDo("DELETE", "/v1/cluster/members/"+removed.name, ""), 404, "not_found", "")
 	saysSo := func(when string) {
 		t.Helper()
-		eventually(t, when+" it says that it was removed", func() bool {
+		poll.Eventually(t, when+" it says that it was removed", func() bool {
 			ready, live, status := c.get(removed, "/readyz"), c.get(removed, "/livez"), c.get(removed, "/v1/cluster")
 			return ready.status == 503 && strings.Contains(ready.text("detail"), "removed") &&
 				live.status == 200 && status.body["removed"] == true
@@ -195,12 +197,12 @@ func TestRemovedWhileItWasAway(t *testing.T) {
 	c.awaitMembers()
 	away := c.follower()
 	c.kill(away)
-	eventually(t, "the leader sees it gone", func() bool { return c.member(away.name)["healthy"] == false })
+	poll.Eventually(t, "the leader sees it gone", func() bool { return c.member(away.name)["healthy"] == false })
 	c.remove(away.name)
 	c.forget(away)
 	check := c.undisturbed()
 	c.start(away)
-	eventually(t, "it says that it was removed", func() bool { return c.get(away, "/v1/cluster").body["removed"] == true })
+	poll.Eventually(t, "it says that it was removed", func() bool { return c.get(away, "/v1/cluster").body["removed"] == true })
 	if m := c.member(away.name); m != nil {
 		t.Fatalf("it has joined by itself: %v", m)
 	}
@@ -268,7 +270,7 @@ func TestAddressesChangeWithoutSurgery(t *testing.T) {
 		}
 		c.start(n)
 		c.awaitReady(n)
-		eventually(t, n.name+" is recorded anew", func() bool {
+		poll.Eventually(t, n.name+" is recorded anew", func() bool {
 			m := c.member(n.name)
 			return m["http_addr"] == n.http && m["raft_addr"] == n.raft && m["healthy"] == true && m["role"] == "voter"
 		})
@@ -327,7 +329,7 @@ func TestP9_WipedVoterDoesNotVote(t *testing.T) {
 	token := c.mustAcquire("job", time.Minute)
 	c.signal(f2, syscall.SIGSTOP)
 	for i := range 20 {
-		eventually(t, "the write is acknowledged", func() bool {
+		poll.Eventually(t, "the write is acknowledged", func() bool {
 			return c.do(l, "PUT", fmt.Sprintf("/v1/kv/k%d", i), "acknowledged", "Fencing-Token", fmt.Sprint(token)).status == 200
 		})
 	}
@@ -338,12 +340,12 @@ func TestP9_WipedVoterDoesNotVote(t *testing.T) {
 	c.start(f1)
 	c.kill(l)
 	c.signal(f2, syscall.SIGCONT)
-	eventually(t, "f2 knows no leader", func() bool { return c.get(f2, "/readyz").status == 503 })
-	eventually(t, "f1 waits for a cluster", func() bool {
+	poll.Eventually(t, "f2 knows no leader", func() bool { return c.get(f2, "/readyz").status == 503 })
+	poll.Eventually(t, "f1 waits for a cluster", func() bool {
 		log, _ := os.ReadFile(f1.dir + ".log")
 		return bytes.Contains(log, []byte("waiting for a cluster"))
 	})
-	eventually(t, "f1 answers", func() bool { return c.get(f1, "/readyz").status == 503 })
+	poll.Eventually(t, "f1 answers", func() bool { return c.get(f1, "/readyz").status == 503 })
 	deadline := time.Now().Add(5 * time.Second) // twenty elections' time
 	for time.Now().Before(deadline) {
 		for _, n := range []*process{f1, f2} {

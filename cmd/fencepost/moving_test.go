@@ -13,6 +13,7 @@ import (
 	"fencepost/client"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 // mover is a cluster with a holder, whose nodes a test gives other addresses.
@@ -83,7 +84,7 @@ func (m *mover) connect() *client.Client {
 
 func (m *mover) awaitStatus(n *nodes.Node, what string, ok func(*wire.Cluster) bool) (s *wire.Cluster) {
 	m.t.Helper()
-	eventually(m.t, what, func() bool {
+	poll.Eventually(m.t, what, func() bool {
 		var err error
 		s, err = n.Status(m.ctx)
 		return err == nil && ok(s)
@@ -178,7 +179,7 @@ func TestP7_NodesMoveAtOnceAndKeepTheirLeases(t *testing.T) {
 			t.Parallel()
 			m := startMover(t, tt.config)
 			for _, n := range m.Nodes {
-				eventually(t, n.Name+" has a snapshot, if it is to", func() bool { return tt.config.Flags == nil || strings.Contains(n.Logs(), "snapshot complete") })
+				poll.Eventually(t, n.Name+" has a snapshot, if it is to", func() bool { return tt.config.Flags == nil || strings.Contains(n.Logs(), "snapshot complete") })
 			}
 			m.kill(m.Nodes...)
 			tt.move(m)
@@ -231,7 +232,7 @@ func TestMovedNodesSayWhatIsWrongWithTheirPeers(t *testing.T) {
 	hasAll := func(text string) bool {
 		return !slices.ContainsFunc(wants, func(want string) bool { return !strings.Contains(text, want) })
 	}
-	eventually(t, "the status and the log say what is wrong", func() bool {
+	poll.Eventually(t, "the status and the log say what is wrong", func() bool {
 		code, status, _ := command(t, "", "cluster", "status", "--endpoints", n.URL())
 		return code == exitUnavailable && hasAll(status) && !strings.Contains(status, "an election takes") && hasAll(n.Logs())
 	})
@@ -259,7 +260,7 @@ func TestANodeSaysWhyItsAddressIsRefused(t *testing.T) {
 	flags, wrong := n.Flags, m.elsewhere(n.HTTP)
 	n.Flags = append(slices.Clone(flags), "--advertise-http", wrong)
 	m.must(n.Start())
-	eventually(t, "the log has the refusal and the address", func() bool {
+	poll.Eventually(t, "the log has the refusal and the address", func() bool {
 		return slices.ContainsFunc(strings.Split(n.Logs(), "\n"), func(line string) bool {
 			return strings.Contains(line, "does not record this node") && strings.Contains(line, "does not answer at these addresses") && strings.Contains(line, wrong)
 		})

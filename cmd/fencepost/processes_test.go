@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -126,23 +127,10 @@ func (c *processes) signal(n *process, s syscall.Signal) {
 	}
 }
 
-// eventually polls until ok, within a bound that only a fault exceeds. It backs off, to
-// leave the processors to the tests that run in parallel.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for pause := 10 * time.Millisecond; !ok(); pause = min(pause*5/4, 100*time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within a minute: %s", what)
-		}
-		time.Sleep(pause)
-	}
-}
-
 func (c *processes) awaitReady(nodes ...*process) {
 	c.t.Helper()
 	for _, n := range nodes {
-		eventually(c.t, n.name+" is ready", func() bool {
+		poll.Eventually(c.t, n.name+" is ready", func() bool {
 			if !n.running() {
 				c.t.Fatalf("%s has ended by itself", n.name)
 			}
@@ -155,7 +143,7 @@ func (c *processes) awaitReady(nodes ...*process) {
 func (c *processes) leader(except ...*process) *process {
 	c.t.Helper()
 	var found *process
-	eventually(c.t, "there is a leader", func() bool {
+	poll.Eventually(c.t, "there is a leader", func() bool {
 		for _, n := range c.nodes {
 			for _, e := range except {
 				if n == e {
@@ -266,7 +254,7 @@ func (c *processes) mustDo(method, path, body string, header ...string) answer {
 	header = append(header, "Idempotency-Key", rand.Text())
 	var a answer
 	i := 0
-	eventually(c.t, method+" "+path+" is answered", func() bool {
+	poll.Eventually(c.t, method+" "+path+" is answered", func() bool {
 		n := c.nodes[i%len(c.nodes)]
 		i++
 		if !n.running() {

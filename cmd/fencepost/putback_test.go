@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // copyDirs replaces a directory beside each node's data directory, which is "", by a copy of another.
@@ -69,7 +71,7 @@ func TestP1_P3_AfterVMSnapshotsWerePutBack(t *testing.T) {
 	for _, n := range c.nodes {
 		c.awaitKey(n, "k", "in the snapshot")
 	}
-	eventually(t, "three voters", func() bool {
+	poll.Eventually(t, "three voters", func() bool {
 		return strings.Contains(c.asWritten("n3$ fencepost cluster status || true"), "OK: 3 of 3 voters are up")
 	})
 

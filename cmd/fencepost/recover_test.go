@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // consoleLines are the commands of a section of a document, as "host$ command".
@@ -75,7 +77,7 @@ func TestP1_P5_RecoverFromASurvivorThatLagged(t *testing.T) {
 	lines := consoleLines(t, "../../docs/operations/recovery.md", "Steps")
 	c := startProcesses(t, 3)
 	lagged := c.nodes[2]
-	eventually(t, "the survivor knows all members", func() bool {
+	poll.Eventually(t, "the survivor knows all members", func() bool {
 		raw := string(c.get(lagged, "/v1/cluster?consistency=stale").raw)
 		return strings.Contains(raw, `"n1"`) && strings.Contains(raw, `"n2"`) && strings.Contains(raw, `"n3"`)
 	})
@@ -114,7 +116,7 @@ func TestP1_P5_RecoverFromASurvivorThatLagged(t *testing.T) {
 	}
 	c.checkRecoveredLog(lagged)
 	until("fencepost cluster status")
-	eventually(t, "it is a cluster of one", func() bool { // which it writes down first
+	poll.Eventually(t, "it is a cluster of one", func() bool { // which it writes down first
 		out := c.asWritten("n3$ fencepost cluster status")
 		return strings.Contains(out, "OK: 1 of 1 voters are up") && strings.Contains(out, "leader n3")
 	})
@@ -125,7 +127,7 @@ func TestP1_P5_RecoverFromASurvivorThatLagged(t *testing.T) {
 	if len(lines) != 0 {
 		t.Errorf("not run: %q", lines)
 	}
-	eventually(t, "three voters", func() bool {
+	poll.Eventually(t, "three voters", func() bool {
 		out = c.asWritten("n3$ fencepost cluster status")
 		return strings.Contains(out, "OK: 3 of 3 voters are up")
 	})
@@ -137,7 +139,7 @@ func TestP1_P5_RecoverFromASurvivorThatLagged(t *testing.T) {
 		}
 		c.start(gone)
 		c.awaitReady(c.nodes...)
-		eventually(t, "all are healthy again", func() bool {
+		poll.Eventually(t, "all are healthy again", func() bool {
 			return strings.Contains(c.asWritten("n3$ fencepost cluster status"), "OK: 3 of 3 voters are up")
 		})
 	}
@@ -145,7 +147,7 @@ func TestP1_P5_RecoverFromASurvivorThatLagged(t *testing.T) {
 
 func (c *processes) awaitKey(n *process, key, value string) {
 	c.t.Helper()
-	eventually(c.t, n.name+" has "+key, func() bool {
+	poll.Eventually(c.t, n.name+" has "+key, func() bool {
 		return string(c.get(n, "/v1/kv/"+key+"?consistency=stale").raw) == value
 	})
 }
@@ -204,7 +206,7 @@ func (c *processes) formerMemberStaysOut(former, recovered *process) {
 	t := c.t
 	t.Helper()
 	c.start(former)
-	eventually(t, "the former member is turned away", func() bool {
+	poll.Eventually(t, "the former member is turned away", func() bool {
 		b, err := os.ReadFile(recovered.dir + ".log")
 		return err == nil && bytes.Contains(b, []byte("refused a Raft connection of another cluster"))
 	})

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 const ctrlC, ctrlZ = "\x03", "\x1a"
@@ -83,7 +85,7 @@ func (s *screen) press(keys string) {
 // see waits for text after the text that was last seen.
 func (s *screen) see(text string) {
 	s.t.Helper()
-	eventually(s.t, "the terminal shows "+text, func() bool {
+	poll.Eventually(s.t, "the terminal shows "+text, func() bool {
 		i := strings.Index(s.text()[s.seen:], text)
 		if i >= 0 {
 			s.seen += i + len(text)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testca"
 )
 
@@ -27,7 +28,7 @@ func mustSucceed(t *testing.T, err error) {
 // awaitLogged waits until the process has logged text so many times, and fails if it ends first.
 func awaitLogged(t *testing.T, p *nodes.Process, text string, times int) {
 	t.Helper()
-	eventually(t, "the log has "+text, func() bool {
+	poll.Eventually(t, "the log has "+text, func() bool {
 		if !p.Running() {
 			t.Fatalf("the process has ended: %v", p.ExitState())
 		}
@@ -98,7 +99,7 @@ func TestSIGHUPDuringTheStartIsAnsweredLater(t *testing.T) {
 	n := nodes.Prepare(t, nodes.Config{Program: build(t), Count: 1, Flags: []string{"--config", config}}).Nodes[0]
 	mustSucceed(t, n.Start())
 	var writer *os.File
-	eventually(t, "the node opens its configuration", func() bool {
+	poll.Eventually(t, "the node opens its configuration", func() bool {
 		writer, _ = os.OpenFile(config, os.O_WRONLY|syscall.O_NONBLOCK, 0) // it fails without a reader
 		return writer != nil
 	})

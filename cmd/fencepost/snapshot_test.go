@@ -17,6 +17,7 @@ import (
 	"fencepost/fsm"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/check"
+	"fencepost/scripts/testkit/poll"
 )
 
 // P1, P5: a cluster of real processes is backed up at a token about 100 and runs
@@ -36,7 +37,7 @@ func TestP1_P5_RestoreAfterEverythingIsLost(t *testing.T) {
 		if _, err := os.Stat(file); err != nil && token >= 100 {
 			var info backupInfo
 			f := old.follower()
-			eventually(t, "the follower has the write", func() bool {
+			poll.Eventually(t, "the follower has the write", func() bool {
 				return old.get(f, "/v1/kv/k?consistency=stale").header.Get("Fencing-Token") == fmt.Sprint(token)
 			})
 			saved(t, &info, "snapshot", "save", file, "--endpoints", f.url)
@@ -201,7 +202,7 @@ func TestP9_P14_KilledWhileItInstallsASnapshot(t *testing.T) {
 	for i := range 1000 {
 		expect(t, "write", c.put(fmt.Sprint("small/", i%50), token, "v"), 200, "", "")
 	}
-	eventually(t, "the leader has compacted its log", func() bool {
+	poll.Eventually(t, "the leader has compacted its log", func() bool {
 		all, _ := filepath.Glob(filepath.Join(l.dir, "snapshots", "*-*-*"))
 		return len(all) > 0
 	})
@@ -227,11 +228,11 @@ func TestP9_P14_KilledWhileItInstallsASnapshot(t *testing.T) {
 		}
 		c.start(behind)
 		c.awaitReady(behind)
-		eventually(t, "it has what the others have", func() bool {
+		poll.Eventually(t, "it has what the others have", func() bool {
 			a := c.get(behind, "/v1/kv?prefix=small/&consistency=stale")
 			return a.status == 200 && string(a.raw) == string(want.raw)
 		})
-		eventually(t, "no half snapshots are left (one may be on its way yet)", func() bool {
+		poll.Eventually(t, "no half snapshots are left (one may be on its way yet)", func() bool {
 			left, _ := filepath.Glob(filepath.Join(behind.dir, "snapshots", "*.tmp"))
 			return len(left) == 0
 		})

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // lastBackup is a node's metric; -1 if it has none.
@@ -110,7 +112,7 @@ func TestTheTimeOfTheLastBackupIsReplicated(t *testing.T) {
 		saved = max(saved, c.lastBackup(c.nodes[0]))
 		return saved >= began && !slices.ContainsFunc(c.nodes, func(n *process) bool { return c.lastBackup(n) != saved })
 	}
-	eventually(t, "all nodes show the backup", agree)
+	poll.Eventually(t, "all nodes show the backup", agree)
 	if now := time.Now().Unix(); saved > now {
 		t.Errorf("the backup is dated %d, and now is %d", saved, now)
 	}
@@ -118,5 +120,5 @@ func TestTheTimeOfTheLastBackupIsReplicated(t *testing.T) {
 	for _, n := range c.nodes {
 		c.start(n)
 	}
-	eventually(t, "all nodes show the backup again", agree)
+	poll.Eventually(t, "all nodes show the backup again", agree)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/poll"
 )
 
 // steadyLoad is what programs do with a cluster that is being worked on: each worker
@@ -126,7 +127,7 @@ func (l *steadyLoad) advance(rounds int64) {
 	l.t.Helper()
 	for w := range l.rounds {
 		from := l.rounds[w].Load()
-		eventually(l.t, "the load goes on", func() bool { return l.rounds[w].Load() >= from+rounds || l.t.Failed() })
+		poll.Eventually(l.t, "the load goes on", func() bool { return l.rounds[w].Load() >= from+rounds || l.t.Failed() })
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"fencepost/cmd/fencepost/internal/lock"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -96,7 +97,7 @@ func (w *terraformer) pausedApply() *paused {
 	}
 	p := &paused{w, cmd, out}
 	w.t.Cleanup(func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
-	eventually(w.t, "the apply is under way", func() bool { return w.has("paused") })
+	poll.Eventually(w.t, "the apply is under way", func() bool { return w.has("paused") })
 	return p
 }
 
@@ -167,7 +168,7 @@ func TestTerraform(t *testing.T) {
 	t.Run("a late state", func(t *testing.T) {
 		w := newTerraformer(t, c.nodes[2], "1s")
 		late := w.pausedApply()
-		eventually(t, "its lock has expired", func() bool { return !held() })
+		poll.Eventually(t, "its lock has expired", func() bool { return !held() })
 		now := b.apply()
 		if out, err := late.goOn(); err == nil || !strings.Contains(out, "409") || !w.has("errored.tfstate") {
 			t.Errorf("it was not refused: %v: %s", err, out)

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -62,7 +63,7 @@ func (c *processes) sendLarge(n *process, method, path, body string) (status int
 // mustSendLarge retries as Terraform does.
 func (c *processes) mustSendLarge(n *process, method, path, body string) (answer string) {
 	c.t.Helper()
-	eventually(c.t, method+" "+path+" succeeds", func() (ok bool) {
+	poll.Eventually(c.t, method+" "+path+" succeeds", func() (ok bool) {
 		var status int
 		if status, answer = c.sendLarge(n, method, path, body); status != 200 && status != 0 && status < 503 {
 			c.t.Fatalf("%s %s: %d %.200s", method, path, status, answer)

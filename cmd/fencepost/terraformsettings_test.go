@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -123,7 +124,7 @@ func TestTerraformSavesItsStateAfterAnOutage(t *testing.T) {
 	for _, p := range applies {
 		p.write("go", "")
 	}
-	eventually(t, "an upload has been refused", func() bool {
+	poll.Eventually(t, "an upload has been refused", func() bool {
 		return strings.Contains(string(c.get(survivor, "/metrics").raw), `code="503",method="POST",route="/tf/{name}"`)
 	})
 	time.Sleep(outage) // the fault itself

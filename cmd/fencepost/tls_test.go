@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"fencepost/cluster/certs"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testca"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -105,7 +106,7 @@ func TestP7_TLSOnRealProcesses(t *testing.T) {
 	if got := cli("kv", "get", "k"); got != "guarded" {
 		t.Errorf("read back %q", got)
 	}
-	eventually(t, "all have registered", func() bool { return strings.Contains(cli("cluster", "status"), "OK: 3 of 3") })
+	poll.Eventually(t, "all have registered", func() bool { return strings.Contains(cli("cluster", "status"), "OK: 3 of 3") })
 	cli("bench", "--works", "read", "--clients", "1", "--duration", "100ms")
 
 	t.Run("refused", func(t *testing.T) { refusedByTLS(t, c, follower, file) })
@@ -134,7 +135,7 @@ func rotatedUnderAHolder(t *testing.T, c *processes, dir string, conf *tls.Confi
 	l := startLock(t, c.bin, env, "jobs/held", "--ttl", "6s", "--", "sh", "-c",
 		`while [ ! -e "$1" ]; do sleep 0.1; done; exec "$2" kv put held done --guard held`, "sh", goOn, c.bin)
 	held := func() answer { return c.mustDo("GET", "/v1/leases/jobs/held", "") }
-	eventually(t, "the lease is held", func() bool { return held().body["held"] == true })
+	poll.Eventually(t, "the lease is held", func() bool { return held().body["held"] == true })
 	first := held()
 	shown := func(n *process) string {
 		t.Helper()
@@ -151,13 +152,13 @@ func rotatedUnderAHolder(t *testing.T, c *processes, dir string, conf *tls.Confi
 	}
 	replaceCertificates(t, dir)
 	for _, n := range c.nodes {
-		eventually(t, n.name+" shows its new certificate", func() bool { return shown(n) != before[n] })
+		poll.Eventually(t, n.name+" shows its new certificate", func() bool { return shown(n) != before[n] })
 		before[n] = shown(n)
 	}
 	if err := os.WriteFile(file("api-"+follower.name+".crt"), []byte("-----BEGIN CERTIFICATE-----\nbroken"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the log says what is wrong with the new file", func() bool {
+	poll.Eventually(t, "the log says what is wrong with the new file", func() bool {
 		c.get(follower, "/livez")
 		log, err := os.ReadFile(follower.dir + ".log")
 		return err == nil && strings.Contains(string(log), "cannot be used") && strings.Contains(string(log), "api-"+follower.name+".crt")
@@ -166,7 +167,7 @@ func rotatedUnderAHolder(t *testing.T, c *processes, dir string, conf *tls.Confi
 		t.Errorf("with a broken file it shows %s, had %s", got, before[follower])
 	}
 	renewals := held().number("renewals")
-	eventually(t, "the holder renews on", func() bool { return held().number("renewals") > renewals+2 })
+	poll.Eventually(t, "the holder renews on", func() bool { return held().number("renewals") > renewals+2 })
 	if now := held(); now.number("token") != first.number("token") {
 		t.Errorf("the lease went from token %d to %d", first.number("token"), now.number("token"))
 	}
@@ -202,7 +203,7 @@ func refusedByTLS(t *testing.T, c *processes, n *process, file func(string) stri
 		args := append([]string{"acquire", "jobs/never", "--endpoints", n.url}, tt.args...)
 		timeout := time.Second
 		// What ends the call may be its time, on a machine that is slow.
-		eventually(t, tt.what+": the reason is told", func() bool {
+		poll.Eventually(t, tt.what+": the reason is told", func() bool {
 			code, _, errs := command(t, "", append(args, "--timeout", timeout.String())...)
 			timeout = min(2*timeout, 16*time.Second)
 			t.Logf("%s: exit %d: %s", tt.what, code, errs)
@@ -286,7 +287,7 @@ func TestHTTPSToAServerWithoutTLSSaysSo(t *testing.T) {
 	t.Parallel()
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
-	eventually(t, "the reason is told", func() bool { // what ends the call may be its time
+	poll.Eventually(t, "the reason is told", func() bool { // what ends the call may be its time
 		code, _, errs := command(t, "", "leases", "--endpoints", strings.Replace(plain.URL, "http:", "https:", 1), "--timeout", "3s")
 		return code == exitUnavailable && strings.Contains(errs, "should begin with http://")
 	})

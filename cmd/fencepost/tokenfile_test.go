@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 func TestTokenAndTokenFileAreOneSetting(t *testing.T) {
@@ -91,7 +93,7 @@ func TestLockAndItsCommandFollowTheTokenFile(t *testing.T) {
 		t.Errorf("the command has the token %q", got)
 	}
 	next := addPrincipal(t, permissions, "worker", may...)
-	eventually(t, "the old token is refused", func() bool {
+	poll.Eventually(t, "the old token is refused", func() bool {
 		_, _, stderr := command(t, "", "leases", "job", "--endpoints", c.urls(), "--auth-token-file", file)
 		return strings.Contains(stderr, "unauthenticated")
 	})

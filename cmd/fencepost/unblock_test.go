@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/poll"
 )
 
 func TestP7_P12_AnAdminUnblocksNamesAfterARestore(t *testing.T) {
@@ -35,7 +36,7 @@ func TestP7_P12_AnAdminUnblocksNamesAfterARestore(t *testing.T) {
 			g, _ := cl.Grant(t.Context(), "job", client.Holder(holder), client.TTL(time.Hour), client.Wait(time.Hour))
 			granted <- g
 		}()
-		eventually(t, holder+" waits", func() bool { return c.mustDo("GET", "/v1/leases/job", "").number("queue_length") == uint64(i+1) })
+		poll.Eventually(t, holder+" waits", func() bool { return c.mustDo("GET", "/v1/leases/job", "").number("queue_length") == uint64(i+1) })
 	}
 
 	cli("", exitUsage, "--all", "unblock")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/poll"
 )
 
 func (c *processes) client(first *process) *client.Client {
@@ -35,7 +36,7 @@ func (c *processes) client(first *process) *client.Client {
 // untilQueued waits until so many wait for the lease.
 func (c *processes) untilQueued(name string, length uint64) {
 	c.t.Helper()
-	eventually(c.t, fmt.Sprintf("%d wait for %s", length, name), func() bool {
+	poll.Eventually(c.t, fmt.Sprintf("%d wait for %s", length, name), func() bool {
 		return c.get(c.leader(), "/v1/leases/"+name).number("queue_length") == length
 	})
 }
@@ -159,7 +160,7 @@ func TestAbandonedRequestsLeaveNothing(t *testing.T) {
 	}
 	for _, n := range c.nodes {
 		const slack = 40 // connections between the nodes come and go
-		eventually(t, n.name+" is as it was", func() bool {
+		poll.Eventually(t, n.name+" is as it was", func() bool {
 			now := count(n)
 			return c.metric(n, "fencepost_waiters") == 0 && now.goroutines <= before[n].goroutines+slack && now.files <= before[n].files+slack
 		})
@@ -188,7 +189,7 @@ func TestP12_AGrantThatAStalledNodeCannotDeliver(t *testing.T) {
 	defer c.signal(follower, syscall.SIGCONT)
 	conn.Close()
 	expect(t, "release", c.do(leader, "POST", "/v1/leases/db/release", fmt.Sprintf(`{"token":%d}`, holder)), 200, "", "")
-	eventually(t, "somebody else gets the lease", func() bool {
+	poll.Eventually(t, "somebody else gets the lease", func() bool {
 		return c.do(leader, "POST", "/v1/leases/db/acquire", `{"holder":"next"}`).status == 200
 	})
 }

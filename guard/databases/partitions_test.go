@@ -24,6 +24,7 @@ import (
 	"fencepost/client"
 	"fencepost/guard"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 const fewestWorkers, mostWorkers = 3, 10
@@ -67,12 +68,12 @@ func TestP4_PartitionsCommitEveryItemOnce(t *testing.T) {
 		<-pace
 		f.resumeReplaced()
 	}
-	eventually(t, "all paused workers are replaced", f.resumeReplaced)
+	poll.Eventually(t, "all paused workers are replaced", f.resumeReplaced)
 	items := f.addItems()
 	shares := f.awaitEvenShares()
 
 	said := f.said()
-	eventually(t, "all items are committed", func() bool {
+	poll.Eventually(t, "all items are committed", func() bool {
 		time.Sleep(200 * time.Millisecond)
 		return f.count("SELECT count(*) FROM checkpoints, supply WHERE item < items") == 0
 	})
@@ -171,7 +172,7 @@ func (f *fleet) join() {
 // victim is a random worker that is at work on partitions. Another one must be left that is not
 // paused: paused workers only resume when somebody has replaced them.
 func (f *fleet) victim() (w *fleetWorker) {
-	eventually(f.t, "a worker has partitions", func() bool {
+	poll.Eventually(f.t, "a worker has partitions", func() bool {
 		f.resumeReplaced()
 		w = f.workers[f.random.IntN(len(f.workers))]
 		spare := slices.ContainsFunc(f.workers, func(other *fleetWorker) bool { return other != w && !other.paused })
@@ -249,7 +250,7 @@ func (f *fleet) killLeader() (restart func()) {
 
 // awaitEvenShares waits until the cluster and the workers agree that shares are within one of each other.
 func (f *fleet) awaitEvenShares() (shares []int) {
-	eventually(f.t, "all partitions are worked on, in even shares", func() bool {
+	poll.Eventually(f.t, "all partitions are worked on, in even shares", func() bool {
 		time.Sleep(200 * time.Millisecond)
 		ctx, cancel := context.WithTimeout(f.t.Context(), patience)
 		defer cancel()

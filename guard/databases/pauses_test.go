@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"fencepost/guard"
+	"fencepost/scripts/testkit/poll"
 )
 
 // A pause leaves a session somewhere in its transaction, until resume is called.
@@ -50,7 +51,7 @@ func (p *shop) inState(c session, postgres, mysql string) {
 	if p.dialect == guard.Postgres {
 		query = fmt.Sprintf("SELECT count(*) FROM pg_stat_activity WHERE pid = %d AND state = 'active' AND %s", c.id, postgres)
 	}
-	eventually(p.t, "the pause begins", func() bool { return p.number(p.observer, query) > 0 })
+	poll.Eventually(p.t, "the pause begins", func() bool { return p.number(p.observer, query) > 0 })
 }
 
 func background(work func()) (wait func()) {
@@ -181,7 +182,7 @@ func shortLockTimeout(p *shop) {
 	former := p.begin(p.call("@", 1), addToFirst)
 	timeout := map[bool]string{true: "SET innodb_lock_wait_timeout = 1", false: "SET LOCAL lock_timeout = '1s'"}[p.isMySQL()]
 	successor := p.begin()
-	eventually(p.t, "the successor is accepted", func() bool {
+	poll.Eventually(p.t, "the successor is accepted", func() bool {
 		return p.exec(successor, "ROLLBACK", "BEGIN", timeout, p.call("@", 2), "COMMIT") == nil
 	})
 	p.wantEnded(former)
@@ -208,7 +209,7 @@ func busy(p *shop) {
 			}
 		}()
 	}
-	eventually(p.t, "the former holder is busy", func() bool { return made.Load() >= 10 || len(done) > 0 })
+	poll.Eventually(p.t, "the former holder is busy", func() bool { return made.Load() >= 10 || len(done) > 0 })
 	var seen int
 	p.want(p.db.Do(p.ctx, p.table, payroll(2), func(tx *sql.Tx) error { seen = p.number(tx, "SELECT sum(n) FROM @"); return nil }), "")
 	p.want(<-done, "stale")

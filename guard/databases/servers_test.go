@@ -21,6 +21,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"fencepost/guard"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -298,7 +299,7 @@ func (s *server) bouncer(users ...string) int {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
-	eventually(s.t, "PgBouncer listens", func() bool {
+	poll.Eventually(s.t, "PgBouncer listens", func() bool {
 		c, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
 		return err == nil && c.Close() == nil
 	})
@@ -307,15 +308,6 @@ func (s *server) bouncer(users ...string) int {
 
 // patience ends a test that hangs.
 const patience = 2 * time.Minute
-
-func eventually(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
 
 // each runs a test with every database.
 func each(t *testing.T, test func(*testing.T, *server)) { some(t, guard.Dialects(), test) }

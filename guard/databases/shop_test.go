@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fencepost/guard"
+	"fencepost/scripts/testkit/poll"
 )
 
 // A store is a server as a program reaches it. Nobody but the test's set-up is a superuser:
@@ -250,7 +251,7 @@ func (p *shop) waiting(c session, statement string) <-chan error {
 	if p.dialect == guard.Postgres {
 		query = fmt.Sprint("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND pid = ", c.id)
 	}
-	eventually(p.t, "the guard waits", func() bool {
+	poll.Eventually(p.t, "the guard waits", func() bool {
 		if len(done) > 0 {
 			p.t.Fatalf("%s did not wait: %v", statement, <-done)
 		}

@@ -6,10 +6,10 @@ import (
 	"cmp"
 	"os"
 	"testing"
-	"time"
 
 	"fencepost/client"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 // A Cluster is three nodes of a test.
@@ -49,9 +49,5 @@ func (c *Cluster) KillLeader(meanwhile func()) {
 // Eventually polls until done, within a bound that only a fault exceeds.
 func Eventually(t testing.TB, what string, done func() bool) {
 	t.Helper()
-	for end := time.Now().Add(2 * time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within two minutes: %s", what)
-		}
-	}
+	poll.Eventually(t, what, done)
 }

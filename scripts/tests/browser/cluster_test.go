@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -44,16 +45,6 @@ func (c *cluster) addPrincipal(name string, flags ...string) string {
 	return token
 }
 
-// eventually polls until ok, within a bound that only a fault exceeds.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within a minute: %s", what)
-		}
-	}
-}
-
 // An answer has the fields of all responses that these tests look at.
 type answer struct {
 	status      int
@@ -71,7 +62,7 @@ func (a answer) String() string { return fmt.Sprintf("%d %s", a.status, a.raw) }
 func (c *cluster) mustDo(method, path, body string, header ...string) (a answer) {
 	c.t.Helper()
 	key, next := rand.Text(), 0
-	eventually(c.t, method+" "+path+" is answered", func() bool {
+	poll.Eventually(c.t, method+" "+path+" is answered", func() bool {
 		req, err := http.NewRequest(method, c.Nodes[next%len(c.Nodes)].URL()+path, strings.NewReader(body))
 		if err != nil {
 			c.t.Fatal(err)

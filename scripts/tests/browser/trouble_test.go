@@ -10,6 +10,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 	"fencepost/scripts/tests/browser"
 )
@@ -66,7 +67,7 @@ func TestWebPageTellsRefusalsOfOneEntryApart(t *testing.T) {
 	}
 	defer fp.Close()
 	var keys []string
-	eventually(t, "two refused writes share an entry", func() bool {
+	poll.Eventually(t, "two refused writes share an entry", func() bool {
 		var wg sync.WaitGroup
 		for i := range 20 {
 			wg.Go(func() { _, _ = fp.Put(t.Context(), fmt.Sprint("late/", i), nil, client.Write{Token: token}) }) // refused

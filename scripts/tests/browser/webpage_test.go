@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testca"
 	"fencepost/scripts/tests/browser"
 )
@@ -57,7 +58,7 @@ func (c *cluster) work(apart time.Duration) {
 	c.put("reports/today", second, "too late, by batch-2")
 	for i, waiter := range []string{"batch-1", "batch-2", "ops-1"} {
 		go http.Post(c.Nodes[0].URL()+"/v1/leases/"+report+"/acquire", "application/json", strings.NewReader(fmt.Sprintf(`{"holder":%q,"wait_ms":300000}`, waiter)))
-		eventually(c.t, waiter+" waits", func() bool { return c.mustDo("GET", "/v1/leases/"+report, "").QueueLength > i })
+		poll.Eventually(c.t, waiter+" waits", func() bool { return c.mustDo("GET", "/v1/leases/"+report, "").QueueLength > i })
 	}
 }
 
@@ -107,9 +108,9 @@ func TestWebPageFollowsTheCluster(t *testing.T) {
 			return strings.Contains(string(metrics), "\nfencepost_watchers "+n+"\n")
 		}
 	}
-	eventually(t, "there is one stream", watchers("1"))
+	poll.Eventually(t, "there is one stream", watchers("1"))
 	hide(true)
-	eventually(t, "a hidden page has no stream", watchers("0"))
+	poll.Eventually(t, "a hidden page has no stream", watchers("0"))
 	c.mustAcquire("while-hidden", 10*time.Minute)
 	hide(false)
 	p.Await("it catches up", row+`('while-hidden')`)

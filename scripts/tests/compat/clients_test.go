@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 func TestOldClientsWithNewNodes(t *testing.T) {
@@ -78,7 +80,7 @@ func (c *cluster) useCLI(v *version) surface {
 		run("kv delete-prefix", "prefix/", "--yes")
 	}
 	fields.addJSON("output of watch: ", c.firstRefusal(v))
-	c.eventually(func() error { // its exit code depends on the cluster's health
+	poll.Succeeds(c.t, func() error { // its exit code depends on the cluster's health
 		out, err := output(c.client(v.program, "cluster", "status", "-o", "json"))
 		var doc map[string]any
 		if err == nil {

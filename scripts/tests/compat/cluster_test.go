@@ -18,6 +18,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 // A cluster is three processes on loopback, each of any version.
@@ -64,7 +65,7 @@ func (c *cluster) start(v *version, stopped ...*nodes.Node) {
 		n.Program = v.program
 		must(c.t, n.Start())
 	}
-	c.eventually(c.healthy)
+	poll.Succeeds(c.t, c.healthy)
 }
 
 func (c *cluster) healthy() error {
@@ -78,21 +79,6 @@ func (c *cluster) healthy() error {
 		err = fmt.Errorf("not all nodes are healthy voters: %+v", s.Nodes)
 	}
 	return err
-}
-
-// eventually retries until f succeeds. It fails at once if a node exits, as one does whose state
-// differs from the leader's.
-func (c *cluster) eventually(f func() error) {
-	c.t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) || c.t.Failed() {
-			c.t.Fatal(err)
-		}
-	}
 }
 
 func (c *cluster) get(n *nodes.Node, path string) (string, error) {
@@ -141,7 +127,7 @@ func (c *cluster) acquire(v *version, lease string) (token string) {
 // transfer makes a node the leader, with the flag that format1 had for it.
 func (c *cluster) transfer(to *nodes.Node) {
 	c.t.Helper()
-	c.eventually(func() error {
+	poll.Succeeds(c.t, func() error {
 		out, err := output(c.client(current.program, "cluster", "transfer", "--to", to.Name))
 		if err == nil && !strings.HasPrefix(out, to.Name) {
 			err = fmt.Errorf("transfer to %s: %s", to.Name, out)
@@ -155,7 +141,7 @@ func (c *cluster) awaitSnapshots() {
 	c.t.Helper()
 	g, err := c.api.Grant(c.t.Context(), "filler", client.TTL(time.Hour))
 	must(c.t, err)
-	c.eventually(func() error {
+	poll.Succeeds(c.t, func() error {
 		for range 10 {
 			_, err := c.api.Renew(c.t.Context(), "filler", g.Token, time.Hour)
 			must(c.t, err)

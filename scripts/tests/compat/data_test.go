@@ -17,6 +17,7 @@ import (
 
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testdir"
 )
 
@@ -55,7 +56,7 @@ func (c *cluster) list(n *nodes.Node, consistency string) (map[string]wire.Key, 
 // keys returns all keys, once every node has the same.
 func (c *cluster) keys() (keys map[string]wire.Key) {
 	c.t.Helper()
-	c.eventually(func() (err error) {
+	poll.Succeeds(c.t, func() (err error) {
 		if keys, err = c.list(c.Nodes[0], "linearizable"); err != nil {
 			return err
 		}

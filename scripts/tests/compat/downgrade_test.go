@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 // upgrade restarts nodes with the current version, one at a time.
@@ -56,7 +57,7 @@ func (c *cluster) wantExit(v *version, n *nodes.Node) {
 // wantAdvice waits for a line of the status that names the node, and says what to do.
 func (c *cluster) wantAdvice(n *nodes.Node) {
 	c.t.Helper()
-	c.eventually(func() error {
+	poll.Succeeds(c.t, func() error {
 		status, _ := output(c.client(current.program, "cluster", "status")) // the text counts, whatever the exit code
 		for line := range strings.Lines(strings.ToLower(status)) {
 			if strings.Contains(line, n.Name) && strings.Contains(line, "log format") && strings.Contains(line, "install") {
@@ -110,7 +111,7 @@ func (c *cluster) awaitNewSnapshot(n *nodes.Node) {
 		return fmt.Sprint(found)
 	}
 	before := snapshots()
-	c.eventually(func() error {
+	poll.Succeeds(c.t, func() error {
 		for range 20 {
 			_, err := c.api.Release(c.t.Context(), "filler", 1)
 			must(c.t, err)
@@ -148,7 +149,7 @@ func TestAnEmptyNodeOfAnOldVersionIsNotAdmitted(t *testing.T) {
 		must(t, os.RemoveAll(n3.Dir))
 		n3.Program = v.program
 		must(t, n3.Start())
-		c.eventually(func() error {
+		poll.Succeeds(c.t, func() error {
 			if !strings.Contains(n3.Logs(), "the cluster uses format") {
 				return fmt.Errorf("%s does not say why it waits:\n%s", n3.Name, n3.LogTail())
 			}

@@ -12,6 +12,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/poll"
 )
 
 // Two nodes are upgraded and rolled back. The third stays down, so it can't fill their gaps, and
@@ -24,7 +25,7 @@ func TestHistoryOutlastsAnUpgradeAndARollback(t *testing.T) {
 		for round, next := range []*version{current, v} {
 			c.holdAndWriteLate(v)
 			var want *wire.History
-			c.eventually(func() (err error) {
+			poll.Succeeds(c.t, func() (err error) {
 				if want, err = c.api.History(t.Context(), "job", client.Past{}); err != nil {
 					return err
 				}
@@ -40,7 +41,7 @@ func TestHistoryOutlastsAnUpgradeAndARollback(t *testing.T) {
 				must(t, n.Start())
 			}
 			var got *wire.History
-			c.eventually(func() (err error) { got, err = c.api.History(t.Context(), "job", client.Past{}); return err })
+			poll.Succeeds(c.t, func() (err error) { got, err = c.api.History(t.Context(), "job", client.Past{}); return err })
 			if !reflect.DeepEqual(got, want) {
 				t.Fatalf("%s reads\n%+v\nwant\n%+v", next.name, got, want)
 			}
@@ -69,7 +70,7 @@ func (c *cluster) awaitSnapshotsAfter(index uint64, count int) {
 		_, err := fmt.Sscanf(filepath.Base(path), "%d-%d-", &term, &last)
 		return err == nil && last > index
 	}
-	c.eventually(func() error {
+	poll.Succeeds(c.t, func() error {
 		for range 10 {
 			_, err := c.api.Renew(c.t.Context(), name, g.Token, time.Hour)
 			must(c.t, err)

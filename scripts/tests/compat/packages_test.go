@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/tests/typescript"
 )
 
@@ -129,7 +130,7 @@ var streamedMetric = regexp.MustCompile(`(?m)^fencepost_stream_operations_total 
 func (c *cluster) streamedOperations() (total float64) {
 	for _, n := range c.Nodes {
 		var text string
-		c.eventually(func() (err error) { text, err = c.get(n, "/metrics"); return err })
+		poll.Succeeds(c.t, func() (err error) { text, err = c.get(n, "/metrics"); return err })
 		if m := streamedMetric.FindStringSubmatch(text); m != nil {
 			count, err := strconv.ParseFloat(m[1], 64)
 			must(c.t, err)

@@ -15,6 +15,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 // Under load, each version leads the other, and one node goes back to the release. No request
@@ -58,7 +59,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		load.stopAndCheck()
 		c.keys()
-		c.eventually(c.healthy)
+		poll.Succeeds(c.t, c.healthy)
 	})
 }
 
@@ -76,7 +77,7 @@ func (c *cluster) queue(lease string, versions ...*version) (grants []chan strin
 			}
 			granted <- strings.TrimSpace(out)
 		})
-		c.eventually(func() error {
+		poll.Succeeds(c.t, func() error {
 			if n := len(c.tickets(lease)); n != len(grants) {
 				return fmt.Errorf("%d wait, want %d", n, len(grants))
 			}
@@ -152,7 +153,7 @@ func (l *load) awaitProgress() {
 	l.c.t.Helper()
 	for i := range l.acknowledged {
 		goal := l.acknowledged[i].Load() + 10
-		l.c.eventually(func() error {
+		poll.Succeeds(l.c.t, func() error {
 			if n := l.acknowledged[i].Load(); n < goal {
 				return fmt.Errorf("%s is stuck at %d", counterName(i), n)
 			}

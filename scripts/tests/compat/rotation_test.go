@@ -2,7 +2,11 @@
 
 package compat
 
-import "testing"
+import (
+	"testing"
+
+	"fencepost/scripts/testkit/poll"
+)
 
 // Released nodes reject the file, and go on with the old secret.
 func TestASecretRotationThatBeginsBeforeTheUpgradeCutsNobodyOff(t *testing.T) {
@@ -19,12 +23,12 @@ func TestASecretRotationThatBeginsBeforeTheUpgradeCutsNobodyOff(t *testing.T) {
 			for _, leader := range c.Nodes {
 				c.transfer(leader)
 				for _, asked := range c.Nodes {
-					c.eventually(func() error { _, err := c.get(asked, "/v1/leases"); return err })
+					poll.Succeeds(c.t, func() error { _, err := c.get(asked, "/v1/leases"); return err })
 				}
 			}
 		}
 		c.cli(current, "auth", "rotate-secret", "--finish", "--auth-file", c.AuthFile)
 		c.cli(current, wait...)
-		c.eventually(c.healthy)
+		poll.Succeeds(c.t, c.healthy)
 	})
 }

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // apidiff is installed apart from the module, so that it stays out of go.mod.
@@ -92,8 +94,8 @@ func TestNoMetricOrOutputFieldIsGone(t *testing.T) {
 		c.awaitSnapshots()
 		want, answers := old.metrics(), old.answers()
 		old.Kill(old.Nodes...)
-		c.eventually(func() error { return lost(t, v, want, c.metrics(), "metric fencepost_raft_apply counter") })
-		c.eventually(func() error { return lost(t, v, answers, c.answers(), "GET /v1/kv/cli/key: Etag") })
+		poll.Succeeds(c.t, func() error { return lost(t, v, want, c.metrics(), "metric fencepost_raft_apply counter") })
+		poll.Succeeds(c.t, func() error { return lost(t, v, answers, c.answers(), "GET /v1/kv/cli/key: Etag") })
 		t.Logf("compared %d metrics and labels", len(want))
 	})
 }
@@ -102,7 +104,7 @@ func TestNoMetricOrOutputFieldIsGone(t *testing.T) {
 func (c *cluster) answers() surface {
 	s := surface{}
 	for path, status := range map[string]int{"/v1/kv/cli/key": 200, "/v1/kv/cli/deleted": 404, "/v1/snapshot": 200, "/v1/cluster/formation": 200} {
-		c.eventually(func() error {
+		poll.Succeeds(c.t, func() error {
 			header, body, err := c.answer(c.Nodes[0], path, status)
 			if err != nil {
 				return err
@@ -151,7 +153,7 @@ func (c *cluster) metrics() surface {
 	s := surface{}
 	for _, n := range c.Nodes {
 		var text string
-		c.eventually(func() (err error) { text, err = c.get(n, "/metrics"); return err })
+		poll.Succeeds(c.t, func() (err error) { text, err = c.get(n, "/metrics"); return err })
 		text = nodeID.ReplaceAllString(metricByChance.ReplaceAllString(text, ""), "_NODE")
 		for _, m := range metricType.FindAllStringSubmatch(text, -1) {
 			s["metric "+m[1]] = true

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 // One name gets states from the release, from both versions in turn, and from the current version alone.
@@ -100,7 +101,7 @@ func randomText(seed byte, size int) string {
 // terraform sends a request about the state "net", and retries as Terraform does.
 func (c *cluster) terraform(n *nodes.Node, method, query, body string, want int) (answer string) {
 	c.t.Helper()
-	c.eventually(func() error {
+	poll.Succeeds(c.t, func() error {
 		r, err := http.NewRequestWithContext(c.t.Context(), method, n.URL()+"/tf/net"+query, strings.NewReader(body))
 		must(c.t, err)
 		r.SetBasicAuth("terraform", c.Token)

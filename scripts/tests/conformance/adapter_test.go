@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // fields are those of a request to an adapter.
@@ -224,7 +226,7 @@ func (c *call) received() []line {
 // next waits for the call's line with this index.
 func (c *call) next(i int) line {
 	var lines []line
-	eventually(c.t, "the adapter answers "+c.what, func() bool {
+	poll.Eventually(c.t, "the adapter answers "+c.what, func() bool {
 		lines = c.received()
 		return len(lines) > i || c.ended()
 	})
@@ -256,7 +258,7 @@ func (c *call) running() {
 }
 
 func (c *call) result() line {
-	eventually(c.t, "the adapter ends "+c.what, c.ended)
+	poll.Eventually(c.t, "the adapter ends "+c.what, c.ended)
 	lines := c.received()
 	return lines[len(lines)-1]
 }

@@ -11,6 +11,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 // atTheLeader starts a cluster, and an adapter that asks the leader first.
@@ -76,7 +77,7 @@ func allNodesAreReplaced(s *scene) {
 			other.toldOf(added)
 		}
 		s.observe()
-		eventually(s.TB, n.Name+" is removed", func() bool {
+		poll.Eventually(s.TB, n.Name+" is removed", func() bool {
 			err := s.observer.RemoveMember(s.ctx(), n.Name, false)
 			return err == nil || errors.Is(err, client.ErrNotFound)
 		})
@@ -92,7 +93,7 @@ func allNodesAreReplaced(s *scene) {
 
 // toldOf waits for the client's second poll that lists the node. By then it has dealt with the first.
 func (s *scene) toldOf(n *nodes.Node) {
-	eventually(s.TB, "the client polls the members", func() bool {
+	poll.Eventually(s.TB, "the client polls the members", func() bool {
 		return len(s.proxy.seen(func(x *exchange) bool {
 			return members(x) && x.status.Load() == 200 && bytes.Contains(x.answer.Load().body, []byte(n.HTTP))
 		})) >= 2

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/poll"
 )
 
 // fault is something that the proxy does to the requests that match.
@@ -39,13 +40,13 @@ func (f *fault) hits() []*exchange {
 
 // landed waits for the fault to meet a request.
 func (f *fault) landed() *exchange {
-	eventually(f.proxy.s.TB, "the fault lands", func() bool { return len(f.hits()) > 0 })
+	poll.Eventually(f.proxy.s.TB, "the fault lands", func() bool { return len(f.hits()) > 0 })
 	return f.hits()[0]
 }
 
 // applied waits for the node to answer 200 to a request that the fault has met.
 func (f *fault) applied() (a *answer) {
-	eventually(f.proxy.s.TB, "the fault lands on a request that succeeds", func() bool {
+	poll.Eventually(f.proxy.s.TB, "the fault lands on a request that succeeds", func() bool {
 		return slices.ContainsFunc(f.hits(), func(x *exchange) bool {
 			a = x.answer.Load()
 			return a != nil && a.status == http.StatusOK

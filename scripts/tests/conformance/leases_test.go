@@ -10,6 +10,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 const (
@@ -40,7 +42,7 @@ func lateGrant(s *scene) {
 		s.take(name)
 		late.remove()
 		close(deliver)
-		eventually(s.TB, "the client gives up, or queues again", func() bool { return len(lease.received()) > 0 || s.lease(name).QueueLength > 0 })
+		poll.Eventually(s.TB, "the client gives up, or queues again", func() bool { return len(lease.received()) > 0 || s.lease(name).QueueLength > 0 })
 		if got := lease.received(); len(got) > 0 && got[0].Event == "held" {
 			s.Fatal("work has started under a lease that somebody else holds")
 		}
@@ -101,7 +103,7 @@ func waitIsNotCounted(s *scene) {
 // renewed waits until the client has sent a renewal that succeeds, and shows that it still holds the lease.
 func (s *scene) renewed(lease *call) {
 	since := time.Now()
-	eventually(s.TB, "the lease is renewed", func() bool {
+	poll.Eventually(s.TB, "the lease is renewed", func() bool {
 		lease.running()
 		return len(s.proxy.seen(func(x *exchange) bool {
 			return renewals(x) && x.arrived.After(since) && x.status.Load() == http.StatusOK
@@ -171,7 +173,7 @@ func pausedProcess(s *scene) {
 		x.reply(answer)
 	})
 	lease := a.hold(name, 2*shortTTL)
-	eventually(s.TB, "a renewal is sent", func() bool { return len(renewal.hits()) > 0 || lease.ended() })
+	poll.Eventually(s.TB, "a renewal is sent", func() bool { return len(renewal.hits()) > 0 || lease.ended() })
 	a.signal(syscall.SIGSTOP)
 	close(paused)
 	successor := s.take(name)

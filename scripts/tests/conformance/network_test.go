@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testca"
 	"fencepost/scripts/testkit/testnet"
 )
@@ -92,7 +93,7 @@ func allNameServersAreSilent(s *scene) {
 	hung := s.proxy.inject(badNodes(1, renewals), hang)
 	s.renewed(lease)
 	hung.landed()
-	eventually(s.TB, "a lookup gets no answer", func() bool { return s.network.DNS[0].Unanswered() > 0 })
+	poll.Eventually(s.TB, "a lookup gets no answer", func() bool { return s.network.DNS[0].Unanswered() > 0 })
 	lease.finish()
 }
 

@@ -17,6 +17,7 @@ import (
 	"fencepost/client"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testca"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -50,7 +51,7 @@ func tokenFileIsReread(s *scene) {
 	s.replaceFile(dir+"/1/token", "\ufeff"+secret+"1\r\n")
 	a := s.connect(fields{"auth_token_file": path})
 	sends := func(token string) {
-		eventually(s.TB, "the client sends "+token, func() bool {
+		poll.Eventually(s.TB, "the client sends "+token, func() bool {
 			a.get(s.name("k")).want("ok")
 			return slices.ContainsFunc(s.proxy.seen(to(s.name("k"))), bearing(token))
 		})
@@ -94,7 +95,7 @@ func brokenTokenFile(s *scene) {
 	equal(s, "requests with a broken token", len(others.hits()), 0)
 
 	s.replaceFile(path, secret) // half written, which only a node can tell
-	eventually(s.TB, "the client tries half a token", func() bool {
+	poll.Eventually(s.TB, "the client tries half a token", func() bool {
 		lease.put(s.name("k"), "v").want("ok")
 		return slices.ContainsFunc(others.hits(), changes)
 	})
@@ -116,7 +117,7 @@ func refusedTokenIsRetried(s *scene) {
 	equal(s, "a token that never worked is retried", len(s.proxy.seen(to(s.name("never")))) > tries, false)
 
 	put := lease.put(s.name("late"), "v")
-	eventually(s.TB, "the write is retried", func() bool { put.running(); return len(s.proxy.seen(to(s.name("late")))) > 3 })
+	poll.Eventually(s.TB, "the write is retried", func() bool { put.running(); return len(s.proxy.seen(to(s.name("late")))) > 3 })
 	s.replaceFile(path, "new")
 	put.want("ok")
 	attempts := s.proxy.seen(to(s.name("late")))
@@ -132,7 +133,7 @@ func waitMovesToTheNewToken(s *scene) {
 	wait := s.connect(fields{"auth_token_file": path}).ask(name, time.Hour, forever)
 	place := s.queue(name, 1)[0]
 	s.replaceFile(path, "new")
-	within(s.TB, 15*time.Second, "only requests with the new token wait", func() bool { // sooner than C9 would repeat the wait
+	poll.Within(s.TB, 15*time.Second, "only requests with the new token wait", func() bool { // sooner than C9 would repeat the wait
 		open := slices.DeleteFunc(s.proxy.seen(acquires), func(x *exchange) bool { return x.closed.Load() })
 		return len(open) > 0 && !slices.ContainsFunc(open, bearing("old"))
 	})
@@ -162,7 +163,7 @@ func removedCA(s *scene) {
 	s.replaceFile(path, other+right[:100])
 	for _, next := range []string{"2", "3"} { // a new token shows that the files were reread
 		s.replaceFile(token, next)
-		eventually(s.TB, "a bundle that is cut off is not used", func() bool {
+		poll.Eventually(s.TB, "a bundle that is cut off is not used", func() bool {
 			a.get(s.name("k")).want("ok")
 			return len(s.proxy.seen(bearing(next))) > 0
 		})
@@ -170,10 +171,10 @@ func removedCA(s *scene) {
 
 	quick.get(s.name("k")).result() // leaves a connection open
 	s.replaceFile(path, other)
-	eventually(s.TB, "the removed CA is not trusted", func() bool {
+	poll.Eventually(s.TB, "the removed CA is not trusted", func() bool {
 		return strings.Contains(strings.ToLower(quick.get(s.name("k")).result().Message), "certificate")
 	})
-	eventually(s.TB, "the watch leaves the connection that the removed CA vouched for", func() bool {
+	poll.Eventually(s.TB, "the watch leaves the connection that the removed CA vouched for", func() bool {
 		s.write(lease, "k")
 		time.Sleep(200 * time.Millisecond)
 		return !slices.ContainsFunc(s.proxy.seen(watches), func(x *exchange) bool { return !x.closed.Load() })

@@ -16,6 +16,7 @@ import (
 	"fencepost/client"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testnet"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -103,20 +104,6 @@ func equal[V comparable](s *scene, what string, got, want V) {
 	}
 }
 
-func eventually(t testing.TB, what string, done func() bool) {
-	within(t, patience, what, done)
-}
-
-func within(t testing.TB, limit time.Duration, what string, done func() bool) {
-	pause := time.Millisecond
-	for end := time.Now().Add(limit); !done(); pause = min(2*pause, 50*time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out after %s waiting until %s", limit, what)
-		}
-		time.Sleep(pause)
-	}
-}
-
 // until repeats a step that says whether its fault has landed. What the step checks must hold each time.
 func (s *scene) until(what string, step func() bool) {
 	for range tries {
@@ -151,12 +138,12 @@ func (s *scene) lease(name string) *wire.Lease {
 
 // free waits until nobody holds the lease or waits for it.
 func (s *scene) free(name string) {
-	eventually(s.TB, name+" is free", func() bool { l := s.lease(name); return !l.Held && l.QueueLength == 0 })
+	poll.Eventually(s.TB, name+" is free", func() bool { l := s.lease(name); return !l.Held && l.QueueLength == 0 })
 }
 
 // queue waits until so many wait for the lease.
 func (s *scene) queue(name string, length int) (tickets []uint64) {
-	eventually(s.TB, fmt.Sprint(length, " wait for ", name), func() bool {
+	poll.Eventually(s.TB, fmt.Sprint(length, " wait for ", name), func() bool {
 		tickets = nil
 		for _, w := range s.lease(name).Waiters {
 			tickets = append(tickets, w.Ticket)

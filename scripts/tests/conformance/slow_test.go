@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // slowness is longer than our clients wait for one node.
@@ -64,7 +66,7 @@ func overdueRenewalCountsFromItsSending(s *scene) {
 func slowRenewalsEndWithTheLease(s *scene) {
 	hung := s.proxy.inject(renewals, hang)
 	lease := s.connect().hold(s.name("job"), longTTL)
-	eventually(s.TB, "two renewals are open", func() bool {
+	poll.Eventually(s.TB, "two renewals are open", func() bool {
 		lease.running()
 		return len(s.proxy.seen(func(x *exchange) bool { return renewals(x) && isOpen(x) })) >= 2
 	})
@@ -74,7 +76,7 @@ func slowRenewalsEndWithTheLease(s *scene) {
 
 // noneOpen waits until the client has closed the requests that a fault has met. A timeout of theirs would be too late.
 func (s *scene) noneOpen(f *fault) {
-	within(s.TB, 10*time.Second, "the client closes its attempts", func() bool { return !slices.ContainsFunc(f.hits(), isOpen) })
+	poll.Within(s.TB, 10*time.Second, "the client closes its attempts", func() bool { return !slices.ContainsFunc(f.hits(), isOpen) })
 }
 
 // The wait is long enough to be probed, and the probes are slow, too.

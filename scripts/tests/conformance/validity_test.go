@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testca"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -35,7 +36,7 @@ func invalidReplacement(s *scene) {
 		"tls_ca":    ca.Write(dir), "tls_cert": pair, "tls_key": pair, "auth_token_file": token,
 	})
 	readUntil := func(what string, m match) {
-		eventually(s.TB, what, func() bool {
+		poll.Eventually(s.TB, what, func() bool {
 			a.get(s.name("k")).want("ok")
 			return len(s.proxy.seen(m)) > 0
 		})

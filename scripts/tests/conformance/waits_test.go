@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -126,7 +127,7 @@ func longWait(s *scene) {
 	waiter := s.connect().ask(name, time.Hour, forever)
 	tickets := s.queue(name, 1)
 	// A slow machine can make the client leave a node, and then the overlap comes later.
-	within(s.TB, 3*patience, "the next request is sent before the last is closed", func() bool {
+	poll.Within(s.TB, 3*patience, "the next request is sent before the last is closed", func() bool {
 		waiter.running()
 		for _, x := range s.proxy.seen(acquires) {
 			if !x.closed.Load() && time.Since(x.arrived) > proxyTimeout {
@@ -149,7 +150,7 @@ func waitAtAHungNode(s *scene) {
 		at := sent[len(sent)-1].front
 		hung := s.proxy.inject(func(x *exchange) bool { return x.front == at }, hang)
 		defer hung.remove()
-		eventually(s.TB, "the client waits at another node", func() bool {
+		poll.Eventually(s.TB, "the client waits at another node", func() bool {
 			waiter.running()
 			return slices.ContainsFunc(s.proxy.seen(acquires)[len(sent):], func(x *exchange) bool { return x.front != at })
 		})
@@ -210,14 +211,14 @@ http {
 	s.must(nginx.Start())
 	s.Cleanup(func() { nginx.Process.Kill(); nginx.Wait() })
 	read := func(file string) string { text, _ := os.ReadFile(filepath.Join(dir, file)); return string(text) }
-	eventually(s.TB, "nginx listens", func() bool { return read("pid") != "" })
+	poll.Eventually(s.TB, "nginx listens", func() bool { return read("pid") != "" })
 
 	s.proxy.inject(members, errorPage(http.StatusNotFound)) // so that the client stays with nginx
 	a, name := s.connect(fields{"endpoints": "http://" + address + "/fencepost/"}), s.name("job")
 	token := s.take(name)
 	other := a.hold(s.name("other"), longTTL)
 	waiters, tickets := s.lineUp(a, name)
-	eventually(s.TB, "the client, and not nginx, has ended each waiter's request", func() bool {
+	poll.Eventually(s.TB, "the client, and not nginx, has ended each waiter's request", func() bool {
 		return strings.Count(read("access"), "499 /fencepost/v1/leases/"+name+"/acquire") >= len(waiters)
 	})
 	s.servedInTurn(waiters, tickets, func() { s.release(name, token) })

@@ -10,6 +10,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/poll"
 )
 
 // write puts these keys in one entry.
@@ -69,7 +70,7 @@ func brokenStreams(s *scene) {
 	s.sawAll(watch, from)
 	watch.about("cancel")
 	watch.want("cancelled")
-	eventually(s.TB, "the stream is closed", func() bool {
+	poll.Eventually(s.TB, "the stream is closed", func() bool {
 		return len(s.proxy.seen(func(x *exchange) bool { return watches(x) && !x.closed.Load() })) == 0
 	})
 }
@@ -90,7 +91,7 @@ func compacted(s *scene) {
 		s.write(token, strings.Split("abcdefghijklmnop", "")...)
 	}
 	// A node that lags would still have the events.
-	eventually(s.TB, "all nodes have dropped the events", func() bool {
+	poll.Eventually(s.TB, "all nodes have dropped the events", func() bool {
 		for _, f := range s.proxy.all() {
 			resp, err := http.Get(fmt.Sprintf("http://%s/v1/watch?from=%d&follow=false", f.node, from))
 			if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusGone {

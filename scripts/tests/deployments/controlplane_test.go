@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testca"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -106,9 +107,5 @@ func (k *controlPlane) must(stdin string, args ...string) string {
 
 func (k *controlPlane) await(what string, ok func() bool) {
 	k.t.Helper()
-	for deadline := time.Now().Add(5 * time.Minute); !ok(); time.Sleep(500 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			k.t.Fatalf("timed out waiting until %s", what)
-		}
-	}
+	poll.Within(k.t, 5*time.Minute, what, ok)
 }
