@@ -13,6 +13,7 @@ func (c *Client) BackupSaved(ctx context.Context, clusterID string, index uint64
 	if err != nil {
 		return err
 	}
+	q.ambiguous404 = true
 	_, err = c.into(ctx, q, new(wire.BackupSaved))
 	return err
 }

@@ -47,6 +47,8 @@ type call struct {
 	stretch stretch
 	prompt  bool // only an answer within the attempt timeout counts
 
+	ambiguous404 bool // a 404 says nothing about earlier attempts
+
 	lane wire.Lane // of its key, unless that is the caller's
 
 	// Of a short call:
@@ -286,7 +288,7 @@ func (c *Client) try(ctx context.Context, limit time.Duration, n *endpoint, q *c
 		return &answer{index: index, body: got, sent: start, base: n.base}, answered, true, nil
 	}
 	e := c.problem(resp, got)
-	if v = judge(e); q.settledBy(e) {
+	if v = q.judge(e); v == refused {
 		c.nodes.answered(n, leader)
 	} else {
 		c.nodes.failed(n, false, leader)
@@ -307,15 +309,18 @@ func (c *Client) left(n *endpoint, silent bool) {
 	}
 }
 
-// settledBy says that a refusal is the cluster's answer to the call, so that there is no reason to leave the node.
-func (q *call) settledBy(e *Error) bool {
-	return judge(e) == refused || q.read && e.Code == wire.CodeNotFound
+// judge says what a refusal means for this call.
+func (q *call) judge(e *Error) verdict {
+	if q.ambiguous404 && e.Status == http.StatusNotFound {
+		return hopeless
+	}
+	return judge(e)
 }
 
 // judge says what an answer other than 200 means for the call (P10).
 func judge(e *Error) verdict {
 	switch e.Status {
-	case http.StatusConflict, http.StatusPreconditionFailed, http.StatusUnprocessableEntity:
+	case http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed, http.StatusUnprocessableEntity:
 		if e.Code != "" {
 			return refused
 		}
@@ -329,7 +334,7 @@ func judge(e *Error) verdict {
 		// how far it got.
 		return maybe
 	}
-	if e.Status > 500 {
+	if e.Status > 500 || e.Status < 300 {
 		return maybe
 	}
 	return hopeless

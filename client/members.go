@@ -31,6 +31,7 @@ func (c *Client) RemoveMember(ctx context.Context, name string, force bool) erro
 		query.Set("force", "true")
 	}
 	q := &call{what: "remove member " + name, method: http.MethodDelete, path: withQuery("/v1/cluster/members/"+escape(name), query)}
+	q.ambiguous404 = true
 	var r wire.MemberRemoved
 	_, err := c.into(ctx, q, &r)
 	var o *OutcomeError

@@ -61,6 +61,7 @@ func (c *Client) deletePrefixStep(ctx context.Context, r wire.DeletePrefixReques
 	if err != nil {
 		return nil, err
 	}
+	q.ambiguous404 = true
 	q.read = r.DryRun
 	step := new(wire.DeletedPrefix)
 	a, err := c.into(ctx, q, step)

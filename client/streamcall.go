@@ -170,7 +170,7 @@ func (c *Client) tryStream(ctx context.Context, n *endpoint, q *call, key string
 	}
 	e := &Error{Status: op.answer.Problem.Status, Leader: p.leader, Node: p.node, index: op.answer.Index}
 	e.fill(op.answer.Problem)
-	if q.settledBy(e) {
+	if q.judge(e) == refused {
 		c.nodes.answered(n, "")
 	} else {
 		c.nodes.failed(n, false, p.leader)

@@ -21,6 +21,7 @@ func (c *Client) Unblock(ctx context.Context, which UnblockRequest) (*Unblocked,
 	if err != nil {
 		return nil, err
 	}
+	q.ambiguous404 = true
 	r := new(Unblocked)
 	if _, err := c.into(ctx, q, r); err != nil {
 		return nil, err
