@@ -22,5 +22,5 @@ find README.md CHANGELOG.md docs deploy/nginx.conf deploy/alerts.yaml -name '*.m
 install -m 644 NOTICE "$STAGE/doc/copyright"
 find "$STAGE" -exec touch -d "@$SOURCE_DATE_EPOCH" {} + # nfpm keeps the times in a tree
 mkdir -p dist
-nfpm=$(env -u GOOS -u GOARCH go tool -C scripts/nfpm -n nfpm)
-"$nfpm" package --packager deb --config scripts/nfpm/nfpm.yaml --target "dist/fencepost_${VERSION}_$ARCH.deb" >&2
+nfpm=$(env -u GOOS -u GOARCH go tool -C deploy/debian/nfpm -n nfpm)
+"$nfpm" package --packager deb --config deploy/debian/nfpm/nfpm.yaml --target "dist/fencepost_${VERSION}_$ARCH.deb" >&2

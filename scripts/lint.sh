@@ -4,7 +4,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 staticcheck=${STATICCHECK:?run this with make lint-all}
-added=$(git diff --name-only --diff-filter=A 28f7d6a)
+# A file that has only moved is not new, however many others have moved too.
+added=$(git diff --name-only --find-renames -l0 --diff-filter=A 28f7d6a)
 
 # on PATTERN COMMAND... runs the command on the new files whose names match, if there are any.
 on() { { grep -P "$1" <<<"$added" || true; } | xargs -r -d '\n' "${@:2}"; }
@@ -13,7 +14,7 @@ on '\.sh$' shellcheck
 on '^(?!client/python/).*\.py$' ruff check --no-cache
 on '^(?!client/python/|.*/(test_|testdata/)).*\.py$' mypy --strict --cache-dir /dev/null
 (cd client/python && ruff check --no-cache . && mypy --cache-dir /dev/null fencepost conformance)
-on '^(?!client/typescript/).*\.[cm]?js$' eslint --config scripts/eslint.config.cjs
+on '^(?!client/typescript/).*\.[cm]?js$' eslint --config .ci/eslint.config.cjs
 # tsc, eslint, and whether the types match the OpenAPI document ('npm run generate' renews them).
 (cd client/typescript && npm ci --prefer-offline --ignore-scripts && npm run lint)
 for module in $(git ls-files '*/go.mod'); do

@@ -1,8 +1,10 @@
-package scripts
+package manual
 
 import (
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testkit/checkout"
 )
 
 // A cluster from init moves by the manual's command, while one of its five nodes stays down. Unlike
@@ -12,7 +14,7 @@ func TestP7_MovingToOtherIPAddresses(t *testing.T) {
 		t.Skip("slow: starts several servers")
 	}
 	t.Parallel()
-	out := inNamespace(t, builtClone(t), setPath+`
+	out := checkout.RunIsolated(t, checkout.Built(t), setPath+`
 ip link add void type veth peer name end; ip link set void arp off up; ip link set end up; ip addr add 10.0.9.9/16 dev void
 addresses() { for a in "${@:2}"; do ip addr $1 $a/32 dev lo; done; }
 start() { for n; do fencepost server --config nodes/n$n/fencepost.yaml --disk-bound 2m >> n$n.log 2>&1 < /dev/null & done; }

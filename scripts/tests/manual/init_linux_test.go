@@ -1,9 +1,10 @@
-package scripts
+package manual
 
 import (
 	"strings"
 	"testing"
 
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -15,7 +16,7 @@ func TestInitOnThreeMachines(t *testing.T) {
 	}
 	t.Parallel()
 	testtools.Need(t, "setpriv")
-	out := inNamespace(t, builtClone(t), `install bin/fencepost /usr/local/bin/
+	out := checkout.RunIsolated(t, checkout.Built(t), `install bin/fencepost /usr/local/bin/
 mount -t tmpfs none /run
 ip link add name bridge type bridge; ip link set bridge up
 ip addr add 10.99.0.9/24 dev bridge; ip addr add fd99::9/64 dev bridge nodad

@@ -1,4 +1,4 @@
-package scripts
+package repository
 
 import (
 	"go/parser"
@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testkit/checkout"
 )
 
 // layers says which packages of this module those below a directory may import, beside
@@ -60,11 +62,12 @@ var withoutHTTP = map[string]bool{"httpapi/internal/service": true, "httpapi/int
 func TestImportsPointOneWay(t *testing.T) {
 	module := moduleName(t)
 	checked := map[string]bool{}
-	err := filepath.WalkDir("..", func(file string, d fs.DirEntry, err error) error {
+	root := checkout.Root(t)
+	err := filepath.WalkDir(root, func(file string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && file != ".." {
+		if d.IsDir() && file != root {
 			if _, err := os.Stat(filepath.Join(file, "go.mod")); err == nil || d.Name()[0] == '.' || d.Name() == "node_modules" {
 				return filepath.SkipDir // another module, or no sources
 			}
@@ -72,7 +75,7 @@ func TestImportsPointOneWay(t *testing.T) {
 		if !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
 			return nil
 		}
-		from := layerOf(strings.TrimPrefix(filepath.ToSlash(file), "../"))
+		from := layerOf(filepath.ToSlash(strings.TrimPrefix(file, root+string(filepath.Separator))))
 		if from == "" {
 			t.Errorf("%s is in no layer: add its directory to layers, and to docs/internals/architecture.md", file)
 			return nil
@@ -128,10 +131,6 @@ func layerOf(name string) string {
 
 func moduleName(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile("../go.mod")
-	if err != nil {
-		t.Fatal(err)
-	}
-	first, _, _ := strings.Cut(string(text), "\n")
+	first, _, _ := strings.Cut(checkout.Read(t, "go.mod"), "\n")
 	return strings.TrimPrefix(first, "module ")
 }

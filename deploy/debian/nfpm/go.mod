@@ -1,5 +1,5 @@
 // Pins nfpm, which scripts/deb.sh runs. It is a module of its own, so that the product does not depend on it.
-module fencepost/scripts/nfpm
+module fencepost/deploy/debian/nfpm
 
 go 1.26.4
 

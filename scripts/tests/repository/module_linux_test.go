@@ -1,4 +1,4 @@
-package scripts
+package repository
 
 import (
 	"os"
@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testkit/checkout"
+	"fencepost/scripts/testkit/testdocs"
 )
 
 // After 'make module' every import is found under the new name, and another module can import the client.
@@ -15,7 +18,7 @@ func TestModuleIsRenamedEverywhere(t *testing.T) {
 	}
 	t.Parallel()
 	const name = "example.com/somebody/fencepost"
-	dir := copySources(t)
+	dir := checkout.Copy(t)
 	run := func(command ...string) string {
 		t.Helper()
 		cmd := exec.Command(command[0], command[1:]...)
@@ -47,7 +50,7 @@ func TestModuleIsRenamedEverywhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	commands := strings.Replace(blocks.FindStringSubmatch(string(page))[1], "\ngo run .", "\ngo build .", 1)
+	commands := strings.Replace(testdocs.Blocks(string(page))[0].Commands, "\ngo run .", "\ngo build .", 1)
 	if err := os.WriteFile(script, []byte("set -e\n"+commands), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,6 @@
-package scripts
+//go:build integrations
+
+package packaging
 
 import (
 	"debug/elf"
@@ -9,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -19,18 +22,18 @@ func TestReleaseIsReproducible(t *testing.T) {
 	var sums []string
 	var dir string
 	for _, env := range [][]string{{"TZ=UTC", "LC_ALL=C"}, {"TZ=Asia/Tokyo", "LC_ALL=C.UTF-8"}} {
-		dir = copySources(t)
+		dir = checkout.Copy(t)
 		cmd := exec.Command("sh", "-c", "umask 077; make -s release")
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
-		sums = append(sums, file(t, filepath.Join(dir, "dist/SHA256SUMS")))
+		sums = append(sums, readText(t, filepath.Join(dir, "dist/SHA256SUMS")))
 	}
 	if sums[0] != sums[1] {
 		t.Errorf("the first time:\n%s, the second time:\n%s", sums[0], sums[1])
 	}
-	v := sourceVersion(t)
+	v := checkout.Version(t)
 	deb := strings.Replace(v, "-", "~", 1)
 	var names []string
 	for _, line := range strings.Split(strings.TrimSpace(sums[0]), "\n") {

@@ -1,4 +1,4 @@
-package scripts
+package deployfiles
 
 import (
 	"encoding/json"
@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -18,18 +19,18 @@ func TestAlerts(t *testing.T) {
 	var rules struct {
 		Groups []struct{ Rules []struct{ Alert string } }
 	}
-	if err := yaml.Unmarshal([]byte(file(t, "../deploy/alerts.yaml")), &rules); err != nil {
+	if err := yaml.Unmarshal([]byte(checkout.Read(t, "deploy/alerts.yaml")), &rules); err != nil {
 		t.Fatal(err)
 	}
-	cases := file(t, "../deploy/alerts_test.yaml")
+	cases := checkout.Read(t, "deploy/alerts_test.yaml")
 	for _, r := range rules.Groups[0].Rules {
 		if !strings.Contains(cases, `alertname="`+r.Alert+`"`) && !strings.Contains(cases, "alertname: "+r.Alert+"\n") {
 			t.Errorf("alerts_test.yaml has no case for %s", r.Alert)
 		}
 	}
-	promtool(t, "check", "config", "../deploy/prometheus.yaml")
+	promtool(t, "check", "config", "../../../deploy/prometheus.yaml")
 	if !testing.Short() { // it evaluates days of samples
-		promtool(t, "test", "rules", "../deploy/alerts_test.yaml")
+		promtool(t, "test", "rules", "../../../deploy/alerts_test.yaml")
 	}
 }
 
@@ -40,7 +41,7 @@ func TestDashboardExpressions(t *testing.T) {
 			Targets []struct{ Expr string }
 		}
 	}
-	if err := json.Unmarshal([]byte(file(t, "../deploy/grafana.json")), &dashboard); err != nil {
+	if err := json.Unmarshal([]byte(checkout.Read(t, "deploy/grafana.json")), &dashboard); err != nil {
 		t.Fatal(err)
 	}
 	type rule struct{ Record, Expr string }
@@ -68,13 +69,4 @@ func promtool(t *testing.T, args ...string) {
 	if out, err := exec.Command("promtool", args...).CombinedOutput(); err != nil {
 		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
-}
-
-func file(t *testing.T, path string) string {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
 }

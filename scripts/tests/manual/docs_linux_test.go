@@ -1,20 +1,18 @@
-package scripts
+package manual
 
 import (
-	"context"
 	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
+	"fencepost/scripts/testkit/checkout"
+	"fencepost/scripts/testkit/testdocs"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -57,7 +55,7 @@ func TestReadmeCommands(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			runPage(t, builtClone(t), "README.md", prepare)
+			runPage(t, checkout.Built(t), "README.md", prepare)
 		})
 	}
 }
@@ -66,7 +64,7 @@ func TestReadmeCommands(t *testing.T) {
 func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
 	var pages int
-	err := fs.WalkDir(os.DirFS(".."), "docs", func(page string, _ fs.DirEntry, err error) error {
+	err := fs.WalkDir(os.DirFS(checkout.Root(t)), "docs", func(page string, _ fs.DirEntry, err error) error {
 		if err != nil || filepath.Ext(page) != ".md" || len(pasted(t, page)) == 0 {
 			return err
 		}
@@ -74,7 +72,7 @@ func TestDocumentedCommands(t *testing.T) {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()
 			prepare := prepareFor(t, page)
-			runPage(t, builtClone(t), page, prepare)
+			runPage(t, checkout.Built(t), page, prepare)
 		})
 		return nil
 	})
@@ -87,7 +85,7 @@ func TestDocumentedCommands(t *testing.T) {
 func prepareFor(t *testing.T, page string) string {
 	t.Helper()
 	name := filepath.Base(page)
-	ownCluster := slices.ContainsFunc(pasted(t, page), func(b block) bool { return strings.Contains(b.commands, "make cluster") })
+	ownCluster := slices.ContainsFunc(pasted(t, page), func(b testdocs.Block) bool { return strings.Contains(b.Commands, "make cluster") })
 	slow := []string{"databases.md", "django.md", "testing.md", "terraform.md", "go.md", "partitions.md"}
 	if testing.Short() && (ownCluster || slices.Contains(slow, name)) {
 		t.Skip("slow: starts several servers, or the compiler")
@@ -109,17 +107,6 @@ func prepareFor(t *testing.T, page string) string {
 		testtools.Need(t, "systemd-analyze")
 	}
 	return startOneNode
-}
-
-// builtClone is a copy of the sources with bin/fencepost in it.
-func builtClone(t *testing.T) string {
-	t.Helper()
-	testtools.Need(t, "bash", "curl", "make")
-	dir := copySources(t)
-	if err := os.Symlink(filepath.Dir(testtools.Program(t)), filepath.Join(dir, "bin")); err != nil {
-		t.Fatal(err)
-	}
-	return dir
 }
 
 // startPostgres has the shell start a PostgreSQL of its own, and find it as the page says.
@@ -152,12 +139,12 @@ func commandsOf(t *testing.T, page string) string {
 	t.Helper()
 	var commands strings.Builder
 	for _, b := range pasted(t, page) {
-		commands.WriteString(b.commands)
+		commands.WriteString(b.Commands)
 	}
 	return commands.String()
 }
 
-// copyTerraform has the shell find Terraform, or else OpenTofu, in a directory that inNamespace doesn't hide.
+// copyTerraform has the shell find Terraform, or else OpenTofu, in a directory that checkout.RunIsolated doesn't hide.
 func copyTerraform(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -167,23 +154,10 @@ func copyTerraform(t *testing.T) string {
 	return fmt.Sprintf("\nexport PATH=\"%s:$PATH\" CHECKPOINT_DISABLE=1 TF_CLI_CONFIG_FILE=/dev/null\n", dir)
 }
 
-// A block of commands, and what the page shows as their output.
-type block struct{ commands, output string }
-
-var blocks = regexp.MustCompile("(?ms)^```sh\n(.*?)^```\n(?:\n?```text\n(.*?)^```\n)?")
-
-// pasted are the blocks of a page that readers can paste. Those that are for other machines
-// are marked as console, and not as sh.
-func pasted(t *testing.T, page string) (found []block) {
+// pasted are the blocks of a page that readers can paste.
+func pasted(t *testing.T, page string) []testdocs.Block {
 	t.Helper()
-	text, err := os.ReadFile("../" + page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range blocks.FindAllStringSubmatch(string(text), -1) {
-		found = append(found, block{m[1], m[2]})
-	}
-	return found
+	return testdocs.Blocks(checkout.Read(t, page))
 }
 
 // runPage pastes all commands of a page into a shell, in a copy of the sources. Each command must succeed, unless the page shows its error.
@@ -192,10 +166,10 @@ func runPage(t *testing.T, dir, page, prepare string) {
 	all := pasted(t, page)
 	script := "trap 'echo \"@failed $BASH_COMMAND@\"' ERR\n" + shellSetup + prepare + "\n"
 	for i, b := range all {
-		script += fmt.Sprintf("echo @block%d@\n%s", i, b.commands)
+		script += fmt.Sprintf("echo @block%d@\n%s", i, b.Commands)
 	}
 	// What reads the terminal by mistake swallows the commands behind it, and this one.
-	out := inNamespace(t, dir, script+"echo @end@\n")
+	out := checkout.RunIsolated(t, dir, script+"echo @end@\n")
 	for i, b := range all {
 		_, printed, ran := strings.Cut(out, fmt.Sprintf("@block%d@\n", i))
 		printed, _, ended := strings.Cut(printed, "@block")
@@ -203,16 +177,16 @@ func runPage(t *testing.T, dir, page, prepare string) {
 			printed, _, ended = strings.Cut(printed, "@end@")
 		}
 		if !ran || !ended {
-			t.Fatalf("%s: these commands did not end:\n%s\n%s", page, b.commands, out)
+			t.Fatalf("%s: these commands did not end:\n%s\n%s", page, b.Commands, out)
 		}
-		if !strings.Contains(b.output, "waiting for lease") {
+		if !strings.Contains(b.Output, "waiting for lease") {
 			printed = progress.ReplaceAllString(printed, "")
 		}
-		if b.output != "" && !shown(b.output).MatchString(failures.ReplaceAllString(printed, "")) {
-			t.Errorf("%s:\n%sprinted\n%s\nand not, as the page shows,\n%s", page, b.commands, printed, b.output)
+		if b.Output != "" && !shown(b.Output).MatchString(failures.ReplaceAllString(printed, "")) {
+			t.Errorf("%s:\n%sprinted\n%s\nand not, as the page shows,\n%s", page, b.Commands, printed, b.Output)
 		}
-		if strings.Contains(printed, "@failed") && !strings.Contains(b.output, "fencepost: ") {
-			t.Errorf("%s:\n%sfailed:\n%s", page, b.commands, printed)
+		if strings.Contains(printed, "@failed") && !strings.Contains(b.Output, "fencepost: ") {
+			t.Errorf("%s:\n%sfailed:\n%s", page, b.Commands, printed)
 		}
 	}
 	if t.Failed() {
@@ -234,71 +208,4 @@ func shown(output string) *regexp.Regexp {
 	s := regexp.QuoteMeta(strings.TrimSpace(output))
 	s = strings.ReplaceAll(s, "…", "(?s:.*?)")
 	return regexp.MustCompile(`^\s*` + spaces.ReplaceAllString(numbers.ReplaceAllString(s, "[0-9]+"), `\s+`) + `\s*$`)
-}
-
-// inNamespace has a shell read the script from its standard input, as from a terminal. It has a
-// network of its own, so that the documented ports are free, processes of its own, which end
-// with it, and system directories of its own, for what a page installs.
-func inNamespace(t *testing.T, dir, script string) string {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		testtools.Missing(t, "needs root, for a network namespace")
-	}
-	namespace := []string{"--net", "--pid", "--fork", "--mount-proc", "--kill-child"}
-	if out, err := exec.Command("unshare", append(namespace, "ip", "link", "set", "lo", "up")...).CombinedOutput(); err != nil {
-		testtools.Missing(t, fmt.Sprintf("cannot make a network namespace: %v: %s", err, out))
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // and what was printed until then tells what hangs
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "unshare", append(namespace, "sh", "-c", `ip link set lo up && for dir in /usr/local/bin /etc/systemd/system; do
-		mkdir -p $dir && mount -t tmpfs none $dir || exit; done; exec bash 2>&1`)...)
-	runtime.LockOSThread() // or the shell is killed with the thread that has started it
-	defer runtime.UnlockOSThread()
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	cmd.Dir, cmd.Stdin = dir, strings.NewReader(script)
-	for _, v := range os.Environ() {
-		if !strings.HasPrefix(v, "FENCEPOST_") && !strings.HasPrefix(v, "MAKE") {
-			cmd.Env = append(cmd.Env, v)
-		}
-	}
-	cmd.WaitDelay = time.Second // servers that a page leaves behind have our pipe, and end with the namespace
-	out, err := cmd.Output()
-	if len(out) == 0 {
-		t.Fatalf("the shell printed nothing: %v", err)
-	}
-	return string(out)
-}
-
-// copySources copies what a clone would have.
-func copySources(t *testing.T) string {
-	t.Helper()
-	dir := filepath.Join(t.TempDir(), "fencepost")
-	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		name, _ := filepath.Rel("..", path)
-		if name == ".git" || name == "bin" || name == "dist" || name == ".cluster" || d.Name() == "node_modules" {
-			if d.IsDir() {
-				return fs.SkipDir
-			}
-			return nil
-		}
-		if d.IsDir() {
-			return os.MkdirAll(filepath.Join(dir, name), 0o700)
-		}
-		content, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		info, err := d.Info()
-		if err != nil {
-			return err
-		}
-		return os.WriteFile(filepath.Join(dir, name), content, info.Mode())
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return dir
 }

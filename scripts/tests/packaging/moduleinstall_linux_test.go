@@ -1,4 +1,6 @@
-package scripts
+//go:build integrations
+
+package packaging
 
 import (
 	"bufio"
@@ -12,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -22,13 +25,10 @@ const publicName = "github.com/somebody/fencepost"
 // Users install the renamed modules from git and from a module zip, before and after a release.
 // Only the download of our dependencies uses the network.
 func TestModulesInstallOutsideTheCheckout(t *testing.T) {
-	if !testtools.All() {
-		t.Skip("'make integrations' runs it: it downloads the integrations' dependencies")
-	}
 	t.Parallel()
 	testtools.Need(t, "git", "make")
 	proxies := strings.TrimSuffix(shell{t, ".", nil}.run("go", "env", "GOPROXY"), ",direct")
-	repository := copySources(t)
+	repository := checkout.Copy(t)
 	gitConfig := filepath.Join(t.TempDir(), "gitconfig")
 	writeText(t, gitConfig, fmt.Sprintf("[url %q]\ninsteadOf = https://%s\n[user]\nname = test\nemail = test@example.com\n", "file://"+repository, publicName))
 	owner := shell{t, repository, nil}.
@@ -122,36 +122,5 @@ func getIntegrations(s shell, version, wantClient string) {
 	s.run("go", "build", packages[0])
 	if got := s.run("go", "list", "-m", "-f", "{{.Version}}", publicName); !strings.HasPrefix(got, wantClient) {
 		s.t.Errorf("integrations@%s brought the client %s, want %s", version, got, wantClient)
-	}
-}
-
-// A shell runs commands in a directory, with additions to the environment.
-type shell struct {
-	t   *testing.T
-	dir string
-	env []string
-}
-
-func (s shell) with(env ...string) shell {
-	s.env = append(s.env[:len(s.env):len(s.env)], env...)
-	return s
-}
-
-func (s shell) run(command ...string) string {
-	s.t.Helper()
-	var stderr strings.Builder
-	cmd := exec.CommandContext(s.t.Context(), command[0], command[1:]...)
-	cmd.Dir, cmd.Env, cmd.Stderr = s.dir, append(os.Environ(), s.env...), &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		s.t.Fatalf("%q: %v\n%s%s", command, err, out, &stderr)
-	}
-	return strings.TrimSpace(string(out))
-}
-
-func writeText(t *testing.T, path, text string) {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
 	}
 }

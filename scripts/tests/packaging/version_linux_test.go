@@ -1,4 +1,6 @@
-package scripts
+//go:build integrations
+
+package packaging
 
 import (
 	"os"
@@ -6,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -14,7 +17,7 @@ import (
 // commit, the release, and a source archive of it.
 func TestBuildShowsItsCommit(t *testing.T) {
 	testtools.Need(t, "git", "make", "curl", "dpkg", "dpkg-deb")
-	sources := shell{t, copySources(t), nil}.with(
+	sources := shell{t, checkout.Copy(t), nil}.with(
 		"GOFLAGS=-buildvcs=false", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1",
 		"GIT_AUTHOR_NAME=test", "GIT_AUTHOR_EMAIL=test@example.com", "GIT_COMMITTER_NAME=test", "GIT_COMMITTER_EMAIL=test@example.com")
 	program := filepath.Join(sources.dir, "bin/fencepost")
@@ -68,14 +71,14 @@ func TestBuildShowsItsCommit(t *testing.T) {
 	hash = commitAt("2027-01-03T00:00:00Z")
 	wantBuild("0.3.0", ", commit "+hash)
 	wantUpgrade(sources.run("scripts/version.sh", "debian"))
-	fromClone := file(t, program)
+	fromClone := readText(t, program)
 
 	// An archive may be unpacked inside somebody else's repository.
 	if err := os.Rename(filepath.Join(sources.dir, ".git"), filepath.Join(sources.dir, "../.git")); err != nil {
 		t.Fatal(err)
 	}
 	wantBuild("0.3.0", ", commit "+hash, "SOURCE_COMMIT="+hash)
-	if file(t, program) != fromClone {
+	if readText(t, program) != fromClone {
 		t.Error("a clone and a source archive of one commit give different programs")
 	}
 	setVersion("0.4.0-dev")

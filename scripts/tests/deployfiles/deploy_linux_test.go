@@ -1,19 +1,17 @@
-package scripts
+package deployfiles
 
 import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
-	"fencepost/scripts/testkit/testca"
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -21,7 +19,7 @@ import (
 func TestSystemdUnit(t *testing.T) {
 	t.Parallel()
 	testtools.Need(t, "systemd-analyze")
-	out := inNamespace(t, builtClone(t), `install bin/fencepost /usr/local/bin/ &&
+	out := checkout.RunIsolated(t, checkout.Built(t), `install bin/fencepost /usr/local/bin/ &&
 systemd-analyze verify deploy/fencepost.service deploy/fencepost-backup.service deploy/fencepost-backup.timer &&
 systemd-analyze security --offline=true --threshold=30 deploy/fencepost-backup.service > security &&
 systemd-analyze security --offline=true --threshold=30 deploy/fencepost.service > security && echo @good
@@ -32,75 +30,6 @@ systemd-sysusers --dry-run "$PWD/deploy/sysusers.conf"; grep Overall security
 	}
 }
 
-// The Debian package is installed into a copy of this machine's file system. Its service's command
-// runs with its user and configuration, and so does the backup's, against a node with TLS and
-// permissions. 'remove' keeps what belongs to the node, 'purge' only the backups.
-func TestDebianPackage(t *testing.T) {
-	testtools.Need(t, "dpkg-deb", "systemd-sysusers")
-	// The namespace has no network.
-	if out, err := exec.Command("go", "tool", "-C", "nfpm", "-n", "nfpm").CombinedOutput(); err != nil {
-		t.Fatalf("building nfpm: %v\n%s", err, out)
-	}
-	sources, ca := copySources(t), testca.New(t)
-	cert, key := ca.Issue(sources, "api", time.Now().Add(-time.Hour), time.Now().Add(24*time.Hour), "127.0.0.1")
-	out := inNamespace(t, sources, `make -s deb
-mount -t tmpfs none /mnt; mkdir /mnt/changes /mnt/work /mnt/root
-mount -t overlay -o lowerdir=/,upperdir=/mnt/changes,workdir=/mnt/work overlay /mnt/root || { echo @no overlay; exit; }
-mount --bind /dev /mnt/root/dev; mount -t proc proc /mnt/root/proc
-cp dist/*.deb /mnt/root/fencepost.deb
-mkdir /mnt/root/tls; cp `+cert+` /mnt/root/tls/api.crt; cp `+key+` /mnt/root/tls/api.key; cp `+ca.Write(sources)+` /mnt/root/tls/api-ca.crt
-cat > /mnt/root/trial <<'END'
-dpkg -i /fencepost.deb
-systemd-analyze verify /usr/lib/systemd/system/fencepost{.service,-backup.service,-backup.timer} && echo @unit
-cat > /etc/fencepost/fencepost.yaml <<EOF
-server: {name: n1, peers: ["http://127.0.0.1:7001"], expect: 1}
-EOF
-install -d -m 700 -o fencepost /var/lib/fencepost
-dpkg -i /fencepost.deb; grep -q 'expect: 1' /etc/fencepost/fencepost.yaml && echo @upgraded
-unit() { sed -n "s/^$1=//p" /usr/lib/systemd/system/fencepost.service; }
-setpriv --init-groups --regid "$(unit User)" --reuid "$(unit User)" $(unit ExecStart) &
-until fencepost cluster status | grep 'OK: 1 of 1'; do kill -0 $! || exit; sleep 0.2; done; echo @serves
-kill $!; wait
-
-cd /etc/fencepost; mv /tls/* .; rmdir /tls
-fencepost auth add backup --backup --auth-file auth.yaml > backup.token
-chown fencepost api* auth.yaml backup.token; cd /
-sed -i 's|^endpoints: .*|endpoints: [https://127.0.0.1:7001]|' /etc/fencepost/backup.yaml
-setpriv --init-groups --regid fencepost --reuid fencepost $(unit ExecStart) --peers https://127.0.0.1:7001 --auth-file /etc/fencepost/auth.yaml \
-  --tls-cert /etc/fencepost/api.crt --tls-key /etc/fencepost/api.key --tls-ca /etc/fencepost/api-ca.crt &
-get() { curl -fsS --cacert /etc/fencepost/api-ca.crt -H "Authorization: Bearer $(cat /etc/fencepost/backup.token)" https://127.0.0.1:7001/$1; }
-until get readyz; do kill -0 $! || exit; sleep 0.2; done
-unit() { sed -n "s/^$1=//p" /usr/lib/systemd/system/fencepost-backup.service; }
-install -d -m "$(unit StateDirectoryMode)" -o "$(unit User)" "/var/lib/$(unit StateDirectory)"
-for day in 1 2 3 4 5 6 7 8 9; do
-  setpriv --init-groups --regid "$(unit User)" --reuid "$(unit User)" env -i "$(unit Environment)" sh -c "$(unit ExecStart)" || echo @failed
-done
-get metrics | grep '^fencepost_last_backup_timestamp_seconds [1-9]' && echo @recorded
-kill $!; wait
-dpkg -r fencepost; ls /etc/fencepost/fencepost.yaml /var/lib/fencepost/node.json && echo @removed
-dpkg -P fencepost; echo @purged
-echo "@kept $(find /var/lib/fencepost-backups -type f -user root -perm 600 -size +0 | wc -l)"; rm -r /var/lib/fencepost-backups
-END
-chroot /mnt/root bash /trial; rm /mnt/root/trial /mnt/root/fencepost.deb
-cd /mnt/changes; find . ! -type d ! -path './run/*' ! -path './var/l*/dpkg*' ! -name '*-' ! -name .pwd.lock | while read f; do cmp "$f" "/$f" || echo "@left $f"; done
-ls -d etc/fencepost var/lib/fencepost; echo @end
-`)
-	if strings.Contains(out, "@no overlay") {
-		testtools.Missing(t, "needs an overlay of the root directory: "+out)
-	}
-	for _, want := range []string{"@unit", "@upgraded", "@serves", "@recorded", "@removed", "@purged", "@kept 7\n", "@end"} {
-		if !strings.Contains(out, want) {
-			t.Errorf("no %s:\n%s", want, out)
-		}
-	}
-	if strings.Contains(out, "@failed") || strings.Contains(out, "fencepost: warning") {
-		t.Errorf("a backup failed:\n%s", out)
-	}
-	if strings.Contains(out, "@left") || strings.Count(out, "cannot access") != 2 {
-		t.Errorf("it leaves something behind:\n%s", out)
-	}
-}
-
 // The services of compose.yaml, as the Containerfile starts them, form a cluster that its health
 // check calls healthy.
 func TestComposeCluster(t *testing.T) {
@@ -108,10 +37,10 @@ func TestComposeCluster(t *testing.T) {
 	var compose struct {
 		Services map[string]struct{ Environment map[string]string }
 	}
-	if err := yaml.Unmarshal([]byte(file(t, "../deploy/compose.yaml")), &compose); err != nil {
+	if err := yaml.Unmarshal([]byte(checkout.Read(t, "deploy/compose.yaml")), &compose); err != nil {
 		t.Fatal(err)
 	}
-	image := file(t, "../deploy/Containerfile")
+	image := checkout.Read(t, "deploy/Containerfile")
 	var nodes []container
 	for _, name := range slices.Sorted(maps.Keys(compose.Services)) {
 		env := regexp.MustCompile(`(?m)^ENV (.*)$`).FindStringSubmatch(image)[1]
@@ -157,7 +86,7 @@ func TestKubernetesCluster(t *testing.T) {
 			}
 		}
 	}
-	text, services, _ := strings.Cut(file(t, "../deploy/kubernetes.yaml"), "\n---\n")
+	text, services, _ := strings.Cut(checkout.Read(t, "deploy/kubernetes.yaml"), "\n---\n")
 	if err := yaml.Unmarshal([]byte(text), &set); err != nil {
 		t.Fatal(err)
 	}
@@ -186,7 +115,7 @@ func TestKubernetesCluster(t *testing.T) {
 		})
 	}
 	var args []string
-	job := file(t, "../deploy/kubernetes-backup.yaml")
+	job := checkout.Read(t, "deploy/kubernetes-backup.yaml")
 	if err := yaml.Unmarshal([]byte(regexp.MustCompile(`args: (.*)`).FindStringSubmatch(job)[1]), &args); err != nil {
 		t.Fatal(err)
 	}
@@ -230,7 +159,7 @@ mkdir -p data-%[1]s; ip netns exec %[1]s env %[4]s %[5]s --data-dir "$PWD/data-%
 		health += fmt.Sprintf("until ip netns exec %[1]s env %[2]s %[3]s > %[1]s.health && grep 'OK: %[4]d of %[4]d voters' %[1]s.health; do sleep 0.2; done; echo @%[1]s is healthy\n",
 			c.name, c.env, c.health, len(nodes))
 	}
-	out := inNamespace(t, builtClone(t), strings.ReplaceAll(script+health+then, "'/fencepost'", "bin/fencepost"))
+	out := checkout.RunIsolated(t, checkout.Built(t), strings.ReplaceAll(script+health+then, "'/fencepost'", "bin/fencepost"))
 	for _, c := range nodes {
 		if !strings.Contains(out, "@"+c.name+" is healthy") {
 			t.Errorf("%s is not healthy:\n%s", c.name, out)

@@ -1,4 +1,4 @@
-package scripts
+package repository
 
 import (
 	"bytes"
@@ -24,11 +24,11 @@ This file is made by: go test ./scripts -run Notice -notice
 func TestNoticeIsOfTheLinkedLibraries(t *testing.T) {
 	want := []byte(notice(t))
 	if *writeNotice {
-		if err := os.WriteFile("../NOTICE", want, 0o644); err != nil {
+		if err := os.WriteFile("../../../NOTICE", want, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got, err := os.ReadFile("../NOTICE")
+	got, err := os.ReadFile("../../../NOTICE")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,10 +41,10 @@ func notice(t *testing.T) string {
 	t.Helper()
 	modules := []string{
 		goCommand(t, "linux", "env", "GOROOT") + " The Go standard library",
-		"../httpapi/ui/static/preact HTM 3.1.1 and Preact 10.7 (in the web page)",
+		"../../../httpapi/ui/static/preact HTM 3.1.1 and Preact 10.7 (in the web page)",
 	}
 	for _, system := range []string{"linux", "darwin", "windows"} {
-		list := goCommand(t, system, "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Dir}} {{.Path}} {{.Version}}{{end}}{{end}}", "../cmd/fencepost")
+		list := goCommand(t, system, "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Dir}} {{.Path}} {{.Version}}{{end}}{{end}}", "../../../cmd/fencepost")
 		modules = append(modules, strings.Split(list, "\n")...)
 	}
 	slices.Sort(modules)

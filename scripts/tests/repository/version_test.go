@@ -1,4 +1,4 @@
-package scripts
+package repository
 
 import (
 	"regexp"
@@ -6,17 +6,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-)
 
-// sourceVersion is the version in cmd/fencepost/version.go, which all other files follow.
-func sourceVersion(t *testing.T) string {
-	t.Helper()
-	m := regexp.MustCompile(`(?m)^const version = "(\d+\.\d+\.\d+(?:-dev)?)"$`).FindStringSubmatch(file(t, "../cmd/fencepost/version.go"))
-	if m == nil {
-		t.Fatal("cmd/fencepost/version.go has no version of the form 1.2.3 or 1.2.3-dev")
-	}
-	return m[1]
-}
+	"fencepost/scripts/testkit/checkout"
+)
 
 // A release is a section of the changelog. Its commit is empty until the commit after the release.
 type release struct{ version, commit string }
@@ -25,7 +17,7 @@ type release struct{ version, commit string }
 func changelogReleases(t *testing.T) (releases []release) {
 	t.Helper()
 	section := regexp.MustCompile(`(?m)^## \[(\S+)\] - \d{4}-\d\d-\d\d\n\n(?:.*[Cc]ommit ` + "`" + `([0-9a-f]{7}))?`)
-	for _, m := range section.FindAllStringSubmatch(file(t, "../CHANGELOG.md"), -1) {
+	for _, m := range section.FindAllStringSubmatch(checkout.Read(t, "CHANGELOG.md"), -1) {
 		releases = append(releases, release{version: m[1], commit: m[2]})
 	}
 	if len(releases) == 0 {
@@ -48,13 +40,13 @@ func versionNumbers(t *testing.T, version string) (numbers []int) {
 
 func wantInFile(t *testing.T, path, want string) {
 	t.Helper()
-	if !strings.Contains(file(t, "../"+path), want) {
+	if !strings.Contains(checkout.Read(t, path), want) {
 		t.Errorf("%s does not contain %q", path, want)
 	}
 }
 
 func TestVersionIsTheSameEverywhere(t *testing.T) {
-	version := sourceVersion(t)
+	version := checkout.Version(t)
 	wantInFile(t, "client/python/pyproject.toml", "\nversion = \""+strings.Replace(version, "-dev", ".dev0", 1)+"\"\n")
 	wantInFile(t, "client/typescript/package.json", `"version": "`+version+`"`)
 	wantInFile(t, "client/typescript/package-lock.json", "\"name\": \"fencepost\",\n  \"version\": \""+version+`"`)
@@ -67,7 +59,7 @@ func TestVersionIsTheSameEverywhere(t *testing.T) {
 // Only a release calls itself one. Every later build has a greater version.
 func TestVersionFollowsTheChangelog(t *testing.T) {
 	newest := changelogReleases(t)[0].version
-	version, betweenReleases := strings.CutSuffix(sourceVersion(t), "-dev")
+	version, betweenReleases := strings.CutSuffix(checkout.Version(t), "-dev")
 	if betweenReleases {
 		if slices.Compare(versionNumbers(t, version), versionNumbers(t, newest)) <= 0 {
 			t.Errorf("version %s-dev is not later than release %s", version, newest)
@@ -77,7 +69,7 @@ func TestVersionFollowsTheChangelog(t *testing.T) {
 	if version != newest {
 		t.Errorf("the version is %s, but the newest release in CHANGELOG.md is %s", version, newest)
 	}
-	unreleased, _, _ := strings.Cut(file(t, "../CHANGELOG.md"), "## ["+newest+"]")
+	unreleased, _, _ := strings.Cut(checkout.Read(t, "CHANGELOG.md"), "## ["+newest+"]")
 	if strings.Contains(unreleased, "\n- ") {
 		t.Errorf("CHANGELOG.md has changes since %s, so the version must be a later one with -dev", newest)
 	}
@@ -85,7 +77,7 @@ func TestVersionFollowsTheChangelog(t *testing.T) {
 
 func TestVersionsThatAreReleasedHaveUpgradeNotesAndChecks(t *testing.T) {
 	for _, r := range changelogReleases(t) {
-		if r.version == sourceVersion(t) {
+		if r.version == checkout.Version(t) {
 			continue // a commit can't contain its own hash
 		}
 		if r.commit == "" {

@@ -1,0 +1,9 @@
+package deployfiles
+
+import (
+	"testing"
+
+	"fencepost/scripts/testkit/testtools"
+)
+
+func TestMain(m *testing.M) { testtools.Main(m) }
