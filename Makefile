@@ -4,9 +4,9 @@ BIN := bin/fencepost
 NODES ?= 3
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # Tests that drive Terraform, git or Debian's tools: `make integrations` runs them.
-TOOL_TESTS := ^Test(BuildShowsItsCommit|Terraform|TerraformSavesALargeStateWhileLeadersAreKilled|TerraformReportsAStateAboveTheLimit|TerraformStateEncryptedByOpenTofu|TerraformWithWrongSettingsLosesNoState|TerraformSavesItsStateAfterAnOutage|P4_TerraformWhileLeadersAreKilled|DebianPackage|ReleaseIsReproducible|ModulesInstallOutsideTheCheckout)$$
+TOOL_TESTS := ^Test(Terraform|TerraformSavesALargeStateWhileLeadersAreKilled|TerraformReportsAStateAboveTheLimit|TerraformStateEncryptedByOpenTofu|TerraformWithWrongSettingsLosesNoState|TerraformSavesItsStateAfterAnOutage|P4_TerraformWhileLeadersAreKilled)$$
 # Build tags of the suites that have their own target.
-TAGS := compat,conformance,deployments,edges,partitions,python,typescript
+TAGS := compat,conformance,deployments,edges,integrations,partitions,python,typescript
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 # The commit that the program shows. Without a clone it is empty, unless the caller sets it.
 # The test of .git keeps a source archive from taking the commit of a repository around it.
@@ -49,7 +49,8 @@ integrations: build ## the Python and TypeScript packages, Kubernetes controller
 	cd client/python && FENCEPOST_TEST_TOOLS=all python3 -m unittest
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags python,typescript -vet=off -count 1 -timeout 20m ./scripts/tests/python ./scripts/tests/typescript
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
-	FENCEPOST_TEST_TOOLS=all $(GO) test -count 1 -timeout 20m -run '$(TOOL_TESTS)' ./cmd/fencepost ./scripts
+	FENCEPOST_TEST_TOOLS=all $(GO) test -count 1 -timeout 20m -run '$(TOOL_TESTS)' ./cmd/fencepost
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags integrations -vet=off -count 1 -timeout 20m ./scripts/tests/packaging
 	cd scripts/tests/browser && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_OPERATIONS=$${OPERATIONS:-1000000} $(GO) test -vet=off -count 1 -timeout 20m
 
 # These tests mostly wait for timeouts of other programs, so many run at once.

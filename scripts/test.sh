@@ -20,7 +20,8 @@ packages=$("$go" list ./...)
 for package in $packages; do
   dir=.${package#"$module"}
   case $dir in
-  ./fsm* | ./scripts/testkit/check* | ./docs | ./scripts | ./scripts/cmd/longtests) sequential+=("$dir") ;;
+  ./fsm* | ./scripts/testkit/check* | ./docs | ./scripts/cmd/longtests) sequential+=("$dir") ;;
+  ./scripts/tests/manual | ./scripts/tests/deployfiles | ./scripts/tests/repository) sequential+=("$dir") ;;
   ./cmd/fencepost | ./cluster | ./cluster/storage | ./scripts/tests/sim | ./scripts/cmd/killleaders | ./scripts/testkit/nodes) costly+=("$dir") ;;
   ./cmd/fencepost/internal/server | ./cmd/fencepost/internal/bench | ./httpapi | ./httpapi/internal/terraform) costly+=("$dir") ;;
   ./client | ./client/partition) costly+=("$dir") ;;
