@@ -76,7 +76,7 @@ func (c *Cluster) AddPrincipal(name string, flags ...string) (token string, err 
 // ClientEnv is this process's environment, with the variables that make a client program
 // use the cluster as the admin.
 func (c *Cluster) ClientEnv() []string {
-	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+strings.Join(c.URLs(), ","))
+	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+c.Endpoints())
 	if c.CAFile != "" {
 		env = append(env, "FENCEPOST_TLS_CA="+c.CAFile)
 	}

@@ -40,10 +40,12 @@ func StableFlags() []string {
 // A Cluster is the nodes n1, n2 and so on.
 type Cluster struct {
 	Access
-	Dir   string
-	Nodes []*Node
+	Program string
+	Dir     string
+	Nodes   []*Node
 
 	config  Config
+	created int // how many nodes have got a name
 	ca      authorities
 	cleanup []func()
 }
@@ -54,7 +56,7 @@ func New(config Config) (*Cluster, error) {
 		return nil, errors.New("a cluster needs Config.Program, and a Count that is not negative")
 	}
 	config.Count = cmp.Or(config.Count, 3)
-	c := &Cluster{config: config, Dir: config.Dir, Access: Access{TLS: config.ClientTLS}}
+	c := &Cluster{config: config, Program: config.Program, Dir: config.Dir, Access: Access{TLS: config.ClientTLS}}
 	if err := c.prepare(); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
@@ -100,9 +102,9 @@ func (c *Cluster) Add() (*Node, error) {
 }
 
 func (c *Cluster) newNode() (n *Node, err error) {
-	name, host := fmt.Sprint("n", len(c.Nodes)+1), "127.0.0.1"
+	name, host := fmt.Sprint("n", c.created+1), "127.0.0.1"
 	if c.config.Host != nil {
-		host = c.config.Host(len(c.Nodes))
+		host = c.config.Host(c.created)
 	}
 	n = &Node{Program: c.config.Program, Dir: filepath.Join(c.Dir, name), Env: slices.Clone(c.config.Env), access: &c.Access}
 	n.Name, n.Log = name, n.Dir+".log"
@@ -121,6 +123,7 @@ func (c *Cluster) newNode() (n *Node, err error) {
 		n.Flags = append(n.Flags, "--auth-file", c.AuthFile)
 	}
 	c.Nodes = append(c.Nodes, n)
+	c.created++
 	return n, nil
 }
 
@@ -147,6 +150,9 @@ func (c *Cluster) URLs() (urls []string) {
 	return urls
 }
 
+// Endpoints are the URLs as the value of --endpoints.
+func (c *Cluster) Endpoints() string { return strings.Join(c.URLs(), ",") }
+
 // Start starts the nodes that are not running, and waits until all are ready.
 func (c *Cluster) Start(ctx context.Context) error { return startAll(ctx, c.Nodes) }
 
@@ -158,6 +164,10 @@ func startAll(ctx context.Context, nodes []*Node) error {
 			}
 		}
 	}
+	return waitReady(ctx, nodes)
+}
+
+func waitReady(ctx context.Context, nodes []*Node) error {
 	// The others may never get ready without one that has failed.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -13,6 +13,10 @@
 //	c.Leader() // waits for the next
 //	c.Restart(old)
 //
+// testtools.StartNodes and testtools.StartStable are short forms for the usual clusters.
+// [Node.Do] sends one HTTP request to one node, and [API] retries a request at all of them.
+// Package cli runs the command line.
+//
 // A tool calls [New], [Cluster.Start] and [Cluster.Close]. So does a test that has to change a
 // [Node] before it starts; [Prepare] is New for it.
 //

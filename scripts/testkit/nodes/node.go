@@ -49,6 +49,11 @@ func (n *Node) Args() []string {
 	return slices.Concat([]string{"server", "--name", n.Name, "--data-dir", n.Dir, "--http-addr", n.HTTP, "--raft-addr", n.Raft}, n.Flags)
 }
 
+// SetPeers replaces the value of --peers.
+func (n *Node) SetPeers(urls []string) {
+	n.Flags[slices.Index(n.Flags, "--peers")+1] = strings.Join(urls, ",")
+}
+
 // Command returns the command that Start would run.
 func (n *Node) Command() *exec.Cmd {
 	cmd := exec.Command(n.Program, n.Args()...)

@@ -53,7 +53,7 @@ func (p *Process) Launch(cmd *exec.Cmd, mayExit bool) error {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = new(syscall.SysProcAttr)
 	}
-	dieWithParent(cmd.SysProcAttr)
+	DieWithParent(cmd.SysProcAttr)
 	r := &run{cmd: cmd, exited: make(chan struct{})}
 	r.mayExit.Store(mayExit)
 	if err := cmd.Start(); err != nil {

@@ -8,7 +8,8 @@ import (
 	"syscall"
 )
 
-func dieWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
+// DieWithParent has the kernel kill a child when this process ends.
+func DieWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
 
 // stopped reports whether SIGSTOP has reached all threads of a process.
 func stopped(pid int) bool {

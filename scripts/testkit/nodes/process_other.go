@@ -4,6 +4,7 @@ package nodes
 
 import "syscall"
 
-func dieWithParent(*syscall.SysProcAttr) {}
+// DieWithParent does nothing: only Linux can kill a child when its parent ends.
+func DieWithParent(*syscall.SysProcAttr) {}
 
 func stopped(int) bool { return true }

@@ -118,13 +118,7 @@ func build(dir string) (string, error) {
 // can recognize its own processes by their path.
 func Program(t testing.TB) string {
 	t.Helper()
-	if program == nil {
-		t.Fatal("this package needs: func TestMain(m *testing.M) { testtools.Main(m) }")
-	}
-	built, err := program()
-	if err != nil {
-		t.Fatal(err)
-	}
+	built := SharedProgram(t)
 	dir, err := os.MkdirTemp(filepath.Dir(built), "bin")
 	if err != nil {
 		t.Fatal(err)
@@ -134,4 +128,17 @@ func Program(t testing.TB) string {
 		t.Fatal(err)
 	}
 	return path
+}
+
+// SharedProgram is like Program, but returns the same path for all tests.
+func SharedProgram(t testing.TB) string {
+	t.Helper()
+	if program == nil {
+		t.Fatal("this package needs: func TestMain(m *testing.M) { testtools.Main(m) }")
+	}
+	built, err := program()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return built
 }
