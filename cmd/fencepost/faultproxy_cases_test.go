@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/poll"
 )
 
@@ -35,7 +36,7 @@ func TestP11_TheGrantOfAWaiterIsDropped(t *testing.T) {
 	p := newFaultProxy(t, c.follower())
 
 	first := c.mustAcquire("queued", time.Hour)
-	p.inject(dropAnswer, "/acquire")
+	dropped := p.inject(faultproxy.After(faultproxy.Reset), "/acquire")
 	got, failed := make(chan *client.Grant, 1), make(chan error, 1)
 	cl := p.client(c)
 	go func() {
@@ -45,7 +46,7 @@ func TestP11_TheGrantOfAWaiterIsDropped(t *testing.T) {
 	}()
 	c.untilQueued("queued", 1)
 	freed := c.release("queued", first)
-	missed := p.landed(dropAnswer, 200).answers[0]
+	missed := proxiedAnswer(dropped.Applied(t))
 	if err := <-failed; err != nil {
 		t.Fatal(err)
 	}
@@ -65,9 +66,9 @@ func TestP11_TheRequestIsDuplicated(t *testing.T) {
 	t.Parallel()
 	c := startStable(t)
 	p := newFaultProxy(t, c.follower())
-	twins := func(t *testing.T, field string, want uint64) {
+	twins := func(f *faultproxy.Fault, field string, want uint64) {
 		t.Helper()
-		for _, a := range p.landed(duplicate, 200).answers {
+		for _, a := range p.twins(f) {
 			if a.number(field) != want {
 				t.Errorf("one of the two was told %s, want %s %d", a, field, want)
 			}
@@ -75,33 +76,33 @@ func TestP11_TheRequestIsDuplicated(t *testing.T) {
 	}
 	first := c.mustAcquire("queued", time.Hour)
 
-	p.inject(duplicate, "/acquire")
+	acquire := p.inject(faultproxy.Duplicate, "/acquire")
 	g, err := p.client(c).Grant(t.Context(), "free", client.Holder("a"), client.TTL(time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
-	twins(t, "token", g.Token)
+	twins(acquire, "token", g.Token)
 	if e := c.once("granted", "free"); e.Index != g.Token {
 		t.Errorf("token %d, granted by entry %d", g.Token, e.Index)
 	}
 
-	p.inject(duplicate, "/renew")
+	renew := p.inject(faultproxy.Duplicate, "/renew")
 	if _, err := p.client(c).Renew(t.Context(), "free", g.Token, 0); err != nil {
 		t.Fatal(err)
 	}
-	twins(t, "token", g.Token)
+	twins(renew, "token", g.Token)
 	c.holds("free", g.Token)
 
-	p.inject(duplicate, "/k")
+	put := p.inject(faultproxy.Duplicate, "/k")
 	r, err := p.client(c).Put(t.Context(), "k", []byte("v"), client.Write{Token: g.Token})
 	if err != nil {
 		t.Fatal(err)
 	}
-	twins(t, "version", r.Version)
+	twins(put, "version", r.Version)
 	c.holdsValue("k", "v", r.Version)
 	c.once("put", "k")
 
-	p.inject(duplicate, "/acquire")
+	wait := p.inject(faultproxy.Duplicate, "/acquire")
 	waiter := p.client(c)
 	got := make(chan uint64, 1)
 	go func() {
@@ -114,24 +115,15 @@ func TestP11_TheRequestIsDuplicated(t *testing.T) {
 		got <- g.Token
 	}()
 	c.untilQueued("queued", 1)
-	p.inject(duplicate, "/release")
+	release := p.inject(faultproxy.Duplicate, "/release")
 	if released, err := p.client(c).Release(t.Context(), "queued", first); err != nil || !released {
 		t.Fatal(released, err)
 	}
 	second := <-got
-	p.mu.Lock()
-	both := len(p.met)
-	p.mu.Unlock()
-	if both == 0 {
-		t.Fatal("no fault landed")
-	}
-	// The two pairs end in any order.
-	for range 2 {
-		x := p.landed(duplicate, 200)
-		for _, a := range x.answers {
-			if x.path == "/v1/leases/queued/release" && a.body["released"] != true || x.path == "/v1/leases/queued/acquire" && a.number("token") != second {
-				t.Errorf("%s: one of the two was told %s", x.path, a)
-			}
+	twins(wait, "token", second)
+	for _, a := range p.twins(release) {
+		if a.body["released"] != true {
+			t.Errorf("one of the two releases was told %s", a)
 		}
 	}
 	c.once("queued", "queued")

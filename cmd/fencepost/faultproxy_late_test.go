@@ -7,17 +7,18 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/faultproxy"
 )
 
 // late makes an attempt through the proxy that is held there; its caller does
 // not know what became of it.
-func late(t *testing.T, p *faultProxy, suffix string, attempt func() error) *exchange {
+func late(t *testing.T, p *faultProxy, suffix string, attempt func() error) *faultproxy.Exchange {
 	t.Helper()
-	p.inject(hold, suffix)
+	held := p.inject(faultproxy.Reset, suffix)
 	if err := attempt(); !errors.Is(err, client.ErrUnknown) {
 		t.Fatalf("an attempt that was held: %v, want an unknown outcome", err)
 	}
-	return p.landed(hold, 0)
+	return held.Landed(t)
 }
 
 // Requests arrive when others have gone on. They change nothing for those.
@@ -47,12 +48,12 @@ func TestP4_P11_TheRequestComesLate(t *testing.T) {
 	})
 	t.Run("release, repeated", func(t *testing.T) {
 		a := c.mustAcquire("rr", time.Hour)
-		p.inject(hold, "/release")
+		held := p.inject(faultproxy.Reset, "/release")
 		if released, err := p.client(c).Release(t.Context(), "rr", a); err != nil || !released {
 			t.Fatal(released, err)
 		}
 		b := c.mustAcquire("rr", time.Hour)
-		if d := p.deliver(p.landed(hold, 0)); d.status != 200 || d.body["released"] != true {
+		if d := p.deliver(held.Landed(t)); d.status != 200 || d.body["released"] != true {
 			t.Errorf("got %s, want the outcome of its key", d)
 		}
 		c.holds("rr", b)
@@ -86,13 +87,13 @@ func TestP4_P11_TheRequestComesLate(t *testing.T) {
 		}
 	})
 	t.Run("acquire that was repeated and given back", func(t *testing.T) {
-		p.inject(hold, "/acquire")
+		held := p.inject(faultproxy.Reset, "/acquire")
 		g, err := p.client(c).Grant(t.Context(), "g", client.Holder("a"), client.TTL(time.Hour))
 		if err != nil {
 			t.Fatal(err)
 		}
 		c.release("g", g.Token)
-		d := p.deliver(p.landed(hold, 0))
+		d := p.deliver(held.Landed(t))
 		expect(t, "late acquire", d, 409, "lease_lost", "released")
 		if d.number("token") != g.Token {
 			t.Errorf("it tells token %d, want %d", d.number("token"), g.Token)
@@ -101,7 +102,7 @@ func TestP4_P11_TheRequestComesLate(t *testing.T) {
 	})
 	t.Run("acquire by a waiter that was repeated and given back", func(t *testing.T) {
 		first := c.mustAcquire("gw", time.Hour)
-		p.inject(hold, "/acquire")
+		held := p.inject(faultproxy.Reset, "/acquire")
 		got := make(chan uint64, 1)
 		cl := p.client(c)
 		go func() {
@@ -117,7 +118,7 @@ func TestP4_P11_TheRequestComesLate(t *testing.T) {
 		c.release("gw", first)
 		token := <-got
 		c.release("gw", token)
-		expect(t, "late acquire", p.deliver(p.landed(hold, 0)), 409, "lease_lost", "released")
+		expect(t, "late acquire", p.deliver(held.Landed(t)), 409, "lease_lost", "released")
 		c.once("queued", "gw")
 	})
 	t.Run("put", func(t *testing.T) {
@@ -143,14 +144,14 @@ func TestP4_P11_TheRequestComesLate(t *testing.T) {
 	})
 	t.Run("put, repeated", func(t *testing.T) {
 		a := c.mustAcquire("w2", time.Hour)
-		p.inject(hold, "/k3")
+		held := p.inject(faultproxy.Reset, "/k3")
 		r, err := p.client(c).Put(t.Context(), "k3", []byte("a"), client.Write{Token: a})
 		if err != nil {
 			t.Fatal(err)
 		}
 		b := passed("w2", a)
 		version := c.put("k3", b, "b").number("version")
-		if d := p.deliver(p.landed(hold, 0)); d.status != 200 || d.number("version") != r.Version {
+		if d := p.deliver(held.Landed(t)); d.status != 200 || d.number("version") != r.Version {
 			t.Errorf("got %s, want the outcome of its key: version %d", d, r.Version)
 		}
 		c.holdsValue("k3", "b", version)
@@ -164,7 +165,7 @@ func TestP4_OldWritesOfAHolderThatIsBack(t *testing.T) {
 	c := startStable(t)
 	p := newFaultProxy(t, c.follower())
 	a := c.mustAcquire("job", time.Hour)
-	var queued []*exchange
+	var queued []*faultproxy.Exchange
 	for i := range 3 {
 		queued = append(queued, late(t, p, "/k", func() error {
 			_, err := p.client(c, client.WithoutRetry()).Put(t.Context(), "k", fmt.Append(nil, "old", i), client.Write{Token: a})

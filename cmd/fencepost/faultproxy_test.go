@@ -2,167 +2,65 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"io"
-	"maps"
 	"net/http"
-	"net/http/httptest"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/poll"
 )
 
-// fault is what a faultProxy does to a request.
-type fault int
-
-const (
-	pass       fault = iota
-	dropAnswer       // the node is asked and answers; the client hears nothing
-	duplicate        // the node is asked twice at once; the client hears one answer
-	hold             // the client hears nothing, and the node is asked when the test says so
-)
-
-// faultProxy stands between clients and one node. What it does to the next
-// requests is told by inject; all others it passes on.
+// faultProxy stands between clients and one node.
 type faultProxy struct {
-	*httptest.Server
-	t      *testing.T
-	target string
-
-	mu     sync.Mutex // guards what follows
-	faults []injected
-	met    []*exchange // that a fault was done to, in order
-}
-
-type injected struct {
-	fault  fault
-	suffix string // of the path
-}
-
-// exchange is a request that a fault was done to, and what the node said to it.
-type exchange struct {
-	fault   fault
-	method  string
-	path    string
-	header  http.Header
-	body    []byte
-	answers []answer // none while it is held; two if it was sent twice
+	*faultproxy.Proxy
+	t   *testing.T
+	URL string
 }
 
 func newFaultProxy(t *testing.T, target *process) *faultProxy {
-	p := &faultProxy{t: t, target: target.url}
-	p.Server = httptest.NewServer(http.HandlerFunc(p.serve))
-	p.Config.SetKeepAlivesEnabled(false) // on a reused connection, Go's transport would resend by itself
-	t.Cleanup(p.Close)
-	return p
+	t.Helper()
+	p := faultproxy.New(faultproxy.Config{DisableKeepAlives: true})
+	front := &faultproxy.Front{Node: strings.TrimPrefix(target.url, "http://")}
+	if err := p.Open(front); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.Down)
+	return &faultProxy{Proxy: p, t: t, URL: front.URL()}
 }
 
-// inject does a fault to the next request whose path ends so.
-func (p *faultProxy) inject(f fault, suffix string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.faults = append(p.faults, injected{f, suffix})
+// inject applies a fault to the next request whose path has this suffix.
+func (p *faultProxy) inject(action faultproxy.Action, suffix string) *faultproxy.Fault {
+	return p.Inject(faultproxy.First(faultproxy.PathEndsWith(suffix)), action)
 }
 
-func (p *faultProxy) take(path string) fault {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.faults) == 0 || !strings.HasSuffix(path, p.faults[0].suffix) {
-		return pass
-	}
-	f := p.faults[0].fault
-	p.faults = p.faults[1:]
-	return f
-}
-
-func (p *faultProxy) serve(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return
-	}
-	x := &exchange{fault: p.take(r.URL.Path), method: r.Method, path: r.URL.RequestURI(), header: r.Header.Clone(), body: body}
-	switch x.fault {
-	case pass:
-		relay(w, p.send(r, x))
-	case dropAnswer:
-		x.answers = []answer{p.send(r, x)}
-		p.note(x)
-		panic(http.ErrAbortHandler) // the connection ends without a word
-	case duplicate:
-		second := make(chan answer, 1)
-		go func() { second <- p.send(r, x) }()
-		first := p.send(r, x)
-		x.answers = []answer{first, <-second}
-		p.note(x)
-		relay(w, first)
-	case hold:
-		p.note(x)
-		panic(http.ErrAbortHandler)
-	}
-}
-
-func (p *faultProxy) note(x *exchange) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.met = append(p.met, x)
-}
-
-// send asks the node; r is whose leaving ends that, nil if nobody's does.
-func (p *faultProxy) send(r *http.Request, x *exchange) answer {
-	req, err := http.NewRequest(x.method, p.target+x.path, bytes.NewReader(x.body))
-	if err != nil {
-		return answer{err: err}
-	}
-	if r != nil {
-		req = req.WithContext(r.Context())
-	}
-	req.Header = x.header.Clone()
-	c := http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := c.Do(req)
-	if err != nil {
-		return answer{err: err}
-	}
-	return answerOf(resp)
-}
-
-func relay(w http.ResponseWriter, a answer) {
-	if a.err != nil {
-		panic(http.ErrAbortHandler)
-	}
-	maps.Copy(w.Header(), a.header)
-	w.WriteHeader(a.status)
-	w.Write(a.raw) // the client may have gone
-}
-
-// landed waits until the fault has been done to another request, and returns
-// that. What the node said to it must have this status, unless it is held.
-func (p *faultProxy) landed(f fault, status int) *exchange {
+// twins waits for both answers to a duplicated request. Both must be successes.
+func (p *faultProxy) twins(f *faultproxy.Fault) (answers []answer) {
 	p.t.Helper()
-	var x *exchange
-	poll.Eventually(p.t, "the fault lands", func() bool {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if len(p.met) > 0 {
-			x, p.met = p.met[0], p.met[1:]
-		}
-		return x != nil
-	})
-	if x.fault != f {
-		p.t.Fatalf("fault %d was done to %s %s, want %d", x.fault, x.method, x.path, f)
+	x := f.Landed(p.t)
+	poll.Eventually(p.t, "both requests have ended", x.Closed)
+	for _, a := range x.Answers() {
+		answers = append(answers, proxiedAnswer(a))
 	}
-	for _, a := range x.answers {
-		if a.status != status {
-			p.t.Fatalf("%s %s: the node said %s, want %d", x.method, x.path, a, status)
-		}
+	if len(answers) != 2 || answers[0].status != 200 || answers[1].status != 200 {
+		p.t.Fatalf("%s %s: the node said %s, want 200 twice", x.Method, x.RequestURI, answers)
 	}
-	return x
+	return answers
 }
 
 // deliver sends a request that was held.
-func (p *faultProxy) deliver(x *exchange) answer { return p.send(nil, x) }
+func (p *faultProxy) deliver(x *faultproxy.Exchange) answer {
+	ctx, cancel := context.WithTimeout(p.t.Context(), time.Minute)
+	defer cancel()
+	return proxiedAnswer(x.Ask(ctx))
+}
+
+func proxiedAnswer(a *faultproxy.Answer) answer {
+	return answerOf(&http.Response{StatusCode: a.Status, Header: a.Header, Body: io.NopCloser(bytes.NewReader(a.Body))})
+}
 
 // client goes through the proxy first, and to the nodes if that does not answer.
 func (p *faultProxy) client(c *processes, opts ...client.Option) *client.Client {

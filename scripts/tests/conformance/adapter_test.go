@@ -96,7 +96,7 @@ func configuresClients(variable string) bool {
 
 // connect starts an adapter whose client goes through the proxy and is patient, unless settings say otherwise.
 func (s *scene) connect(settings ...fields) *adapter {
-	return s.start().connect(append([]fields{{"endpoints": s.proxy.endpoints()}}, settings...)...)
+	return s.start().connect(append([]fields{{"endpoints": s.endpoints()}}, settings...)...)
 }
 
 // impatient is the setting of a client whose calls are to give up.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/testtools"
 	"fencepost/scripts/tests/typescript"
 )
@@ -77,10 +78,10 @@ func cases() []testCase {
 		{"C3 lost answers", lostAnswers},
 		{"C3 duplicate requests", duplicateRequests},
 		{"C3 late request", lateRequest},
-		{"C4 a node that resets", badNode(reset)},
-		{"C4 a node that hangs", badNode(hang)},
-		{"C4 a node that trickles", badNode(trickle)},
-		{"C4 a node without a leader", badNode(refuse("no_leader"))},
+		{"C4 a node that resets", badNode(faultproxy.Reset)},
+		{"C4 a node that hangs", badNode(faultproxy.Hang)},
+		{"C4 a node that trickles", badNode(faultproxy.Trickle)},
+		{"C4 a node without a leader", badNode(faultproxy.Refuse("no_leader"))},
 		{"C4 every kind of bad address", everyKindOfBadAddress},
 		{"C4 a name moves to another address", nameMovesToAnotherAddress},
 		{"C4 leader kill", leaderKill},

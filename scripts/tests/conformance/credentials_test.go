@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/testca"
 )
@@ -90,15 +91,15 @@ func clientCertificates(s *scene) {
 func secretsStaySecret(s *scene) {
 	a := s.connect(impatient(), fields{"auth_token": secret})
 	s.try(trial{"an error page that quotes the request", func(key string) (*call, *fault) {
-		f := s.proxy.inject(to(key), errorPage(http.StatusBadGateway))
+		f := s.proxy.Inject(to(key), faultproxy.ErrorPage(http.StatusBadGateway))
 		return a.get(key), f
 	}, []string{"unavailable"}, ""})
 	equal(s, "the token is shown after an error page", a.shows(secret), false)
 
-	s.proxy.down()
+	s.proxy.Down()
 	for what, settings := range map[string]fields{
-		"a token with a line break":      {"endpoints": s.proxy.endpoints(), "auth_token": secret + "\n" + secret},
-		"the password in an endpoint":    {"endpoints": "http://user:" + secret + "@" + s.proxy.all()[0].address},
+		"a token with a line break":      {"endpoints": s.endpoints(), "auth_token": secret + "\n" + secret},
+		"the password in an endpoint":    {"endpoints": "http://user:" + secret + "@" + s.proxy.Fronts()[0].Address},
 		"the password in a bad endpoint": {"endpoints": "http://user:" + secret + "@127.0.0.1:port"},
 	} {
 		a := s.start()

@@ -11,6 +11,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/faultproxy"
 )
 
 func guardedKeys(s *scene) {
@@ -30,7 +31,7 @@ func guardedKeys(s *scene) {
 	other.finish() // a refusal does not end the lease
 	lease.about("delete", fields{"key": key, "if_version": version}).want("ok")
 	equal(s, "a deleted key is found", a.get(key).want("ok").Found, false)
-	for _, x := range s.proxy.seen(func(x *exchange) bool { return changes(x) && to(key)(x) }) {
+	for _, x := range s.proxy.Seen(func(x *exchange) bool { return faultproxy.Changes(x) && to(key)(x) }) {
 		equal(s, "the guard", x.Header.Get(wire.HeaderFencingGuard), wire.GuardHeld)
 	}
 	lease.finish()
@@ -49,8 +50,8 @@ func transactions(s *scene) {
 	if _, err := s.observer.Get(s.ctx(), b); !errors.Is(err, client.ErrNotFound) {
 		s.Errorf("reading the deleted key: %v", err)
 	}
-	for _, x := range s.proxy.seen(txns) {
-		equal(s, "the transaction has the guard held", bytes.Contains(x.body, []byte(`"held"`)), true)
+	for _, x := range s.proxy.Seen(txns) {
+		equal(s, "the transaction has the guard held", bytes.Contains(x.Content, []byte(`"held"`)), true)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 func (s *scene) atTheLeader() (*adapter, *nodes.Node) {
 	s.ownCluster()
 	leader := s.cluster.Leader()
-	urls, i := strings.Split(s.proxy.endpoints(), ","), slices.Index(s.cluster.Nodes, leader)
+	urls, i := strings.Split(s.endpoints(), ","), slices.Index(s.cluster.Nodes, leader)
 	urls[0], urls[i] = urls[i], urls[0]
 	return s.connect(fields{"endpoints": strings.Join(urls, ",")}), leader
 }
@@ -69,8 +69,8 @@ func allNodesAreReplaced(s *scene) {
 	for i, n := range old {
 		added := all[len(old)+i]
 		s.cluster.Nodes = all[i : len(old)+i+1]
-		s.proxy.add(added.HTTP)
-		other.proxy.add(added.HTTP)
+		s.addFront(added.HTTP, nil)
+		other.addFront(added.HTTP, nil)
 		s.cluster.StartAll()
 		if i == len(old)-1 {
 			s.toldOf(added)
@@ -94,8 +94,8 @@ func allNodesAreReplaced(s *scene) {
 // toldOf waits for the client's second poll that lists the node. By then it has dealt with the first.
 func (s *scene) toldOf(n *nodes.Node) {
 	poll.Eventually(s.TB, "the client polls the members", func() bool {
-		return len(s.proxy.seen(func(x *exchange) bool {
-			return members(x) && x.status.Load() == 200 && bytes.Contains(x.answer.Load().body, []byte(n.HTTP))
+		return len(s.proxy.Seen(func(x *exchange) bool {
+			return members(x) && x.Status() == 200 && bytes.Contains(x.Answer().Body, []byte(n.HTTP))
 		})) >= 2
 	})
 }

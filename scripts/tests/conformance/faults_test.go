@@ -3,170 +3,88 @@
 package conformance
 
 import (
-	"encoding/json"
+	"crypto/tls"
 	"fmt"
-	"io"
-	"net/http"
-	"slices"
+	"net"
 	"strings"
-	"time"
 
-	"fencepost/httpapi/wire"
-	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/faultproxy"
+	"fencepost/scripts/testkit/testtools"
 )
 
-// fault is something that the proxy does to the requests that match.
-type fault struct {
-	proxy *proxy
-	match match
-	do    action
-	met   []*exchange // guarded by the proxy's mutex
-}
+type (
+	exchange = faultproxy.Exchange
+	fault    = faultproxy.Fault
+)
 
-// inject adds a fault. Of those that match a request, the newest applies.
-func (p *proxy) inject(m match, do action) *fault {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	f := &fault{proxy: p, match: m, do: do}
-	p.faults = slices.Insert(p.faults, 0, f)
-	return f
-}
-
-func (f *fault) hits() []*exchange {
-	f.proxy.mu.Lock()
-	defer f.proxy.mu.Unlock()
-	return f.met
-}
-
-// landed waits for the fault to meet a request.
-func (f *fault) landed() *exchange {
-	poll.Eventually(f.proxy.s.TB, "the fault lands", func() bool { return len(f.hits()) > 0 })
-	return f.hits()[0]
-}
-
-// applied waits for the node to answer 200 to a request that the fault has met.
-func (f *fault) applied() (a *answer) {
-	poll.Eventually(f.proxy.s.TB, "the fault lands on a request that succeeds", func() bool {
-		return slices.ContainsFunc(f.hits(), func(x *exchange) bool {
-			a = x.answer.Load()
-			return a != nil && a.status == http.StatusOK
-		})
+// newProxy gives the case a proxy without fronts, in place of the one that it had.
+func (s *scene) newProxy() {
+	p := faultproxy.New(faultproxy.Config{Listen: s.listen, HideNodes: true, Record: true})
+	s.proxy = p
+	s.Cleanup(func() {
+		p.Down()
+		if s.Failed() {
+			s.logChanges(p)
+		}
 	})
-	return a
 }
 
-func (f *fault) remove() {
-	f.proxy.mu.Lock()
-	defer f.proxy.mu.Unlock()
-	f.proxy.faults = slices.DeleteFunc(f.proxy.faults, func(other *fault) bool { return other == f })
+// listen opens a listener in the case's network.
+func (s *scene) listen(network, address string) (listener net.Listener, err error) {
+	err = s.network.Do(func() (err error) {
+		listener, err = net.Listen(network, address)
+		return err
+	})
+	return listener, err
 }
 
-// A match selects requests. It is called under the proxy's mutex.
-type match func(*exchange) bool
+func (s *scene) logChanges(p *faultproxy.Proxy) {
+	all := p.Seen(faultproxy.Changes)
+	var lines []string
+	for _, x := range all[max(0, len(all)-30):] {
+		lines = append(lines, fmt.Sprintf("%s %s %s %.100s key %q: %d", x.Arrived.Format("04:05.000"), x.Front.Address, x.Method, x.URL, x.Key(), x.Status()))
+	}
+	if len(lines) > 0 {
+		s.Logf("the proxy:\n%s", strings.Join(lines, "\n"))
+	}
+}
 
-func everything(*exchange) bool { return true }
-func changes(x *exchange) bool  { return x.Method != http.MethodGet }
+// addFront opens a front for a node, on a port of its own. With a nil config, it speaks plain HTTP.
+func (s *scene) addFront(node string, config *tls.Config) {
+	address := fmt.Sprint("127.0.0.1:", testtools.Ports(s, 1)[0])
+	s.must(s.proxy.Open(&faultproxy.Front{Address: address, Node: node, TLS: config}))
+}
+
+// useTLSProxy replaces the proxy with one that clients reach over TLS.
+func (s *scene) useTLSProxy(config *tls.Config) {
+	s.newProxy()
+	for _, n := range s.cluster.Nodes {
+		s.addFront(n.HTTP, config)
+	}
+}
+
+// endpoints lists the proxy's fronts, as an adapter takes them.
+func (s *scene) endpoints() string {
+	var urls []string
+	for _, f := range s.proxy.Fronts() {
+		urls = append(urls, f.URL())
+	}
+	return strings.Join(urls, ",")
+}
+
 func members(x *exchange) bool  { return x.URL.Path == "/v1/cluster" }
 func watches(x *exchange) bool  { return x.URL.Path == "/v1/watch" }
 func txns(x *exchange) bool     { return x.URL.Path == "/v1/txn" }
-func acquires(x *exchange) bool { return changes(x) && strings.HasSuffix(x.URL.Path, "/acquire") }
-func renewals(x *exchange) bool { return changes(x) && strings.HasSuffix(x.URL.Path, "/renew") }
-func releases(x *exchange) bool { return changes(x) && strings.HasSuffix(x.URL.Path, "/release") }
-func cancels(x *exchange) bool  { return changes(x) && strings.HasSuffix(x.URL.Path, "/cancel") }
+func acquires(x *exchange) bool { return hasVerb(x, "acquire") }
+func renewals(x *exchange) bool { return hasVerb(x, "renew") }
+func releases(x *exchange) bool { return hasVerb(x, "release") }
+func cancels(x *exchange) bool  { return hasVerb(x, "cancel") }
+
+func hasVerb(x *exchange, verb string) bool {
+	return faultproxy.Changes(x) && strings.HasSuffix(x.URL.Path, "/"+verb)
+}
 
 // to matches the requests for a key.
-func to(key string) match { return func(x *exchange) bool { return x.URL.Path == "/v1/kv/"+key } }
-
-// first matches only once.
-func first(m match) match {
-	done := false
-	return func(x *exchange) bool {
-		hit := !done && m(x)
-		done = done || hit
-		return hit
-	}
-}
-
-// badNodes matches everything at the first so many fronts that get a request of one kind.
-// So the fault lands in whatever order the client asks.
-func badNodes(count int, m match) match {
-	var bad []*front
-	return func(x *exchange) bool {
-		if len(bad) < count && m(x) && !slices.Contains(bad, x.front) {
-			bad = append(bad, x.front)
-		}
-		return slices.Contains(bad, x.front)
-	}
-}
-
-// An action handles a request.
-type action func(*exchange)
-
-func pass(x *exchange) {
-	if watches(x) {
-		x.stream(func([]byte) bool { return false })
-		return
-	}
-	x.reply(x.ask(x.Context()))
-}
-
-// reset closes the connection without an answer.
-func reset(*exchange) { panic(http.ErrAbortHandler) }
-
-func hang(x *exchange) { <-x.Context().Done(); reset(x) }
-
-// trickle sends an answer that never ends, and is never silent for long.
-func trickle(x *exchange) {
-	for x.Context().Err() == nil {
-		io.WriteString(x.w, " ")
-		http.NewResponseController(x.w).Flush()
-		time.Sleep(100 * time.Millisecond)
-	}
-}
-
-// after lets the node apply the request, and then does something else than to answer.
-func after(do action) action { return func(x *exchange) { x.ask(x.Context()); do(x) } }
-
-// loseOneSuccess loses the first answer that is a 200, and passes all others.
-func loseOneSuccess() action {
-	lose := make(chan struct{}, 1)
-	lose <- struct{}{}
-	return func(x *exchange) {
-		a := x.ask(x.Context())
-		if a.status == http.StatusOK {
-			select {
-			case <-lose:
-				reset(x)
-			default:
-			}
-		}
-		x.reply(a)
-	}
-}
-
-// duplicate sends the request twice at once. The client gets the later answer.
-func duplicate(x *exchange) {
-	answers := make(chan *answer, 2)
-	for range 2 {
-		go func() { answers <- x.ask(x.Context()) }()
-	}
-	<-answers
-	x.reply(<-answers)
-}
-
-// refuse answers with an error code, as a node would.
-func refuse(code wire.Code) action {
-	return func(x *exchange) {
-		status, title := code.HTTP()
-		body, _ := json.Marshal(fields{"status": status, "code": code, "title": title, "detail": "injected"})
-		x.reply(&answer{status, http.Header{"Content-Type": {wire.ContentTypeProblem}, wire.HeaderNode: {"n1"}}, body})
-	}
-}
-
-// errorPage answers as a proxy would. Like some, it quotes the request.
-func errorPage(status int) action {
-	return func(x *exchange) {
-		page := fmt.Sprintf("<html>%s. You sent: %s</html>", http.StatusText(status), x.Header.Get("Authorization"))
-		x.reply(&answer{status, http.Header{"Content-Type": {"text/html"}}, []byte(page)})
-	}
+func to(key string) faultproxy.Match {
+	return func(x *exchange) bool { return x.URL.Path == "/v1/kv/"+key }
 }

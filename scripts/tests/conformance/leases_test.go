@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/poll"
 )
 
@@ -26,21 +27,18 @@ func lateGrant(s *scene) {
 	s.until("the late grant reaches the client", func() bool {
 		round++
 		name, deliver := s.name(fmt.Sprint("job", round)), make(chan struct{})
-		late := s.proxy.inject(acquires, after(func(x *exchange) {
+		late := s.proxy.Inject(acquires, faultproxy.After(func(x *exchange) {
 			select {
 			case <-deliver:
-				if a := x.answer.Load(); a != nil {
-					x.reply(a)
-					return
-				}
+				x.Reply(x.Answer())
 			case <-x.Context().Done():
+				faultproxy.Reset(x)
 			}
-			reset(x)
 		}))
 		lease := a.ask(name, shortTTL, patience)
-		late.applied()
+		late.Applied(s)
 		s.take(name)
-		late.remove()
+		late.Remove()
 		close(deliver)
 		poll.Eventually(s.TB, "the client gives up, or queues again", func() bool { return len(lease.received()) > 0 || s.lease(name).QueueLength > 0 })
 		if got := lease.received(); len(got) > 0 && got[0].Event == "held" {
@@ -48,7 +46,7 @@ func lateGrant(s *scene) {
 		}
 		lease.about("cancel")
 		lease.want("lost", "refused lease_lost", "cancelled")
-		return slices.ContainsFunc(late.hits(), func(x *exchange) bool { return x.status.Load() == http.StatusOK })
+		return slices.ContainsFunc(late.Hits(), func(x *exchange) bool { return x.Status() == http.StatusOK })
 	})
 }
 
@@ -59,20 +57,20 @@ func lateRenewal(s *scene) {
 	s.until("a slow renewal reaches the client", func() bool {
 		round++
 		name := s.name(fmt.Sprint("job", round))
-		cut := s.proxy.inject(renewals, hang)
-		slow := s.proxy.inject(first(renewals), func(x *exchange) {
-			a := x.ask(x.Context())
-			time.Sleep(time.Until(x.arrived.Add(delay)))
-			x.reply(a)
+		cut := s.proxy.Inject(renewals, faultproxy.Hang)
+		slow := s.proxy.Inject(faultproxy.First(renewals), func(x *exchange) {
+			a := x.Ask(x.Context())
+			time.Sleep(time.Until(x.Arrived.Add(delay)))
+			x.Reply(a)
 		})
 		lease := s.connect().hold(name, ttl)
 		s.take(name)
 		lease.about("check").want("lost")
 		lease.want("lost")
-		slow.remove()
-		cut.remove()
+		slow.Remove()
+		cut.Remove()
 		delay /= 2 // the client's attempts may be shorter
-		return len(slow.hits()) > 0 && slow.hits()[0].status.Load() == http.StatusOK
+		return len(slow.Hits()) > 0 && slow.Hits()[0].Status() == http.StatusOK
 	})
 }
 
@@ -105,8 +103,8 @@ func (s *scene) renewed(lease *call) {
 	since := time.Now()
 	poll.Eventually(s.TB, "the lease is renewed", func() bool {
 		lease.running()
-		return len(s.proxy.seen(func(x *exchange) bool {
-			return renewals(x) && x.arrived.After(since) && x.status.Load() == http.StatusOK
+		return len(s.proxy.Seen(func(x *exchange) bool {
+			return renewals(x) && x.Arrived.After(since) && x.Status() == http.StatusOK
 		})) > 0
 	})
 	lease.about("check").want("ok")
@@ -115,23 +113,23 @@ func (s *scene) renewed(lease *call) {
 // The first renewal loses its answer and the second finds no leader. The lease outlives its TTL.
 func keptBeyondItsTTL(s *scene) {
 	name := s.name("job")
-	refused := s.proxy.inject(first(renewals), refuse("no_leader"))
-	lost := s.proxy.inject(first(renewals), after(reset))
+	refused := s.proxy.Inject(faultproxy.First(renewals), faultproxy.Refuse("no_leader"))
+	lost := s.proxy.Inject(faultproxy.First(renewals), faultproxy.After(faultproxy.Reset))
 	lease := s.connect().hold(name, longTTL)
 	for end := time.Now().Add(longTTL); time.Now().Before(end); {
 		s.renewed(lease)
 	}
-	lost.landed()
-	refused.landed()
+	lost.Landed(s)
+	refused.Landed(s)
 	equal(s, "the holder's token", s.lease(name).Token, lease.token())
 	lease.finish()
 }
 
 func twoHungNodes(s *scene) {
-	hung := s.proxy.inject(badNodes(2, renewals), hang)
+	hung := s.proxy.Inject(faultproxy.BadNodes(2, renewals), faultproxy.Hang)
 	lease := s.connect().hold(s.name("job"), longTTL)
 	s.renewed(lease)
-	hung.landed()
+	hung.Landed(s)
 	lease.finish()
 }
 
@@ -143,7 +141,7 @@ func (s *scene) stayLost(lease *call, name string, successor uint64) {
 	lease.about("txn", fields{"ops": []fields{{"op": "delete", "key": key}}}).want("lost")
 	lease.want("lost")
 	lease.about("check").want("lost")
-	if sent := s.proxy.seen(func(x *exchange) bool { return to(key)(x) || txns(x) }); len(sent) > 0 {
+	if sent := s.proxy.Seen(func(x *exchange) bool { return to(key)(x) || txns(x) }); len(sent) > 0 {
 		s.Errorf("%s %s was sent under a lost lease", sent[0].Method, sent[0].URL)
 	}
 	equal(s, "the holder's token", s.lease(name).Token, successor)
@@ -151,11 +149,11 @@ func (s *scene) stayLost(lease *call, name string, successor uint64) {
 
 func cutOff(s *scene) {
 	name := s.name("job")
-	cut := s.proxy.inject(renewals, hang)
+	cut := s.proxy.Inject(renewals, faultproxy.Hang)
 	lease := s.connect().hold(name, 2*shortTTL)
 	successor := s.take(name)
 	lease.want("lost") // without being asked
-	cut.landed()
+	cut.Landed(s)
 	s.stayLost(lease, name, successor)
 }
 
@@ -163,17 +161,17 @@ func cutOff(s *scene) {
 func pausedProcess(s *scene) {
 	a, name := s.connect(), s.name("job")
 	paused := make(chan struct{})
-	s.proxy.inject(renewals, hang)
-	renewal := s.proxy.inject(first(renewals), func(x *exchange) {
-		answer := x.ask(x.Context())
+	s.proxy.Inject(renewals, faultproxy.Hang)
+	renewal := s.proxy.Inject(faultproxy.First(renewals), func(x *exchange) {
+		answer := x.Ask(x.Context())
 		select {
 		case <-paused:
 		case <-x.Context().Done():
 		}
-		x.reply(answer)
+		x.Reply(answer)
 	})
 	lease := a.hold(name, 2*shortTTL)
-	poll.Eventually(s.TB, "a renewal is sent", func() bool { return len(renewal.hits()) > 0 || lease.ended() })
+	poll.Eventually(s.TB, "a renewal is sent", func() bool { return len(renewal.Hits()) > 0 || lease.ended() })
 	a.signal(syscall.SIGSTOP)
 	close(paused)
 	successor := s.take(name)
@@ -193,7 +191,7 @@ func blockedEventLoop(s *scene) {
 	lease := s.connect().hold(name, shortTTL)
 	check := lease.about("check", fields{"block_until": file})
 	check.event("blocked")
-	s.proxy.inject(renewals, hang)
+	s.proxy.Inject(renewals, faultproxy.Hang)
 	successor := s.take(name)
 	check.running()
 	s.must(os.WriteFile(file, nil, 0o600))
@@ -209,7 +207,7 @@ func endedByTheCluster(s *scene) {
 	successor := s.take(name)
 	lease.want("lost")
 	// On a slow machine, an answer or two can come too late for their attempts.
-	told := s.proxy.seen(func(x *exchange) bool { return renewals(x) && x.status.Load() != 0 && x.status.Load() < 500 })
+	told := s.proxy.Seen(func(x *exchange) bool { return renewals(x) && x.Status() != 0 && x.Status() < 500 })
 	if len(told) == 0 || len(told) > 3 {
 		s.Errorf("the client gave up after %d answers to renewals, want 1", len(told))
 	}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testca"
 	"fencepost/scripts/testkit/testnet"
@@ -18,13 +19,13 @@ import (
 // privateNetwork moves the adapters into a network where the nodes have these addresses, all with
 // port 7001. They don't name their members, so only DNS can tell a client of them.
 func (s *scene) privateNetwork(conf *tls.Config, hosts ...string) {
-	nodes := s.proxy.all()
+	nodes := s.proxy.Fronts()
 	s.network = testnet.New(s)
-	s.proxy = s.newProxy()
+	s.newProxy()
 	for i, host := range hosts {
-		s.proxy.open(&front{address: host + ":7001", node: nodes[i%len(nodes)].node, tls: conf})
+		s.must(s.proxy.Open(&faultproxy.Front{Address: host + ":7001", Node: nodes[i%len(nodes)].Node, TLS: conf}))
 	}
-	s.proxy.inject(members, errorPage(http.StatusNotFound))
+	s.proxy.Inject(members, faultproxy.ErrorPage(http.StatusNotFound))
 }
 
 func everyKindOfBadAddress(s *scene) {
@@ -46,11 +47,11 @@ func everyKindOfBadAddress(s *scene) {
 		s.until("the client tries a bad address", func() bool { use(); return rule.Packets() > 0 })
 		rule.Remove()
 	}
-	for _, do := range []action{hang, trickle, refuse("no_leader")} {
-		bad := s.proxy.inject(badNodes(1, acquires), do)
+	for _, do := range []faultproxy.Action{faultproxy.Hang, faultproxy.Trickle, faultproxy.Refuse("no_leader")} {
+		bad := s.proxy.Inject(faultproxy.BadNodes(1, acquires), do)
 		use()
-		bad.landed()
-		bad.remove()
+		bad.Landed(s)
+		bad.Remove()
 	}
 }
 
@@ -62,7 +63,7 @@ func nameMovesToAnotherAddress(s *scene) {
 	old := s.network.Filter("ip daddr 127.0.1.1", "drop")
 	lease.put(s.name("k"), "v").want("ok")
 	lease.finish()
-	if old.Packets() == 0 && len(s.proxy.seen(func(x *exchange) bool { return changes(x) && x.front.address == "127.0.1.2:7001" })) == 0 {
+	if old.Packets() == 0 && len(s.proxy.Seen(func(x *exchange) bool { return faultproxy.Changes(x) && x.Front.Address == "127.0.1.2:7001" })) == 0 {
 		s.Error("the fault did not land")
 	}
 }
@@ -90,9 +91,9 @@ func allNameServersAreSilent(s *scene) {
 	for _, server := range s.network.DNS {
 		server.Silence(true)
 	}
-	hung := s.proxy.inject(badNodes(1, renewals), hang)
+	hung := s.proxy.Inject(faultproxy.BadNodes(1, renewals), faultproxy.Hang)
 	s.renewed(lease)
-	hung.landed()
+	hung.Landed(s)
 	poll.Eventually(s.TB, "a lookup gets no answer", func() bool { return s.network.DNS[0].Unanswered() > 0 })
 	lease.finish()
 }
@@ -101,11 +102,11 @@ func allNameServersAreSilent(s *scene) {
 func forwardProxy(s *scene) {
 	s.privateNetwork(nil, "127.0.1.1", "127.0.3.1")
 	s.network.Name("locks", "127.0.1.1")
-	refusing := s.proxy.inject(func(x *exchange) bool { return x.front.address == "127.0.3.1:7001" }, errorPage(http.StatusServiceUnavailable))
+	refusing := s.proxy.Inject(func(x *exchange) bool { return x.Front.Address == "127.0.3.1:7001" }, faultproxy.ErrorPage(http.StatusServiceUnavailable))
 	a := s.start("http_proxy=http://user:"+secret+"@127.0.3.1:7001").connect(fields{"endpoints": "http://locks:7001"}, impatient())
 	s.until("the client ignores http_proxy, or its error names the proxy", func() bool {
 		got := a.get(s.name("k")).want("ok", "unavailable")
-		if len(refusing.hits()) == 0 {
+		if len(refusing.Hits()) == 0 {
 			return got.is("ok")
 		}
 		return strings.Contains(got.Message, "proxy") && strings.Contains(got.Message, "127.0.3.1")
@@ -135,7 +136,7 @@ func nameIsVerified(s *scene) {
 		other.get(s.name("k")).want("unavailable", "failed")
 		return wrongName.Load()
 	})
-	for _, x := range s.proxy.seen(everything) {
+	for _, x := range s.proxy.Seen(faultproxy.Everything) {
 		equal(s, "the host and the server name", x.Host+" "+x.TLS.ServerName, "locks.test:7001 locks.test")
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/faultproxy"
 )
 
 func (a *adapter) once(name string, when fields) *call {
@@ -96,12 +97,12 @@ func atMostOnce(s *scene) {
 
 func onceThatCannotBeRecorded(s *scene) {
 	a, name, when := s.connect(), s.name("job"), fields{"for": "monday"}
-	full := s.proxy.inject(func(x *exchange) bool { return changes(x) && to(name+"/once")(x) || txns(x) }, refuse("forbidden"))
+	full := s.proxy.Inject(func(x *exchange) bool { return faultproxy.Changes(x) && to(name+"/once")(x) || txns(x) }, faultproxy.Refuse("forbidden"))
 	if got := a.once(name, when).next(0); got.Event == "held" || got.is("ok") {
 		s.Fatalf("got %s%s, want an error before the job starts", got.Event, got)
 	}
-	full.landed()
-	full.remove()
+	full.Landed(s)
+	full.Remove()
 
 	job := a.once(name, when)
 	s.release(name, job.token())

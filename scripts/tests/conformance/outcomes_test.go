@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/faultproxy"
 )
 
 // A trial is a call under a fault, and the outcome that it must have.
@@ -32,7 +33,7 @@ func (s *scene) try(trials ...trial) (results []line) {
 		var again []trial
 		for i, t := range trials {
 			got := calls[i].result()
-			landed := len(faults[i].hits()) > 0
+			landed := len(faults[i].Hits()) > 0
 			switch {
 			case landed && got.is(t.want...):
 				results = append(results, got)
@@ -75,7 +76,7 @@ func everyCode(s *scene) {
 	var trials []trial
 	s.eachCode(func(code wire.Code, _ int, want []string) {
 		trials = append(trials, trial{string(code), func(key string) (*call, *fault) {
-			f := s.proxy.inject(to(key), refuse(code))
+			f := s.proxy.Inject(to(key), faultproxy.Refuse(code))
 			return a.hold(key, time.Hour).put(key, "v"), f
 		}, want, "unknown"})
 	})
@@ -94,8 +95,8 @@ func everyCodeAfterALostAnswer(s *scene) {
 			want = []string{"unknown"}
 		}
 		trials = append(trials, trial{string(code), func(key string) (*call, *fault) {
-			f := s.proxy.inject(to(key), refuse(code))
-			s.proxy.inject(first(to(key)), reset)
+			f := s.proxy.Inject(to(key), faultproxy.Refuse(code))
+			s.proxy.Inject(faultproxy.First(to(key)), faultproxy.Reset)
 			return a.hold(key, time.Hour).put(key, "v"), f
 		}, want, "unknown"})
 	})
@@ -106,12 +107,12 @@ func noAnswer(s *scene) {
 	a := s.connect(impatient())
 	lease := a.hold(s.name("job"), time.Hour)
 	var trials []trial
-	for what, do := range map[string]action{"reset": after(reset), "silence": after(hang), "504": refuse(wire.CodeOutcomeUnknown)} {
+	for what, do := range map[string]faultproxy.Action{"reset": faultproxy.After(faultproxy.Reset), "silence": faultproxy.After(faultproxy.Hang), "504": faultproxy.Refuse(wire.CodeOutcomeUnknown)} {
 		trials = append(trials, trial{"a write that meets " + what, func(key string) (*call, *fault) {
-			f := s.proxy.inject(to(key), do)
+			f := s.proxy.Inject(to(key), do)
 			return lease.put(key, "v"), f
 		}, []string{"unknown"}, ""}, trial{"a read that meets " + what, func(key string) (*call, *fault) {
-			f := s.proxy.inject(to(key), do)
+			f := s.proxy.Inject(to(key), do)
 			return a.get(key), f
 		}, []string{"unavailable"}, ""})
 	}
@@ -119,48 +120,48 @@ func noAnswer(s *scene) {
 }
 
 func nobodyListens(s *scene) {
-	s.proxy.down()
+	s.proxy.Down()
 	a := s.connect(impatient())
 	acquire, get := a.ask(s.name("job"), time.Hour, 0), a.get(s.name("k"))
 	acquire.want("unavailable")
 	get.want("unavailable")
-	s.proxy.up()
+	s.must(s.proxy.Up())
 	a.hold(s.name("job"), time.Hour)
 }
 
 func answersOfAProxy(s *scene) {
 	a := s.connect(impatient())
 	lease := a.hold(s.name("job"), time.Hour)
-	put := func(what string, do action) trial {
+	put := func(what string, do faultproxy.Action) trial {
 		return trial{what, func(key string) (*call, *fault) {
-			f := s.proxy.inject(to(key), do)
+			f := s.proxy.Inject(to(key), do)
 			return lease.put(key, "v"), f
 		}, []string{"unknown"}, ""}
 	}
-	s.try(put("200", errorPage(200)), put("502", errorPage(502)), put("503", errorPage(503)), put("504", errorPage(504)),
+	s.try(put("200", faultproxy.ErrorPage(200)), put("502", faultproxy.ErrorPage(502)), put("503", faultproxy.ErrorPage(503)), put("504", faultproxy.ErrorPage(504)),
 		put("200 with foreign JSON", foreignSuccess),
 		put("503 with a foreign code", func(x *exchange) {
-			x.reply(&answer{503, http.Header{"Content-Type": {wire.ContentTypeProblem}}, []byte(`{"code":"upstream_down"}`)})
+			x.Reply(&faultproxy.Answer{Status: 503, Header: http.Header{"Content-Type": {wire.ContentTypeProblem}}, Body: []byte(`{"code":"upstream_down"}`)})
 		}),
 		trial{"a proxy's 404 is not a missing key", func(key string) (*call, *fault) {
-			f := s.proxy.inject(to(key), errorPage(404))
+			f := s.proxy.Inject(to(key), faultproxy.ErrorPage(404))
 			return a.get(key), f
 		}, []string{"refused", "unavailable", "failed"}, ""})
 	s.until("the error names the proxy", func() bool {
-		results := s.try(put("503", errorPage(503)))
+		results := s.try(put("503", faultproxy.ErrorPage(503)))
 		return len(results) == 1 && strings.Contains(results[0].Message, "proxy")
 	})
 }
 
 func foreignSuccess(x *exchange) {
-	x.reply(&answer{200, http.Header{"Content-Type": {"application/json"}}, []byte(`{"status":"ok"}`)})
+	x.Reply(&faultproxy.Answer{Status: 200, Header: http.Header{"Content-Type": {"application/json"}}, Body: []byte(`{"status":"ok"}`)})
 }
 
 // A grant that is not the API's has no token, so no work may start.
 func foreignGrant(s *scene) {
 	a := s.connect(impatient())
 	s.try(trial{"an acquire", func(name string) (*call, *fault) {
-		f := s.proxy.inject(acquires, foreignSuccess)
+		f := s.proxy.Inject(acquires, foreignSuccess)
 		c := a.ask(name, time.Hour, 0)
 		if c.next(0).Event == "held" {
 			s.Fatal("work has started without a token")

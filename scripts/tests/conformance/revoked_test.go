@@ -11,6 +11,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -53,12 +54,12 @@ func revokedAfterSeveralAttempts(s *scene) {
 		body, err := json.Marshal(wire.Problem{Status: status, Title: title, Code: code, Reason: wire.ReasonCancelled})
 		s.must(err)
 		ours := func(x *exchange) bool { return acquires(x) && strings.Contains(x.URL.Path, string(code)) }
-		s.proxy.inject(ours, func(x *exchange) {
-			x.reply(&answer{status, http.Header{"Content-Type": {wire.ContentTypeProblem}, wire.HeaderNode: {"n1"}}, body})
+		s.proxy.Inject(ours, func(x *exchange) {
+			x.Reply(&faultproxy.Answer{Status: status, Header: http.Header{"Content-Type": {wire.ContentTypeProblem}, wire.HeaderNode: {"n1"}}, Body: body})
 		})
-		lost := s.proxy.inject(first(ours), refuse(wire.CodeOutcomeUnknown))
+		lost := s.proxy.Inject(faultproxy.First(ours), faultproxy.Refuse(wire.CodeOutcomeUnknown))
 		a.ask(name, time.Hour, forever).want("refused " + string(code))
-		lost.landed()
+		lost.Landed(s)
 	}
-	equal(s, "cancels", len(s.proxy.seen(cancels)), 0)
+	equal(s, "cancels", len(s.proxy.Seen(cancels)), 0)
 }

@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testca"
@@ -34,14 +34,14 @@ func (s *scene) replaceFile(path, text string) string {
 	return path
 }
 
-func bearing(token string) match {
+func bearing(token string) faultproxy.Match {
 	return func(x *exchange) bool { return x.Header.Get("Authorization") == "Bearer "+token }
 }
 
 // acceptOnly makes the proxy refuse all other tokens.
 func (s *scene) acceptOnly(token string) *fault {
 	others := func(x *exchange) bool { return x.Header.Get("Authorization") != "" && !bearing(token)(x) }
-	return s.proxy.inject(others, refuse(wire.CodeUnauthenticated))
+	return s.proxy.Inject(others, faultproxy.Refuse(wire.CodeUnauthenticated))
 }
 
 func tokenFileIsReread(s *scene) {
@@ -53,7 +53,7 @@ func tokenFileIsReread(s *scene) {
 	sends := func(token string) {
 		poll.Eventually(s.TB, "the client sends "+token, func() bool {
 			a.get(s.name("k")).want("ok")
-			return slices.ContainsFunc(s.proxy.seen(to(s.name("k"))), bearing(token))
+			return slices.ContainsFunc(s.proxy.Seen(to(s.name("k"))), bearing(token))
 		})
 	}
 	sends(secret + "1")
@@ -83,25 +83,25 @@ func brokenTokenFile(s *scene) {
 		} else {
 			s.replaceFile(path, text)
 		}
-		f := s.proxy.inject(first(to(s.name("k"))), refuse(wire.CodeUnauthenticated)) // so that it rereads the file
+		f := s.proxy.Inject(faultproxy.First(to(s.name("k"))), faultproxy.Refuse(wire.CodeUnauthenticated)) // so that it rereads the file
 		lease.put(s.name("k"), "v").want("ok")
-		f.landed()
+		f.Landed(s)
 
 		fresh := s.start()
-		message := fresh.send("connect", fields{"endpoints": s.proxy.endpoints(), "auth_token_file": path}, impatient()).want("failed").Message
+		message := fresh.send("connect", fields{"endpoints": s.endpoints(), "auth_token_file": path}, impatient()).want("failed").Message
 		equal(s, "the error at the start names the file: "+message, strings.Contains(message, path), true)
 		equal(s, "a token is shown", fresh.shows(secret), false)
 	}
-	equal(s, "requests with a broken token", len(others.hits()), 0)
+	equal(s, "requests with a broken token", len(others.Hits()), 0)
 
 	s.replaceFile(path, secret) // half written, which only a node can tell
 	poll.Eventually(s.TB, "the client tries half a token", func() bool {
 		lease.put(s.name("k"), "v").want("ok")
-		return slices.ContainsFunc(others.hits(), changes)
+		return slices.ContainsFunc(others.Hits(), faultproxy.Changes)
 	})
 	lease.finish()
 	equal(s, "a token is shown", a.shows(secret), false)
-	s.start().send("connect", fields{"endpoints": s.proxy.endpoints(), "auth_token_file": path, "auth_token": secret}, impatient()).want("failed")
+	s.start().send("connect", fields{"endpoints": s.endpoints(), "auth_token_file": path, "auth_token": secret}, impatient()).want("failed")
 }
 
 func refusedTokenIsRetried(s *scene) {
@@ -114,15 +114,15 @@ func refusedTokenIsRetried(s *scene) {
 		return quick.get(s.name("k")).want("refused unauthenticated", "unavailable").is("refused")
 	})
 	s.connect(fields{"auth_token_file": path}).get(s.name("never")).want("refused unauthenticated")
-	equal(s, "a token that never worked is retried", len(s.proxy.seen(to(s.name("never")))) > tries, false)
+	equal(s, "a token that never worked is retried", len(s.proxy.Seen(to(s.name("never")))) > tries, false)
 
 	put := lease.put(s.name("late"), "v")
-	poll.Eventually(s.TB, "the write is retried", func() bool { put.running(); return len(s.proxy.seen(to(s.name("late")))) > 3 })
+	poll.Eventually(s.TB, "the write is retried", func() bool { put.running(); return len(s.proxy.Seen(to(s.name("late")))) > 3 })
 	s.replaceFile(path, "new")
 	put.want("ok")
-	attempts := s.proxy.seen(to(s.name("late")))
+	attempts := s.proxy.Seen(to(s.name("late")))
 	for _, x := range attempts {
-		equal(s, "the key of a retry", x.key(), attempts[0].key())
+		equal(s, "the key of a retry", x.Key(), attempts[0].Key())
 	}
 	lease.finish()
 }
@@ -134,7 +134,7 @@ func waitMovesToTheNewToken(s *scene) {
 	place := s.queue(name, 1)[0]
 	s.replaceFile(path, "new")
 	poll.Within(s.TB, 15*time.Second, "only requests with the new token wait", func() bool { // sooner than C9 would repeat the wait
-		open := slices.DeleteFunc(s.proxy.seen(acquires), func(x *exchange) bool { return x.closed.Load() })
+		open := slices.DeleteFunc(s.proxy.Seen(acquires), func(x *exchange) bool { return x.Closed() })
 		return len(open) > 0 && !slices.ContainsFunc(open, bearing("old"))
 	})
 	equal(s, "the place", s.queue(name, 1)[0], place)
@@ -147,13 +147,10 @@ func removedCA(s *scene) {
 	ca, dir := testca.New(s), s.TempDir()
 	cert, err := tls.LoadX509KeyPair(ca.Issue(dir, "node", time.Now().Add(-time.Hour), time.Now().Add(time.Hour), "127.0.0.1"))
 	s.must(err)
-	s.proxy = s.newProxy()
-	for i, port := range testtools.Ports(s, len(s.cluster.Nodes)) {
-		s.proxy.open(&front{address: fmt.Sprint("127.0.0.1:", port), node: s.cluster.Nodes[i].HTTP, tls: &tls.Config{Certificates: []tls.Certificate{cert}}})
-	}
+	s.useTLSProxy(&tls.Config{Certificates: []tls.Certificate{cert}})
 	path, from := ca.Write(dir), s.index()
 	right, other := s.readFile(path), s.readFile(testca.New(s).Write(s.TempDir()))
-	settings := fields{"endpoints": strings.ReplaceAll(s.proxy.endpoints(), "http:", "https:"), "tls_ca": path}
+	settings := fields{"endpoints": s.endpoints(), "tls_ca": path}
 	token := s.replaceFile(dir+"/token", "1")
 	a, quick := s.connect(settings, fields{"auth_token_file": token}), s.connect(settings, impatient())
 	watch := a.send("watch", fields{"prefix": s.name(""), "from": from})
@@ -165,7 +162,7 @@ func removedCA(s *scene) {
 		s.replaceFile(token, next)
 		poll.Eventually(s.TB, "a bundle that is cut off is not used", func() bool {
 			a.get(s.name("k")).want("ok")
-			return len(s.proxy.seen(bearing(next))) > 0
+			return len(s.proxy.Seen(bearing(next))) > 0
 		})
 	}
 
@@ -177,7 +174,7 @@ func removedCA(s *scene) {
 	poll.Eventually(s.TB, "the watch leaves the connection that the removed CA vouched for", func() bool {
 		s.write(lease, "k")
 		time.Sleep(200 * time.Millisecond)
-		return !slices.ContainsFunc(s.proxy.seen(watches), func(x *exchange) bool { return !x.closed.Load() })
+		return !slices.ContainsFunc(s.proxy.Seen(watches), func(x *exchange) bool { return !x.Closed() })
 	})
 	s.replaceFile(path, "\ufeff"+strings.ReplaceAll(right+other, "\n", "\r\n"))
 	s.write(lease, "last")

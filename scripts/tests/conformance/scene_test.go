@@ -15,6 +15,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testnet"
@@ -35,7 +36,7 @@ type scene struct {
 	prefix   string // of all names, which keeps the cases of one cluster apart
 	cluster  *nodes.TestCluster
 	observer *client.Client // reaches the nodes without the proxy
-	proxy    *proxy
+	proxy    *faultproxy.Proxy
 	network  *testnet.Network // of the adapters and the proxy; nil: the machine's
 	trials   int
 }
@@ -49,9 +50,10 @@ func newScene(t testing.TB, command string, cluster *nodes.TestCluster) *scene {
 }
 
 func (s *scene) use(cluster *nodes.TestCluster) {
-	s.cluster, s.proxy = cluster, s.newProxy()
+	s.cluster = cluster
+	s.newProxy()
 	for _, n := range cluster.Nodes {
-		s.proxy.add(n.HTTP)
+		s.addFront(n.HTTP, nil)
 	}
 	s.observe()
 }

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -33,23 +34,23 @@ func cancelledWait(s *scene) {
 
 func cancelCrossesTheGrant(s *scene) {
 	name := s.name("job")
-	grant := s.proxy.inject(acquires, after(hang))
+	grant := s.proxy.Inject(acquires, faultproxy.After(faultproxy.Hang))
 	waiter := s.connect().ask(name, time.Hour, forever)
-	grant.applied()
+	grant.Applied(s)
 	waiter.about("cancel")
 	waiter.want("cancelled")
 	s.free(name)
 }
 
 func cancelOvertakesTheAcquire(s *scene) {
-	late := s.proxy.inject(acquires, hang)
+	late := s.proxy.Inject(acquires, faultproxy.Hang)
 	waiter := s.connect().ask(s.name("job"), time.Hour, forever)
-	acquire := late.landed()
-	cancel := s.proxy.inject(cancels, pass)
+	acquire := late.Landed(s)
+	cancel := s.proxy.Inject(cancels, faultproxy.Pass)
 	waiter.about("cancel")
 	waiter.want("cancelled")
-	cancel.applied()
-	equal(s, "the status of the late acquire", acquire.ask(context.Background()).status, http.StatusConflict)
+	cancel.Applied(s)
+	equal(s, "the status of the late acquire", acquire.Ask(context.Background()).Status, http.StatusConflict)
 }
 
 func unknownAcquire(s *scene) {
@@ -57,9 +58,9 @@ func unknownAcquire(s *scene) {
 	s.until("an acquire is granted and ends unknown", func() bool {
 		round++
 		name := s.name(fmt.Sprint("job", round))
-		lost := s.proxy.inject(acquires, after(reset))
+		lost := s.proxy.Inject(acquires, faultproxy.After(faultproxy.Reset))
 		got := a.ask(name, time.Hour, 0).result()
-		if !slices.ContainsFunc(lost.hits(), func(x *exchange) bool { a := x.answer.Load(); return a != nil && a.status == http.StatusOK }) {
+		if !slices.ContainsFunc(lost.Hits(), func(x *exchange) bool { return x.Answer().Status == http.StatusOK }) {
 			return false
 		}
 		equal(s, "the outcome", got.Outcome, "unknown")
@@ -115,22 +116,22 @@ func longWait(s *scene) {
 	token := s.take(name)
 	overlapped := make(chan struct{}, 1)
 	var last *exchange
-	s.proxy.inject(func(x *exchange) bool {
+	s.proxy.Inject(func(x *exchange) bool {
 		if acquires(x) {
-			if last != nil && last.Context().Err() == nil && x.arrived.Sub(last.arrived) > time.Second && len(overlapped) == 0 {
+			if last != nil && last.Context().Err() == nil && x.Arrived.Sub(last.Arrived) > time.Second && len(overlapped) == 0 {
 				overlapped <- struct{}{}
 			}
 			last = x
 		}
 		return false
-	}, pass)
+	}, faultproxy.Pass)
 	waiter := s.connect().ask(name, time.Hour, forever)
 	tickets := s.queue(name, 1)
 	// A slow machine can make the client leave a node, and then the overlap comes later.
 	poll.Within(s.TB, 3*patience, "the next request is sent before the last is closed", func() bool {
 		waiter.running()
-		for _, x := range s.proxy.seen(acquires) {
-			if !x.closed.Load() && time.Since(x.arrived) > proxyTimeout {
+		for _, x := range s.proxy.Seen(acquires) {
+			if !x.Closed() && time.Since(x.Arrived) > proxyTimeout {
 				s.Fatalf("a request has been silent for %s", proxyTimeout)
 			}
 		}
@@ -146,15 +147,15 @@ func waitAtAHungNode(s *scene) {
 	waiter := s.connect().ask(name, time.Hour, forever)
 	tickets := s.queue(name, 1)
 	s.until("the node hangs at which the client waits", func() bool {
-		sent := s.proxy.seen(acquires)
-		at := sent[len(sent)-1].front
-		hung := s.proxy.inject(func(x *exchange) bool { return x.front == at }, hang)
-		defer hung.remove()
+		sent := s.proxy.Seen(acquires)
+		at := sent[len(sent)-1].Front
+		hung := s.proxy.Inject(func(x *exchange) bool { return x.Front == at }, faultproxy.Hang)
+		defer hung.Remove()
 		poll.Eventually(s.TB, "the client waits at another node", func() bool {
 			waiter.running()
-			return slices.ContainsFunc(s.proxy.seen(acquires)[len(sent):], func(x *exchange) bool { return x.front != at })
+			return slices.ContainsFunc(s.proxy.Seen(acquires)[len(sent):], func(x *exchange) bool { return x.Front != at })
 		})
-		return slices.ContainsFunc(hung.hits(), func(x *exchange) bool { return !changes(x) }) // it has checked the node
+		return slices.ContainsFunc(hung.Hits(), func(x *exchange) bool { return !faultproxy.Changes(x) }) // it has checked the node
 	})
 	s.servedInTurn([]*call{waiter}, tickets, func() { s.release(name, token) })
 }
@@ -164,7 +165,7 @@ func placeIsGone(s *scene) {
 	token := s.take(name)
 	waiter := s.connect().ask(name, time.Hour, forever)
 	before := s.queue(name, 1)
-	cancelled, err := s.observer.Cancel(s.ctx(), name, s.proxy.seen(acquires)[0].key())
+	cancelled, err := s.observer.Cancel(s.ctx(), name, s.proxy.Seen(acquires)[0].Key())
 	s.must(err)
 	equal(s, "the fault landed", cancelled, true)
 	tickets := s.queue(name, 1)
@@ -179,13 +180,13 @@ func waitOutlastsAnOutage(s *scene) {
 	token := s.take(name)
 	early := a.ask(name, time.Hour, forever)
 	tickets := s.queue(name, 1)
-	s.proxy.down()
+	s.proxy.Down()
 	late := a.ask(name, time.Hour, forever)
 	a.get(s.name("k")).want("unavailable")
 	time.Sleep(outage)
 	early.running()
 	late.running()
-	s.proxy.up()
+	s.must(s.proxy.Up())
 	tickets = append(tickets, s.queue(name, 2)[1])
 	s.servedInTurn([]*call{early, late}, tickets, func() { s.release(name, token) })
 }
@@ -195,8 +196,8 @@ func waitBehindNginx(s *scene) {
 	testtools.Need(s, "nginx")
 	dir, address := s.TempDir(), fmt.Sprint("127.0.0.1:", testtools.Ports(s, 1)[0])
 	var servers string
-	for _, f := range s.proxy.all() {
-		servers += "server " + f.address + "; "
+	for _, f := range s.proxy.Fronts() {
+		servers += "server " + f.Address + "; "
 	}
 	s.must(os.WriteFile(filepath.Join(dir, "conf"), fmt.Appendf(nil, `daemon off; master_process off; pid pid; events {}
 http {
@@ -213,7 +214,7 @@ http {
 	read := func(file string) string { text, _ := os.ReadFile(filepath.Join(dir, file)); return string(text) }
 	poll.Eventually(s.TB, "nginx listens", func() bool { return read("pid") != "" })
 
-	s.proxy.inject(members, errorPage(http.StatusNotFound)) // so that the client stays with nginx
+	s.proxy.Inject(members, faultproxy.ErrorPage(http.StatusNotFound)) // so that the client stays with nginx
 	a, name := s.connect(fields{"endpoints": "http://" + address + "/fencepost/"}), s.name("job")
 	token := s.take(name)
 	other := a.hold(s.name("other"), longTTL)

@@ -10,6 +10,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/poll"
 )
 
@@ -34,9 +35,9 @@ func (s *scene) sawAll(watch *call, from uint64) {
 }
 
 // cutAfter ends a stream right after the text, or with whole, after the event that contains it.
-func cutAfter(text string, whole bool, then action) action {
+func cutAfter(text string, whole bool, then faultproxy.Action) faultproxy.Action {
 	return func(x *exchange) {
-		x.stream(func(sent []byte) bool {
+		x.Stream(func(sent []byte) bool {
 			if whole {
 				return bytes.HasSuffix(sent, []byte("\n\n")) && bytes.Contains(sent, []byte(text))
 			}
@@ -54,16 +55,16 @@ func brokenStreams(s *scene) {
 	s.write(token, "g")
 	// The newest fault comes first.
 	faults := []*fault{
-		s.proxy.inject(first(watches), cutAfter(`/f"`, true, func(*exchange) {})), // an orderly end, between entries
-		s.proxy.inject(first(watches), cutAfter("/\xc3\xa9", false, reset)),       // within a line
-		s.proxy.inject(first(watches), refuse(wire.CodeNoLeader)),
-		s.proxy.inject(first(watches), cutAfter(`/a"`, true, reset)), // before the place of the last cut
-		s.proxy.inject(first(watches), cutAfter(`/b"`, true, reset)), // within an entry
+		s.proxy.Inject(faultproxy.First(watches), cutAfter(`/f"`, true, func(*exchange) {})),      // an orderly end, between entries
+		s.proxy.Inject(faultproxy.First(watches), cutAfter("/\xc3\xa9", false, faultproxy.Reset)), // within a line
+		s.proxy.Inject(faultproxy.First(watches), faultproxy.Refuse(wire.CodeNoLeader)),
+		s.proxy.Inject(faultproxy.First(watches), cutAfter(`/a"`, true, faultproxy.Reset)), // before the place of the last cut
+		s.proxy.Inject(faultproxy.First(watches), cutAfter(`/b"`, true, faultproxy.Reset)), // within an entry
 	}
 	watch := s.connect().send("watch", fields{"prefix": s.name(""), "from": from})
 	s.sawAll(watch, from)
 	for _, f := range faults {
-		f.landed()
+		f.Landed(s)
 	}
 	s.write(token, "h", "i")
 	s.release(s.name("job"), token)
@@ -71,16 +72,16 @@ func brokenStreams(s *scene) {
 	watch.about("cancel")
 	watch.want("cancelled")
 	poll.Eventually(s.TB, "the stream is closed", func() bool {
-		return len(s.proxy.seen(func(x *exchange) bool { return watches(x) && !x.closed.Load() })) == 0
+		return len(s.proxy.Seen(func(x *exchange) bool { return watches(x) && !x.Closed() })) == 0
 	})
 }
 
 func silentStream(s *scene) {
 	from := s.index()
 	s.write(s.take(s.name("job")), "a", "b")
-	silent := s.proxy.inject(first(watches), cutAfter(`/a"`, true, hang))
+	silent := s.proxy.Inject(faultproxy.First(watches), cutAfter(`/a"`, true, faultproxy.Hang))
 	s.sawAll(s.connect().send("watch", fields{"prefix": s.name(""), "from": from}), from)
-	silent.landed()
+	silent.Landed(s)
 }
 
 func compacted(s *scene) {
@@ -92,8 +93,8 @@ func compacted(s *scene) {
 	}
 	// A node that lags would still have the events.
 	poll.Eventually(s.TB, "all nodes have dropped the events", func() bool {
-		for _, f := range s.proxy.all() {
-			resp, err := http.Get(fmt.Sprintf("http://%s/v1/watch?from=%d&follow=false", f.node, from))
+		for _, f := range s.proxy.Fronts() {
+			resp, err := http.Get(fmt.Sprintf("http://%s/v1/watch?from=%d&follow=false", f.Node, from))
 			if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusGone {
 				return false
 			}
@@ -101,14 +102,14 @@ func compacted(s *scene) {
 		return true
 	})
 	a := s.connect()
-	cut := s.proxy.inject(first(watches), cutAfter(`{"`, false, reset)) // within the refusal
+	cut := s.proxy.Inject(faultproxy.First(watches), cutAfter(`{"`, false, faultproxy.Reset)) // within the refusal
 	a.send("watch", fields{"prefix": s.name(""), "from": from}).want("refused compacted")
-	cut.landed()
+	cut.Landed(s)
 
-	slow := s.proxy.inject(first(watches), func(x *exchange) {
-		x.reply(&answer{200, http.Header{"Content-Type": {wire.ContentTypeEvents}, wire.HeaderNode: {"n1"}},
-			fmt.Appendf(nil, "event: compacted\ndata: {\"oldest\":%d}\n\n", from+100)})
+	slow := s.proxy.Inject(faultproxy.First(watches), func(x *exchange) {
+		x.Reply(&faultproxy.Answer{Status: 200, Header: http.Header{"Content-Type": {wire.ContentTypeEvents}, wire.HeaderNode: {"n1"}},
+			Body: fmt.Appendf(nil, "event: compacted\ndata: {\"oldest\":%d}\n\n", from+100)})
 	})
 	a.send("watch", fields{"prefix": s.name(""), "from": from}).want("refused compacted")
-	slow.landed()
+	slow.Landed(s)
 }
