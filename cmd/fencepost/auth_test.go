@@ -48,52 +48,6 @@ func TestAuthCommands(t *testing.T) {
 	}
 }
 
-// Real nodes form a cluster with permissions, pass requests on in the caller's name, and take
-// a new member. Whoever is not allowed gets nowhere at any of them.
-func TestPermissionsOnRealProcesses(t *testing.T) {
-	t.Parallel()
-	file := filepath.Join(t.TempDir(), "auth.yaml")
-	worker := addPrincipal(t, file, "worker", "--acquire", "db", "--write", "db/", "--read", "db")
-	thief := addPrincipal(t, file, "thief", "--acquire", "db", "--write", "db/")
-	ops := addPrincipal(t, file, "ops", "--admin")
-	c := startProcesses(t, 3, "--auth-file", file)
-	as := func(n *process, token string, args ...string) (int, string) {
-		t.Helper()
-		code, stdout, stderr := command(t, "", append(args, "--endpoints", n.url, "--auth-token", token)...)
-		return code, stdout + stderr
-	}
-	var lease string
-	for i, n := range c.nodes { // two of them are followers
-		key := "db/" + n.name
-		if i == 0 {
-			code, out := as(n, worker, "acquire", "db", "--ttl", "1h", "-o", "token")
-			if lease = strings.TrimSpace(out); code != 0 {
-				t.Fatalf("acquire: %d %s", code, out)
-			}
-		}
-		for _, tt := range []struct {
-			who  string
-			args []string
-			code int
-			want string
-		}{
-			{worker, []string{"kv", "put", key, "v", "--token", lease}, 0, ""},
-			{thief, []string{"kv", "put", key, "stolen", "--token", lease}, exitRefused, "forbidden"},
-			{thief, []string{"release", "db", "--token", lease}, exitRefused, "forbidden"},
-			{thief, []string{"kv", "get", key}, exitRefused, "thief may not read " + key},
-			{"", []string{"kv", "get", key}, exitRefused, "unauthenticated"},
-			{"wrong", []string{"leases"}, exitRefused, "unauthenticated"},
-			{worker, []string{"cluster", "remove", "n3"}, exitRefused, "worker is no admin"},
-			{ops, []string{"cluster", "status"}, 0, "OK: 3 of 3"},
-			{worker, []string{"kv", "get", key}, 0, "v"},
-		} {
-			if code, out := as(n, tt.who, tt.args...); code != tt.code || !strings.Contains(out, tt.want) {
-				t.Errorf("%s: %q: %d %s, want %d with %q", n.name, tt.args, code, out, tt.code, tt.want)
-			}
-		}
-	}
-}
-
 // A node does not serve everybody by accident.
 func TestServerNeedsAuthenticationBeyondLoopback(t *testing.T) {
 	server := []string{"server", "--name", "n1", "--data-dir", t.TempDir(), "--http-addr", "192.0.2.1:7001", "--peers", "http://192.0.2.1:7001", "--expect", "1"}

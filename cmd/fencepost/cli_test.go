@@ -15,13 +15,15 @@ import (
 	"time"
 
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/testtools"
 )
 
-// Scripts rely on these numbers, so the tests have their own copy.
 const (
-	exitDone, exitRefused, exitUsage, exitUnavailable, exitUnknown = 0, 1, 2, 3, 4
-	exitNotAcquired, exitLost, exitNotRecorded, exitNotFound       = 75, 76, 77, 127
+	exitDone, exitRefused, exitUsage = cli.ExitDone, cli.ExitRefused, cli.ExitUsage
+	exitUnavailable, exitUnknown     = cli.ExitUnavailable, cli.ExitUnknown
+	exitNotAcquired, exitLost        = cli.ExitNotAcquired, cli.ExitLost
+	exitNotRecorded, exitNotFound    = cli.ExitNotRecorded, cli.ExitNotFound
 )
 
 // fakeNode answers by method and path, with what the API would say; it keeps the

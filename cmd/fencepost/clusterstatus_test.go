@@ -7,7 +7,10 @@ import (
 	"testing"
 
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/cli"
+	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // The lease that keeps old watermarks is named, and nothing is said where there is none.
@@ -28,8 +31,8 @@ func TestStatusNamesTheLeaseThatKeepsWatermarks(t *testing.T) {
 // Once every node says that it is ready, the status has them all.
 func TestStatusOfReadyNodesListsThemAll(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 3) // which waits until all are ready
-	code, out, errs := command(t, "", "cluster", "status", "--endpoints", c.urls())
+	c := testtools.StartNodes(t, 3) // which waits until all are ready
+	code, out, errs := command(t, "", "cluster", "status", "--endpoints", c.Endpoints())
 	if code != exitDone || !strings.Contains(out, "of 3 voters") {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
@@ -39,19 +42,19 @@ func TestStatusOfReadyNodesListsThemAll(t *testing.T) {
 // the members. The status says NO QUORUM all the same, and a script learns it by the exit code.
 func TestStatusAfterARestartWithoutAQuorum(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 3)
-	c.awaitMembers()
-	for _, n := range c.nodes {
-		c.kill(n)
+	c := testtools.StartNodes(t, 3)
+	c.AwaitHealthy()
+	for _, n := range c.Nodes {
+		c.Kill(n)
 	}
-	alone := c.nodes[1]
-	c.start(alone)
-	poll.Eventually(t, "it answers", func() bool { return c.get(alone, "/v1/cluster").status == 200 })
-	out, code := c.command([]*process{alone}, "cluster", "status")
-	if code != exitUnavailable || !strings.HasPrefix(out, "NO QUORUM: 0 of 3 voters are ready, 1 answer") || !strings.Contains(out, alone.name+" ") {
+	alone := c.Nodes[1]
+	c.Launch(alone)
+	poll.Eventually(t, "it answers", func() bool { return alone.Do("GET", "/v1/cluster", "").Status == 200 })
+	out, code := cli.RunAt(t, []*nodes.Node{alone}, "cluster", "status")
+	if code != exitUnavailable || !strings.HasPrefix(out, "NO QUORUM: 0 of 3 voters are ready, 1 answer") || !strings.Contains(out, alone.Name+" ") {
 		t.Errorf("exit %d:\n%s", code, out)
 	}
-	if out, code = c.command([]*process{alone}, "cluster", "status", "-o", "json"); code != exitUnavailable || !strings.HasPrefix(out, "{") {
+	if out, code = cli.RunAt(t, []*nodes.Node{alone}, "cluster", "status", "-o", "json"); code != exitUnavailable || !strings.HasPrefix(out, "{") {
 		t.Errorf("as JSON: exit %d:\n%s", code, out)
 	}
 }

@@ -52,7 +52,7 @@ func wantNothingLeft(t *testing.T, bin, tmp string) {
 // The story runs to its end, keeps every promise, and leaves nothing behind.
 func TestP4_DemoOfTheStaleWriter(t *testing.T) {
 	t.Parallel()
-	bin, tmp := build(t), t.TempDir()
+	bin, tmp := testtools.Program(t), t.TempDir()
 	cmd, out, errs := startDemo(t, bin, tmp)
 	err := cmd.Run()
 	if err != nil || errs.Len() > 0 {
@@ -75,7 +75,7 @@ func TestP4_DemoOfTheStaleWriter(t *testing.T) {
 func TestP4_DemoWithADatabase(t *testing.T) {
 	testtools.Need(t, "sqlite3")
 	t.Parallel()
-	bin, tmp := build(t), t.TempDir()
+	bin, tmp := testtools.Program(t), t.TempDir()
 	cmd, out, errs := startDemo(t, bin, tmp, "--sql")
 	if err := cmd.Run(); err != nil || errs.Len() > 0 {
 		t.Fatalf("%v\n%s\n%s", err, out, errs)
@@ -91,7 +91,7 @@ func TestP4_DemoWithADatabase(t *testing.T) {
 // Ended in the middle, with A stopped, it leaves nothing behind either.
 func TestDemoInterrupted(t *testing.T) {
 	t.Parallel()
-	bin, tmp := build(t), t.TempDir()
+	bin, tmp := testtools.Program(t), t.TempDir()
 	for _, tt := range []struct {
 		signal syscall.Signal
 		at     string
@@ -126,7 +126,7 @@ func TestDemoInterrupted(t *testing.T) {
 // A demo that is killed takes its processes along.
 func TestDemoKilled(t *testing.T) {
 	t.Parallel()
-	bin, tmp := build(t), t.TempDir()
+	bin, tmp := testtools.Program(t), t.TempDir()
 	cmd, _, _ := startDemo(t, bin, tmp)
 	cmd.Stdout = nil
 	out, err := cmd.StdoutPipe()

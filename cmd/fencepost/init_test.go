@@ -11,12 +11,13 @@ import (
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testdir"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // A folder needs no flag, wherever it is, and nor does the admin's configuration.
 func TestInitFoldersWorkWhereverTheyAreCopied(t *testing.T) {
 	t.Parallel()
-	bin, dir, ports := build(t), filepath.Join(t.TempDir(), "c"), freePorts(t, 6)
+	bin, dir, ports := testtools.Program(t), filepath.Join(t.TempDir(), "c"), testtools.Ports(t, 6)
 	args := []string{"init", "--dir", dir}
 	for i, host := range []string{"localhost", "LOCALHOST.", "https://127.0.0.1"} {
 		args = append(args, fmt.Sprintf("%s:%d:%d", host, ports[i], ports[3+i]))

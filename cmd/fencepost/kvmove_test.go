@@ -5,17 +5,19 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/testtools"
 )
 
 // P16: from the shell, a key is refused to another lease, shown with its owner, moved,
 // and opened.
 func TestP16_MoveAKey(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 1)
-	payroll, mailer := c.mustAcquire("payroll", time.Hour), c.mustAcquire("mailer", time.Hour)
+	c := testtools.StartNodes(t, 1)
+	payroll, mailer := c.API.Acquire("payroll", time.Hour), c.API.Acquire("mailer", time.Hour)
 	fencepost := func(want int, words string, args ...string) {
 		t.Helper()
-		code, stdout, stderr := command(t, "", append(args, "--endpoints", c.nodes[0].url)...)
+		code, stdout, stderr := command(t, "", append(args, "--endpoints", c.Nodes[0].URL())...)
 		if all := stdout + stderr; code != want || !strings.Contains(all, words) {
 			t.Fatalf("fencepost %s: exit %d, want %d with %q in: %s", strings.Join(args, " "), code, want, words, all)
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,22 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"fencepost/client"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testtools"
 )
-
-// fillKeys writes the keys prefix0, prefix1 and so on, each with the value "value".
-func (c *processes) fillKeys(token uint64, prefix string, count int) {
-	for from := 0; from < count; from += 128 {
-		txn := wire.TxnRequest{Token: token}
-		for i := from; i < min(from+128, count); i++ {
-			txn.Ops = append(txn.Ops, wire.TxnOp{Op: wire.OpPut, Key: fmt.Sprint(prefix, i), ValueBase64: new("dmFsdWU=")})
-		}
-		body, _ := json.Marshal(txn)
-		c.mustDo("POST", "/v1/txn", string(body))
-	}
-}
 
 // expectCommand runs a command line, and returns all that it printed.
 func expectCommand(t *testing.T, stdin io.Reader, want int, words string, args ...string) string {
@@ -51,14 +39,14 @@ func (s slowAnswer) Read(p []byte) (int, error) {
 
 func TestP5_DeleteByPrefix(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 1)
-	at := "--endpoints=" + c.nodes[0].url
-	former, other := c.mustAcquire("a", time.Hour), c.mustAcquire("b", time.Hour)
-	c.fillKeys(former, "t/a", 1100)
-	c.fillKeys(other, "t/b", 1100)
-	c.fillKeys(other, "t2", 1)
-	c.release("a", former)
-	current := c.mustAcquire("a", time.Hour)
+	c := testtools.StartNodes(t, 1)
+	at := "--endpoints=" + c.Nodes[0].URL()
+	former, other := c.API.Acquire("a", time.Hour), c.API.Acquire("b", time.Hour)
+	c.API.FillKeys(former, "t/a", 1100)
+	c.API.FillKeys(other, "t/b", 1100)
+	c.API.FillKeys(other, "t2", 1)
+	c.API.Release("a", former)
+	current := c.API.Acquire("a", time.Hour)
 
 	expectCommand(t, nil, exitUsage, "the prefix is empty", "kv", "delete-prefix", "", "--yes", at)
 	expectCommand(t, nil, exitUsage, "PREFIX is missing", "kv", "delete-prefix", "--yes", at)
@@ -71,24 +59,24 @@ func TestP5_DeleteByPrefix(t *testing.T) {
 		t.Errorf("the dry run listed %d keys, want 2200", got)
 	}
 
-	rewrite := slowAnswer{func() { c.put("t/b7", other, "rewritten") }}
+	rewrite := slowAnswer{func() { c.API.Put("t/b7", other, "rewritten") }}
 	done := expectCommand(t, rewrite, exitDone, "kept 1 key written since", "kv", "delete-prefix", "t/", at)
 	if !strings.Contains(done, "deleted 2199 keys") {
 		t.Errorf("got %s", done)
 	}
-	if left := c.get(c.nodes[0], "/v1/kv").list("keys"); len(left) != 2 || left[0]["key"] != "t/b7" || left[1]["key"] != "t20" {
+	if left := c.Nodes[0].Do("GET", "/v1/kv", "").List("keys"); len(left) != 2 || left[0]["key"] != "t/b7" || left[1]["key"] != "t20" {
 		t.Errorf("left are %v, want t/b7 and t20", left)
 	}
-	if got := strings.Count(string(c.get(c.nodes[0], "/v1/watch?kind=kv&from=1&follow=false").raw), `"kind":"deleted"`); got != 2199 {
+	if got := strings.Count(string(c.Nodes[0].Do("GET", "/v1/watch?kind=kv&from=1&follow=false", "").Raw), `"kind":"deleted"`); got != 2199 {
 		t.Errorf("a watcher saw %d deletions, want 2199", got)
 	}
-	if late := c.put("t/a1", former, "late"); late.text("code") != "stale_token" {
+	if late := c.API.Put("t/a1", former, "late"); late.Text("code") != "stale_token" {
 		t.Errorf("the former holder's write got %v", late)
 	}
-	if foreign := c.put("t/b1", current, "mine"); foreign.text("code") != "wrong_lease" {
+	if foreign := c.API.Put("t/b1", current, "mine"); foreign.Text("code") != "wrong_lease" {
 		t.Errorf("another lease's write got %v", foreign)
 	}
-	if own := c.put("t/b1", other, "again"); own.status != http.StatusOK {
+	if own := c.API.Put("t/b1", other, "again"); own.Status != http.StatusOK {
 		t.Errorf("the holder's write got %v", own)
 	}
 }
@@ -96,10 +84,10 @@ func TestP5_DeleteByPrefix(t *testing.T) {
 // The second step's answer is lost, and after that the node refuses.
 func TestAnInterruptedDeletionByPrefixCanBeRepeated(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 1)
-	token := c.mustAcquire("a", time.Hour)
-	c.fillKeys(token, "t/", 2500)
-	target, _ := url.Parse(c.nodes[0].url)
+	c := testtools.StartNodes(t, 1)
+	token := c.API.Acquire("a", time.Hour)
+	c.API.FillKeys(token, "t/", 2500)
+	target, _ := url.Parse(c.Nodes[0].URL())
 	node := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
 	var steps atomic.Int64
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -124,10 +112,10 @@ func TestAnInterruptedDeletionByPrefixCanBeRepeated(t *testing.T) {
 	defer proxy.Close()
 
 	said := expectCommand(t, nil, exitUnknown, "stopped after deleting at least 1000 keys", "kv", "delete-prefix", "t/", "--yes", "--endpoints", proxy.URL)
-	c.put("t/0", token, "written since")
+	c.API.Put("t/0", token, "written since")
 	advice := regexp.MustCompile(`--as-of \d+`).FindString(said)
-	expectCommand(t, nil, exitDone, "deleted 500 keys", append(strings.Fields("kv delete-prefix t/ --yes "+advice), "--endpoints", c.nodes[0].url)...)
-	if left := c.get(c.nodes[0], "/v1/kv").list("keys"); len(left) != 1 {
+	expectCommand(t, nil, exitDone, "deleted 500 keys", append(strings.Fields("kv delete-prefix t/ --yes "+advice), "--endpoints", c.Nodes[0].URL())...)
+	if left := c.Nodes[0].Do("GET", "/v1/kv", "").List("keys"); len(left) != 1 {
 		t.Errorf("left are %v, want t/0", left)
 	}
 }
@@ -142,57 +130,26 @@ func (w hideLeader) WriteHeader(status int) {
 
 func TestP15_DeleteByPrefixAtTheQuotas(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 1, "--max-data-bytes=1048576", "--max-leases=1", "--max-requests=8")
-	token, value := c.mustAcquire("a", time.Hour), strings.Repeat("v", 400<<10)
-	c.put("t/1", token, value)
-	c.put("t/2", token, value)
-	refused := func(a answer, flag string) bool {
-		return a.text("code") == "quota_reached" && strings.Contains(a.text("detail"), flag)
+	c := testtools.StartNodes(t, 1, "--max-data-bytes=1048576", "--max-leases=1", "--max-requests=8")
+	token, value := c.API.Acquire("a", time.Hour), strings.Repeat("v", 400<<10)
+	c.API.Put("t/1", token, value)
+	c.API.Put("t/2", token, value)
+	refused := func(a nodes.Reply, flag string) bool {
+		return a.Text("code") == "quota_reached" && strings.Contains(a.Text("detail"), flag)
 	}
-	if a := c.put("t/3", token, value); !refused(a, "--max-data-bytes") {
+	if a := c.API.Put("t/3", token, value); !refused(a, "--max-data-bytes") {
 		t.Fatalf("the data is not full: %v", a)
 	}
-	if a := c.do(c.nodes[0], "POST", "/v1/leases/b/acquire", `{"holder":"h"}`); !refused(a, "--max-leases") {
+	if a := c.Nodes[0].Do("POST", "/v1/leases/b/acquire", `{"holder":"h"}`); !refused(a, "--max-leases") {
 		t.Fatalf("the leases are not full: %v", a)
 	}
 	n := 0
 	poll.Eventually(t, "the requests are full", func() bool {
 		n++
-		return refused(c.put("small", token, "v", "Idempotency-Key", fmt.Sprint(n)), "--max-requests")
+		return refused(c.API.Put("small", token, "v", "Idempotency-Key", fmt.Sprint(n)), "--max-requests")
 	})
-	expectCommand(t, nil, exitDone, "deleted 2 keys", "kv", "delete-prefix", "t/", "--yes", "--endpoints", c.nodes[0].url)
-	if m := regexp.MustCompile(`(?m)^fencepost_data_bytes \d{1,3}$`); !m.Match(c.get(c.nodes[0], "/metrics").raw) {
+	expectCommand(t, nil, exitDone, "deleted 2 keys", "kv", "delete-prefix", "t/", "--yes", "--endpoints", c.Nodes[0].URL())
+	if m := regexp.MustCompile(`(?m)^fencepost_data_bytes \d{1,3}$`); !m.Match(c.Nodes[0].Do("GET", "/metrics", "").Raw) {
 		t.Error("the values still count")
 	}
-}
-
-// The count stays exact although the leader is killed halfway, and the holder keeps its lease.
-func TestP11_DeleteByPrefixOverAFailover(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long")
-	}
-	t.Parallel()
-	const count = 30_000
-	c := startProcesses(t, 3)
-	token := c.mustAcquire("a", time.Hour)
-	c.fillKeys(token, "t/", count)
-	fp, err := client.New([]string{c.nodes[0].url, c.nodes[1].url, c.nodes[2].url})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer fp.Close()
-	steps := 0
-	sum, err := fp.DeletePrefix(t.Context(), "t/", client.DeletePrefixOptions{Progress: func(*wire.DeletedPrefix) error {
-		if steps++; steps == 10 {
-			c.kill(c.leader())
-		}
-		return nil
-	}})
-	if err != nil || sum.Count != count || sum.Bytes != 5*count || steps != 30 {
-		t.Fatalf("got %+v in %d steps, %v; want %d keys in 30", sum, steps, err, count)
-	}
-	if left := c.mustDo("GET", "/v1/kv", "").list("keys"); len(left) > 0 {
-		t.Errorf("%d keys are left", len(left))
-	}
-	c.mustDo("POST", "/v1/leases/a/renew", fmt.Sprintf(`{"token":%d}`, token))
 }

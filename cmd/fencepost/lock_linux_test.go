@@ -12,6 +12,7 @@ import (
 	"unsafe"
 
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // openTerminal makes a pseudo-terminal: what is typed into and read from master is
@@ -45,12 +46,12 @@ func openTerminal(t *testing.T) (master, program *os.File) {
 // of dash between vfork and exec, the kernel keeps dash from stopping, and nobody is told.
 func TestCommandOnATerminal(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 1)
-	token := c.mustAcquire("tty", time.Hour)
-	s := startScreen(t, exec.Command(c.bin, "lock", "tty", "--wait", "1h", "--endpoints", c.urls(), "--", "sh", "-c", `read line; echo "got $line"; read line`))
+	c := testtools.StartNodes(t, 1)
+	token := c.API.Acquire("tty", time.Hour)
+	s := startScreen(t, exec.Command(c.Program, "lock", "tty", "--wait", "1h", "--endpoints", c.Endpoints(), "--", "sh", "-c", `read line; echo "got $line"; read line`))
 	s.see("waiting for lease tty, held by test with token")
 	s.press("hello\n")
-	c.release("tty", token)
+	c.API.Release("tty", token)
 	s.see("got lease tty with token")
 	s.see("got hello")
 	s.press(ctrlZ)
@@ -59,7 +60,7 @@ func TestCommandOnATerminal(t *testing.T) {
 	if got := s.exit(); got != 130 {
 		t.Errorf("exit %d, want 130", got)
 	}
-	c.wantFree(t, "tty")
+	wantFree(t, c, "tty")
 }
 
 // A value on a terminal ends with a newline, and moves no cursor. Elsewhere it is what
@@ -73,7 +74,7 @@ func TestKeyGetOnATerminal(t *testing.T) {
 		t.Fatalf("got %q, want %q: %s", stdout, value, stderr)
 	}
 	master, program := openTerminal(t)
-	cmd := exec.Command(build(t), "kv", "get", "k", "--endpoints", n.URL)
+	cmd := exec.Command(testtools.Program(t), "kv", "get", "k", "--endpoints", n.URL)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = program, program, program
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := cmd.Run(); err != nil {

@@ -11,14 +11,17 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/cli"
+	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // Wrapper, command and what the command has started end together, and the
 // lease is released when none of them is left.
 func TestWrapperCommandAndLeaseEndTogether(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 1)
+	c := testtools.StartNodes(t, 1)
 	t.Run("lease is taken away", func(t *testing.T) { leaseTakenAway(t, c) })
 	t.Run("ended while it waits", func(t *testing.T) { lockEndedWhileItWaits(t, c) })
 
@@ -28,93 +31,93 @@ func TestWrapperCommandAndLeaseEndTogether(t *testing.T) {
 			// A shell's background jobs ignore INT and QUIT, so with these the
 			// grandchild is what is left behind.
 			name := fmt.Sprintf("signal-%d", s)
-			l := c.lock(t, name, "--", "sh", "-c", "sleep 300 & echo $$ $!; wait")
-			pids := l.pids()
-			l.signal(s)
-			l.wantExit(128 + int(s))
-			wantGone(t, pids)
-			c.wantFree(t, name)
+			l := cli.LockAt(t, c, name, "--", "sh", "-c", "sleep 300 & echo $$ $!; wait")
+			pids := l.PIDs()
+			l.Signal(s)
+			l.WantExit(128 + int(s))
+			cli.WantGone(t, pids)
+			wantFree(t, c, name)
 		})
 	}
 
 	t.Run("grandchild outlives the command", func(t *testing.T) {
 		t.Parallel()
-		first := c.lock(t, "grandchild", "--", "sh", "-c", `(trap "" TERM; sleep 300) & echo $!; exit 7`)
-		pids := first.pids()
+		first := cli.LockAt(t, c, "grandchild", "--", "sh", "-c", `(trap "" TERM; sleep 300) & echo $!; exit 7`)
+		pids := first.PIDs()
 		// Granted at the release: at that moment nothing is left.
-		second := c.lock(t, "grandchild", "--", "sh", "-c", fmt.Sprintf("kill -0 %d 2>/dev/null && echo alive || echo gone", pids[0]))
-		if got := second.lines(1)[0]; got != "gone" {
+		second := cli.LockAt(t, c, "grandchild", "--", "sh", "-c", fmt.Sprintf("kill -0 %d 2>/dev/null && echo alive || echo gone", pids[0]))
+		if got := second.Lines(1)[0]; got != "gone" {
 			t.Errorf("when the next has the lease the grandchild is %s", got)
 		}
-		first.wantExit(7)
-		second.wantExit(0)
-		c.wantFree(t, "grandchild")
+		first.WantExit(7)
+		second.WantExit(0)
+		wantFree(t, c, "grandchild")
 	})
 
 	t.Run("command traps TERM and cleans up", func(t *testing.T) {
 		t.Parallel()
-		l := c.lock(t, "cleans", "--kill-after", "1m", "--", "sh", "-c", `trap "echo cleaned; exit 3" TERM; echo $$; while :; do sleep 0.05; done`)
-		pids := l.pids()
-		l.signal(syscall.SIGTERM)
-		l.wantExit(3)
-		if got := l.written(); !slices.Equal(got[1:], []string{"cleaned"}) {
+		l := cli.LockAt(t, c, "cleans", "--kill-after", "1m", "--", "sh", "-c", `trap "echo cleaned; exit 3" TERM; echo $$; while :; do sleep 0.05; done`)
+		pids := l.PIDs()
+		l.Signal(syscall.SIGTERM)
+		l.WantExit(3)
+		if got := l.Written(); !slices.Equal(got[1:], []string{"cleaned"}) {
 			t.Errorf("it wrote %q", got)
 		}
-		wantGone(t, pids)
-		c.wantFree(t, "cleans")
+		cli.WantGone(t, pids)
+		wantFree(t, c, "cleans")
 	})
 
 	t.Run("command ignores TERM", func(t *testing.T) {
 		t.Parallel()
-		l := c.lock(t, "ignores", "--kill-after", "300ms", "--", "sh", "-c", `trap "" TERM; sleep 300 & echo $$ $!; wait`)
-		pids := l.pids()
-		l.signal(syscall.SIGTERM)
-		l.wantExit(128 + 9)
-		wantGone(t, pids)
-		c.wantFree(t, "ignores")
+		l := cli.LockAt(t, c, "ignores", "--kill-after", "300ms", "--", "sh", "-c", `trap "" TERM; sleep 300 & echo $$ $!; wait`)
+		pids := l.PIDs()
+		l.Signal(syscall.SIGTERM)
+		l.WantExit(128 + 9)
+		cli.WantGone(t, pids)
+		wantFree(t, c, "ignores")
 	})
 
 	t.Run("stopped command gets TERM", func(t *testing.T) {
 		t.Parallel()
-		l := c.lock(t, "stopped", "--kill-after", "1m", "--", "sh", "-c", `trap "exit 4" TERM; echo $$; while :; do sleep 0.05; done`)
-		pids := l.pids()
+		l := cli.LockAt(t, c, "stopped", "--kill-after", "1m", "--", "sh", "-c", `trap "exit 4" TERM; echo $$; while :; do sleep 0.05; done`)
+		pids := l.PIDs()
 		if err := syscall.Kill(pids[0], syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
-		l.signal(syscall.SIGTERM)
-		l.wantExit(4)
+		l.Signal(syscall.SIGTERM)
+		l.WantExit(4)
 	})
 
 	t.Run("command is killed", func(t *testing.T) {
 		t.Parallel()
 		// If lock waited for either of these times, it would not end during the test.
-		l := c.lock(t, "killed", "--ttl", "1h", "--kill-after", "10m", "--", "sh", "-c", "sleep 300 & echo $$; wait")
-		pids := l.pids()
+		l := cli.LockAt(t, c, "killed", "--ttl", "1h", "--kill-after", "10m", "--", "sh", "-c", "sleep 300 & echo $$; wait")
+		pids := l.PIDs()
 		if err := syscall.Kill(pids[0], syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
-		l.wantExit(128 + 9)
-		c.wantFree(t, "killed")
+		l.WantExit(128 + 9)
+		wantFree(t, c, "killed")
 	})
 
 	t.Run("wrapper is killed", func(t *testing.T) {
 		t.Parallel()
-		l := c.lock(t, "orphan", "--ttl", "5s", "--", "sh", "-c", `trap "" TERM; echo $$ $FENCEPOST_TOKEN; while :; do sleep 0.05; done`)
-		pid, token := l.pids()[0], uint64(l.pids()[1])
+		l := cli.LockAt(t, c, "orphan", "--ttl", "5s", "--", "sh", "-c", `trap "" TERM; echo $$ $FENCEPOST_TOKEN; while :; do sleep 0.05; done`)
+		pid, token := l.PIDs()[0], uint64(l.PIDs()[1])
 		t.Cleanup(func() {
-			if t.Failed() && alive(pid) {
+			if t.Failed() && cli.Alive(pid) {
 				syscall.Kill(pid, syscall.SIGKILL)
 			}
 		})
-		if a := c.put("orphan", token, "mine"); a.status != 200 {
+		if a := c.API.Put("orphan", token, "mine"); a.Status != 200 {
 			t.Fatalf("write under the lease: %s", a)
 		}
-		l.signal(syscall.SIGKILL)
-		poll.Eventually(t, "the command is gone", func() bool { return !alive(pid) })
+		l.Signal(syscall.SIGKILL)
+		poll.Eventually(t, "the command is gone", func() bool { return !cli.Alive(pid) })
 		// What it may still have on the way is fenced.
-		next := c.lock(t, "orphan", "--", "true")
-		next.wantExit(0)
-		if a := c.put("orphan", token, "late"); a.status != 412 || a.text("code") != "stale_token" {
+		next := cli.LockAt(t, c, "orphan", "--", "true")
+		next.WantExit(0)
+		if a := c.API.Put("orphan", token, "late"); a.Status != 412 || a.Text("code") != "stale_token" {
 			t.Errorf("late write: %s", a)
 		}
 	})
@@ -122,7 +125,7 @@ func TestWrapperCommandAndLeaseEndTogether(t *testing.T) {
 
 // The lease is lost in mid-run, and the cluster says so: a TERM, and soon a
 // KILL.
-func leaseTakenAway(t *testing.T, c *processes) {
+func leaseTakenAway(t *testing.T, c *nodes.TestCluster) {
 	t.Parallel()
 	// A busy machine may not run the shell between the two signals, so one of several runs must see the TERM.
 	poll.Eventually(t, "the command is asked to end before it is killed", func() bool {
@@ -131,24 +134,24 @@ func leaseTakenAway(t *testing.T, c *processes) {
 }
 
 // takeLeaseAway returns what the command wrote after its first line.
-func takeLeaseAway(t *testing.T, c *processes) []string {
-	l := c.lock(t, "taken", "--ttl", "6s", "--", "sh", "-c", `trap "echo asked" TERM; echo $$ $FENCEPOST_TOKEN; while :; do sleep 0.01; done`)
-	pid, token := l.pids()[0], uint64(l.pids()[1])
-	if a := c.release("taken", token); a.body["released"] != true {
+func takeLeaseAway(t *testing.T, c *nodes.TestCluster) []string {
+	l := cli.LockAt(t, c, "taken", "--ttl", "6s", "--", "sh", "-c", `trap "echo asked" TERM; echo $$ $FENCEPOST_TOKEN; while :; do sleep 0.01; done`)
+	pid, token := l.PIDs()[0], uint64(l.PIDs()[1])
+	if a := c.API.Release("taken", token); a.Body["released"] != true {
 		t.Fatalf("release: %s", a)
 	}
-	l.wantExit(exitLost)
-	wantGone(t, []int{pid})
-	if !strings.Contains(l.errs.String(), "lost: it was released") {
-		t.Errorf("stderr: %s", l.errs)
+	l.WantExit(exitLost)
+	cli.WantGone(t, []int{pid})
+	if !strings.Contains(l.Stderr.String(), "lost: it was released") {
+		t.Errorf("stderr: %s", l.Stderr)
 	}
-	return l.written()[1:]
+	return l.Written()[1:]
 }
 
 // The command's exit status is the wrapper's, and its arguments are its own.
 func TestExitStatusAndArguments(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 1)
+	c := testtools.StartNodes(t, 1)
 	plain := filepath.Join(t.TempDir(), "plain")
 	if err := os.WriteFile(plain, []byte("no program\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -167,14 +170,14 @@ func TestExitStatusAndArguments(t *testing.T) {
 	}
 	t.Run("environment", func(t *testing.T) { lockEnvironment(t, c) })
 	t.Run("dot in PATH", func(t *testing.T) {
-		cmd := exec.Command(c.bin, "lock", "dot", "--endpoints", c.urls(), "--", "script")
+		cmd := exec.Command(c.Program, "lock", "dot", "--endpoints", c.Endpoints(), "--", "script")
 		cmd.Dir, cmd.Env = filepath.Dir(script), []string{"PATH=."}
 		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 5 {
 			t.Errorf("%s: %s", cmd.ProcessState, out)
 		}
 	})
 	t.Run("stdin", func(t *testing.T) { lockPassesStdin(t, c) })
-	c.mustAcquire("held", time.Hour)
+	c.API.Acquire("held", time.Hour)
 	echo := `for a; do printf "[%s]\n" "$a"; done`
 	for _, tt := range []struct {
 		name string
@@ -210,32 +213,32 @@ func TestExitStatusAndArguments(t *testing.T) {
 		{name: "slots", args: []string{"sem", "--slots", "2", "--take", "2", "--grace", "1s", "--holder", "me", "--", "true"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			l := c.lock(t, tt.args...)
-			l.wantExit(tt.code)
-			if got := l.written(); !slices.Equal(got, tt.want) {
+			l := cli.LockAt(t, c, tt.args...)
+			l.WantExit(tt.code)
+			if got := l.Written(); !slices.Equal(got, tt.want) {
 				t.Errorf("stdout %q, want %q", got, tt.want)
 			}
-			if got := l.errs.String(); !strings.Contains(got, tt.errs) || (tt.errs == "" && tt.code < 3 && got != "") {
+			if got := l.Stderr.String(); !strings.Contains(got, tt.errs) || (tt.errs == "" && tt.code < 3 && got != "") {
 				t.Errorf("stderr %q, want %q in it", got, tt.errs)
 			}
 		})
 	}
-	c.wantFree(t, "a")
+	wantFree(t, c, "a")
 }
 
 // A lock that is told to end while it waits gives its place back.
-func lockEndedWhileItWaits(t *testing.T, c *processes) {
+func lockEndedWhileItWaits(t *testing.T, c *nodes.TestCluster) {
 	t.Parallel()
-	c.mustAcquire("busy", time.Hour)
+	c.API.Acquire("busy", time.Hour)
 	for _, s := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT} {
-		l := c.lock(t, "busy", "--", "echo", "ran")
-		c.untilQueued("busy", 1)
-		l.signal(s)
-		l.wantExit(exitNotAcquired)
-		if got := l.written(); len(got) > 0 {
+		l := cli.LockAt(t, c, "busy", "--", "echo", "ran")
+		c.API.AwaitQueue("busy", 1)
+		l.Signal(s)
+		l.WantExit(exitNotAcquired)
+		if got := l.Written(); len(got) > 0 {
 			t.Errorf("%s: the command ran", s)
 		}
-		if a := c.get(c.nodes[0], "/v1/leases/busy"); a.number("queue_length") != 0 {
+		if a := c.Nodes[0].Do("GET", "/v1/leases/busy", ""); a.Number("queue_length") != 0 {
 			t.Errorf("%s: it still stands in the queue: %s", s, a)
 		}
 	}
@@ -243,9 +246,9 @@ func lockEndedWhileItWaits(t *testing.T, c *processes) {
 
 // What the command runs finds lease, token and cluster in its environment, and not
 // the flags of the lock around it.
-func lockEnvironment(t *testing.T, c *processes) {
+func lockEnvironment(t *testing.T, c *nodes.TestCluster) {
 	t.Parallel()
-	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+c.urls(), "FENCEPOST_TTL=7s", "FENCEPOST_HOLDER=outer", "FENCEPOST_TIMEOUT=9s", "FENCEPOST_TOKEN=1", "FENCEPOST_AUTH_TOKEN=outer")
+	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+c.Endpoints(), "FENCEPOST_TTL=7s", "FENCEPOST_HOLDER=outer", "FENCEPOST_TIMEOUT=9s", "FENCEPOST_TOKEN=1", "FENCEPOST_AUTH_TOKEN=outer")
 	script := `set -e
 echo "$FENCEPOST_LEASE ${FENCEPOST_TTL-none} ${FENCEPOST_HOLDER-none} $FENCEPOST_TIMEOUT $FENCEPOST_AUTH_TOKEN"
 [ "$FENCEPOST_ENDPOINTS" = "$2" ]
@@ -254,9 +257,9 @@ echo "$FENCEPOST_LEASE ${FENCEPOST_TTL-none} ${FENCEPOST_HOLDER-none} $FENCEPOST
 "$1" renew env/lease >/dev/null
 "$1" lock env/inner -- sh -c 'echo "$FENCEPOST_LEASE"; [ "$FENCEPOST_TOKEN" -gt "$0" ]' "$FENCEPOST_TOKEN"
 "$1" leases env/lease -o json`
-	l := startLock(t, c.bin, env, "env/lease", "--auth-token", "secret", "--", "sh", "-c", script, "sh", c.bin, c.urls())
-	l.wantExit(0)
-	got := l.written()
+	l := cli.StartLock(t, c.Program, env, "env/lease", "--auth-token", "secret", "--", "sh", "-c", script, "sh", c.Program, c.Endpoints())
+	l.WantExit(0)
+	got := l.Written()
 	if len(got) < 3 || !slices.Equal(got[:3], []string{"env/lease none none 9s secret", "value", "env/inner"}) {
 		t.Errorf("got %q", got)
 	}
@@ -266,13 +269,20 @@ echo "$FENCEPOST_LEASE ${FENCEPOST_TTL-none} ${FENCEPOST_HOLDER-none} $FENCEPOST
 }
 
 // Nothing of it is eaten, and nothing is in between: a lock in a pipe passes bytes.
-func lockPassesStdin(t *testing.T, c *processes) {
+func lockPassesStdin(t *testing.T, c *nodes.TestCluster) {
 	t.Parallel()
-	cmd := exec.Command(c.bin, "lock", "pipe", "--endpoints", c.urls(), "--", "cat")
+	cmd := exec.Command(c.Program, "lock", "pipe", "--endpoints", c.Endpoints(), "--", "cat")
 	want := strings.Repeat("line\x00\n", 50_000)
 	cmd.Stdin = strings.NewReader(want)
 	got, err := cmd.Output()
 	if err != nil || string(got) != want {
 		t.Errorf("%d of %d bytes came through: %v", len(got), len(want), err)
+	}
+}
+
+func wantFree(t *testing.T, c *nodes.TestCluster, name string) {
+	t.Helper()
+	if a := c.Nodes[0].Do("GET", "/v1/leases/"+name, ""); a.Status != 200 || a.Body["held"] != false {
+		t.Errorf("lease %s is not free: %s", name, a)
 	}
 }

@@ -11,22 +11,24 @@ import (
 	"time"
 
 	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/scripts/testkit/cli"
+	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
 // onceLock starts lock with a shell script, and with limits that a busy machine can't reach.
-func onceLock(t *testing.T, c *processes, flags, script string) *locked {
+func onceLock(t *testing.T, c *nodes.TestCluster, flags, script string) *cli.Lock {
 	t.Helper()
-	return c.lock(t, slices.Concat([]string{"--ttl", "10m", "--timeout", "2m"}, strings.Fields(flags), []string{"--", "sh", "-c", script})...)
+	return cli.LockAt(t, c, slices.Concat([]string{"--ttl", "10m", "--timeout", "2m"}, strings.Fields(flags), []string{"--", "sh", "-c", script})...)
 }
 
 // onceWant checks how a lock ends, what its command wrote, and a part of what it said.
-func onceWant(t *testing.T, l *locked, code int, wrote, said string) {
+func onceWant(t *testing.T, l *cli.Lock, code int, wrote, said string) {
 	t.Helper()
-	got := l.exit()
-	if out := strings.Join(l.written(), "\n"); got != code || out != wrote || !strings.Contains(l.errs.String(), said) {
-		t.Errorf("%q: exit %d, wrote %q, said %q; want %d, %q, %q", l.cmd.Args[1:], got, out, l.errs, code, wrote, said)
+	got := l.Exit()
+	if out := strings.Join(l.Written(), "\n"); got != code || out != wrote || !strings.Contains(l.Stderr.String(), said) {
+		t.Errorf("%q: exit %d, wrote %q, said %q; want %d, %q, %q", l.Cmd.Args[1:], got, out, l.Stderr, code, wrote, said)
 	}
 }
 
@@ -40,32 +42,32 @@ func onceGate(t *testing.T) (wait string, open func()) {
 	}
 }
 
-func onceAwaitWaiters(t *testing.T, c *processes, name string, count uint64) {
+func onceAwaitWaiters(t *testing.T, c *nodes.TestCluster, name string, count uint64) {
 	t.Helper()
-	poll.Eventually(t, "the others wait", func() bool { return c.get(c.nodes[0], "/v1/leases/"+name).number("queue_length") == count })
+	poll.Eventually(t, "the others wait", func() bool { return c.Nodes[0].Do("GET", "/v1/leases/"+name, "").Number("queue_length") == count })
 }
 
 func TestLockOnce(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 1)
+	c := testtools.StartNodes(t, 1)
 	const tell = "echo $FENCEPOST_PERIOD"
 	t.Run("values in any order", func(t *testing.T) {
 		onceWant(t, onceLock(t, c, "v --once-for A --holder first", tell), 0, "A", "")
 		onceWant(t, onceLock(t, c, "v --once-for B", tell), 0, "B", "")
 		onceWant(t, onceLock(t, c, "v --once-for A", tell), 0, "", "v already ran for A: by first with token")
-		onceLock(t, c, "v", c.bin+" kv delete v/once").wantExit(0)
+		onceLock(t, c, "v", c.Program+" kv delete v/once").WantExit(0)
 		onceWant(t, onceLock(t, c, "v --once-for A", tell), 0, "A", "")
-		c.wantFree(t, "v")
+		wantFree(t, c, "v")
 	})
 	t.Run("a nested lock inherits nothing", func(t *testing.T) {
-		inner := c.bin + ` lock inner --ttl 10m -- sh -c 'echo "[$FENCEPOST_PERIOD]"'`
-		env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+c.urls(), "FENCEPOST_ONCE_FOR=A")
-		onceWant(t, startLock(t, c.bin, env, "outer", "--ttl", "10m", "--", "sh", "-c", inner+";"+inner), 0, "[]\n[]", "")
+		inner := c.Program + ` lock inner --ttl 10m -- sh -c 'echo "[$FENCEPOST_PERIOD]"'`
+		env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+c.Endpoints(), "FENCEPOST_ONCE_FOR=A")
+		onceWant(t, cli.StartLock(t, c.Program, env, "outer", "--ttl", "10m", "--", "sh", "-c", inner+";"+inner), 0, "[]\n[]", "")
 	})
 	t.Run("the others wait, and one takes over a failure", func(t *testing.T) {
 		wait, open := onceGate(t)
 		first := onceLock(t, c, "w --once-for A", "echo began; "+wait+"; exit 3")
-		first.lines(1)
+		first.Lines(1)
 		second := onceLock(t, c, "w --once-for A --holder second", tell)
 		onceAwaitWaiters(t, c, "w", 1)
 		third := onceLock(t, c, "w --once-for A", tell)
@@ -82,34 +84,34 @@ func TestLockOnce(t *testing.T) {
 	})
 	t.Run("a command that exits with 0 on TERM is not done", func(t *testing.T) {
 		l := onceLock(t, c, "t --once-for A --kill-after 1m", `trap "exit 0" TERM; echo began; while :; do sleep 0.05; done`)
-		l.lines(1)
-		l.signal(syscall.SIGTERM)
+		l.Lines(1)
+		l.Signal(syscall.SIGTERM)
 		onceWant(t, l, exitNotRecorded, "began", "asked to end")
 		onceWant(t, onceLock(t, c, "t --once-for A", tell), 0, "A", "")
 	})
 	t.Run("the lease is gone when the command ends", func(t *testing.T) {
-		onceWant(t, onceLock(t, c, "g --once-for A", c.bin+" release g >/dev/null"), exitNotRecorded, "", "may be repeated")
+		onceWant(t, onceLock(t, c, "g --once-for A", c.Program+" release g >/dev/null"), exitNotRecorded, "", "may be repeated")
 		onceWant(t, onceLock(t, c, "g --once-for A", tell), 0, "A", "")
 	})
 	t.Run("machines with different zones", func(t *testing.T) {
-		in := func(zone string) *locked {
-			env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+c.urls(), "TZ="+zone)
-			l := startLock(t, c.bin, env, "z"+zone, "--once-per", "24h", "--ttl", "10m", "--", "sh", "-c", tell)
-			l.wantExit(0)
+		in := func(zone string) *cli.Lock {
+			env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+c.Endpoints(), "TZ="+zone)
+			l := cli.StartLock(t, c.Program, env, "z"+zone, "--once-per", "24h", "--ttl", "10m", "--", "sh", "-c", tell)
+			l.WantExit(0)
 			return l
 		}
 		for _, zone := range []string{"Pacific/Kiritimati", "America/Adak"} {
-			if got := in(zone).lines(1)[0]; !strings.HasSuffix(got, "T00:00:00Z") {
+			if got := in(zone).Lines(1)[0]; !strings.HasSuffix(got, "T00:00:00Z") {
 				t.Errorf("in %s the period is %s", zone, got)
 			}
 		}
-		if got := onceLock(t, c, "z --once-per 24h --once-zone Asia/Kathmandu", tell).lines(1)[0]; !strings.HasSuffix(got, "T00:00:00+05:45") {
+		if got := onceLock(t, c, "z --once-per 24h --once-zone Asia/Kathmandu", tell).Lines(1)[0]; !strings.HasSuffix(got, "T00:00:00+05:45") {
 			t.Errorf("the period is %s", got)
 		}
 	})
 	t.Run("a run in the future", func(t *testing.T) {
-		token := c.mustAcquire("f", time.Hour)
-		c.put("f/once", token, `{"runs":[{"period":"2999-01-01T00:00:00Z","started":"2999-01-01T00:00:00Z","holder":"fast","state":"done"}]}`)
+		token := c.API.Acquire("f", time.Hour)
+		c.API.Put("f/once", token, `{"runs":[{"period":"2999-01-01T00:00:00Z","started":"2999-01-01T00:00:00Z","holder":"fast","state":"done"}]}`)
 		onceWant(t, onceLock(t, c, "f --once-per 1h --conflict-exit-code 0", tell), exitNotAcquired, "", "in the future: fast")
 	})
 	t.Run("flags that don't go together", func(t *testing.T) {
@@ -130,7 +132,7 @@ func TestLockOnceFindsOutFirstWhetherItCanRecord(t *testing.T) {
 	full := addPrincipal(t, file, "full", "--acquire", "job", "--read", "job", "--write", "job")
 	reader := addPrincipal(t, file, "reader", "--acquire", "job", "--read", "job")
 	writer := addPrincipal(t, file, "writer", "--acquire", "job", "--write", "job")
-	c := startProcesses(t, 1, "--auth-file", file, "--max-data-bytes", "500")
+	c := testtools.StartNodes(t, 1, "--auth-file", file, "--max-data-bytes", "500")
 	for _, tt := range []struct{ token, flags, said string }{
 		{"wrong", "", "unauth"},
 		{reader, "", "may not write job/once"},
@@ -140,7 +142,7 @@ func TestLockOnceFindsOutFirstWhetherItCanRecord(t *testing.T) {
 		l := onceLock(t, c, "job --once-for A --conflict-exit-code 0 --auth-token="+tt.token+" "+tt.flags, "echo ran")
 		onceWant(t, l, exitNotAcquired, "", tt.said)
 	}
-	onceLock(t, c, "job --auth-token="+full, c.bin+" kv delete job/once").wantExit(0)
+	onceLock(t, c, "job --auth-token="+full, c.Program+" kv delete job/once").WantExit(0)
 	onceWant(t, onceLock(t, c, "job --once-for A --holder h --auth-token="+full, "echo ran"), 0, "ran", "")
 }
 
@@ -148,8 +150,8 @@ func TestConflictExitCodeIsOnlyForHeld(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "auth.yaml")
 	token := "--auth-token=" + addPrincipal(t, file, "worker", "--acquire", "job")
-	c := startProcesses(t, 1, "--auth-file", file)
-	if code, _, stderr := command(t, "", "acquire", "job", "--ttl", "1h", "--timeout", "1m", "--endpoints", c.urls(), token); code != 0 {
+	c := testtools.StartNodes(t, 1, "--auth-file", file)
+	if code, _, stderr := command(t, "", "acquire", "job", "--ttl", "1h", "--timeout", "1m", "--endpoints", c.Endpoints(), token); code != 0 {
 		t.Fatal(stderr)
 	}
 	for _, tt := range []struct {

@@ -11,6 +11,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/cli"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // Each renewal reaches the node after 2.2 s, which is more than a sixth of the TTL. The job runs
@@ -20,8 +23,8 @@ func TestLockOutlastsSlowRenewals(t *testing.T) {
 		t.Skip("takes longer than a TTL of 10 s")
 	}
 	t.Parallel()
-	c := startProcesses(t, 1)
-	target, err := url.Parse(c.nodes[0].url)
+	c := testtools.StartNodes(t, 1)
+	target, err := url.Parse(c.Nodes[0].URL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,19 +46,19 @@ func TestLockOutlastsSlowRenewals(t *testing.T) {
 
 	stop := filepath.Join(t.TempDir(), "stop")
 	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+proxy.URL)
-	l := startLock(t, c.bin, env, "slow", "--ttl", "10s", "--", "sh", "-c", `echo started; until [ -e "$0" ]; do sleep 0.2; done`, stop)
-	l.lines(1)
+	l := cli.StartLock(t, c.Program, env, "slow", "--ttl", "10s", "--", "sh", "-c", `echo started; until [ -e "$0" ]; do sleep 0.2; done`, stop)
+	l.Lines(1)
 	select {
-	case <-l.done:
-		t.Fatalf("lock has stopped its job: %s", l.errs)
+	case <-l.Done:
+		t.Fatalf("lock has stopped its job: %s", l.Stderr)
 	case <-time.After(12 * time.Second):
 	}
 	if err := os.WriteFile(stop, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l.wantExit(0)
+	l.WantExit(0)
 	if got := slowAnswers.Load(); got < 2 {
 		t.Errorf("%d renewals were delayed, want at least 2", got)
 	}
-	c.wantFree(t, "slow")
+	wantFree(t, c, "slow")
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -30,7 +31,7 @@ type shell struct {
 	dir, lease string
 }
 
-func (c *processes) startShell(t *testing.T) *shell {
+func startShell(t *testing.T, c *nodes.TestCluster) *shell {
 	t.Helper()
 	testtools.Need(t, "bash", "timeout", "mkfifo")
 	dir, lease := t.TempDir(), fmt.Sprintf("%x", t.Name())
@@ -40,7 +41,7 @@ func (c *processes) startShell(t *testing.T) *shell {
 	}
 	cmd := exec.Command("bash", "--norc", "--noprofile", "--noediting", "-i")
 	cmd.Dir = dir
-	cmd.Env = []string{"PATH=" + filepath.Dir(c.bin) + ":" + os.Getenv("PATH"), "PS1=<$?> ", "L=" + lease, "FENCEPOST_TTL=1h", "FENCEPOST_ENDPOINTS=" + c.urls()}
+	cmd.Env = []string{"PATH=" + filepath.Dir(c.Program) + ":" + os.Getenv("PATH"), "PS1=<$?> ", "L=" + lease, "FENCEPOST_TTL=1h", "FENCEPOST_ENDPOINTS=" + c.Endpoints()}
 	s := &shell{startScreen(t, cmd), dir, lease}
 	s.see("<0> ")
 	s.press("set -o pipefail; mkfifo fifo\n")
@@ -75,13 +76,13 @@ func (s *shell) file(name string) string {
 
 func TestJobInAnInteractiveShell(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 1)
+	c := testtools.StartNodes(t, 1)
 	run := func(name string, test func(*testing.T, *shell)) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := c.startShell(t)
+			s := startShell(t, c)
 			test(t, s)
-			c.wantFree(t, s.lease)
+			wantFree(t, c, s.lease)
 		})
 	}
 	for _, line := range []string{

@@ -27,7 +27,7 @@ func TestP7_TheDemoOutlastsPausedNodes(t *testing.T) {
 			if flag == "--sql" {
 				testtools.Need(t, "sqlite3")
 			}
-			cmd := exec.CommandContext(t.Context(), build(t), "demo", flag)
+			cmd := exec.CommandContext(t.Context(), testtools.Program(t), "demo", flag)
 			var told, errs strings.Builder
 			cmd.Stderr = &errs
 			out, err := cmd.StdoutPipe()

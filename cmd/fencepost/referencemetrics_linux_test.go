@@ -5,14 +5,19 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/testdocs"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // The page lists what a real node serves. Only Linux has all metrics.
 func TestReferenceOfMetrics(t *testing.T) {
 	t.Parallel()
-	scrape := scrapeOfLeader(t)
+	c := nodes.Start(t, nodes.Config{Program: testtools.Program(t), Count: 1, TLS: true})
+	c.API.Acquire("db", time.Minute)
+	scrape := string(c.Nodes[0].Do("GET", "/metrics", "").Raw)
 	p := testdocs.New("Metrics", "cmd/fencepost/referencemetrics_linux_test.go")
 	p.Text("Each node serves these at `/metrics`; see [monitoring](../operations/monitoring.md). " +
 		"Metrics of the replicated state, such as grants and refused writes, are equal on all nodes: aggregate them with `max`, not `sum`. " +

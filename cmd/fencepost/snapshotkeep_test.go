@@ -4,32 +4,20 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testtools"
 )
-
-// lastBackup is a node's metric; -1 if it has none.
-func (c *processes) lastBackup(n *process) int64 {
-	m := regexp.MustCompile(`(?m)^fencepost_last_backup_timestamp_seconds (\S+)$`).FindSubmatch(c.get(n, "/metrics").raw)
-	if m == nil {
-		return -1
-	}
-	seconds, _ := strconv.ParseFloat(string(m[1]), 64)
-	return int64(seconds)
-}
 
 func TestSaveKeepsTheNewestBackupsAndAllOtherFiles(t *testing.T) {
 	t.Parallel()
-	c, dir := startProcesses(t, 1), filepath.Join(t.TempDir(), "a [dir]")
-	c.mustAcquire("a", time.Hour)
+	c, dir := testtools.StartNodes(t, 1), filepath.Join(t.TempDir(), "a [dir]")
+	c.API.Acquire("a", time.Hour)
 	save := func(keep string) string {
-		out := expectCommand(t, nil, exitDone, ": saved", "snapshot", "save", dir, "--keep", keep, "--endpoints", c.nodes[0].url)
+		out := expectCommand(t, nil, exitDone, ": saved", "snapshot", "save", dir, "--keep", keep, "--endpoints", c.Nodes[0].URL())
 		path, _, _ := strings.Cut(out, ": saved")
 		return filepath.Base(path)
 	}
@@ -74,7 +62,7 @@ func TestSaveKeepsTheNewestBackupsAndAllOtherFiles(t *testing.T) {
 	third := save("2")
 	expect(second, third)
 
-	whole := c.get(c.nodes[0], "/v1/snapshot").raw
+	whole := c.Nodes[0].Do("GET", "/v1/snapshot", "").Raw
 	cut := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/snapshot": func(w http.ResponseWriter, _ *http.Request) { w.Write(whole[:len(whole)-1]) }})
 	expectCommand(t, nil, exitRefused, "is incomplete", "snapshot", "save", dir, "--keep=1", "--endpoints", cut.URL)
 	expect(second, third)
@@ -85,40 +73,4 @@ func TestSaveKeepsTheNewestBackupsAndAllOtherFiles(t *testing.T) {
 	last := save("1")
 	expect(last)
 	expectCommand(t, nil, exitDone, "complete and undamaged", "snapshot", "inspect", filepath.Join(dir, last))
-}
-
-// Only a stored backup counts, and then on every node, also after all have restarted.
-func TestTheTimeOfTheLastBackupIsReplicated(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long")
-	}
-	t.Parallel()
-	c := startProcesses(t, 3)
-	at := "--endpoints=" + c.follower().url
-	if _, err := os.Stat("/dev/full"); err == nil {
-		expectCommand(t, nil, exitRefused, "no space left", "snapshot", "save", "/dev/full", at)
-	}
-	expectCommand(t, nil, exitDone, "saved", "snapshot", "save", os.DevNull, at)
-	c.mustDo("GET", "/v1/snapshot", "")
-	c.mustAcquire("a", time.Hour)
-	if got := c.lastBackup(c.leader()); got != 0 {
-		t.Fatalf("got %d before any backup was stored, want 0", got)
-	}
-
-	began := time.Now().Unix()
-	expectCommand(t, nil, exitDone, "saved", "snapshot", "save", filepath.Join(t.TempDir(), "b"), at)
-	var saved int64
-	agree := func() bool {
-		saved = max(saved, c.lastBackup(c.nodes[0]))
-		return saved >= began && !slices.ContainsFunc(c.nodes, func(n *process) bool { return c.lastBackup(n) != saved })
-	}
-	poll.Eventually(t, "all nodes show the backup", agree)
-	if now := time.Now().Unix(); saved > now {
-		t.Errorf("the backup is dated %d, and now is %d", saved, now)
-	}
-	c.kill(c.nodes...)
-	for _, n := range c.nodes {
-		c.start(n)
-	}
-	poll.Eventually(t, "all nodes show the backup again", agree)
 }

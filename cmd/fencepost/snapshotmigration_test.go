@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testkit/testtools"
 )
 
 func TestRestoreOfAnOldBackupReportsRenamedKeys(t *testing.T) {
@@ -11,12 +13,12 @@ func TestRestoreOfAnOldBackupReportsRenamedKeys(t *testing.T) {
 	if code, _, stderr := command(t, "", "snapshot", "inspect", file); code != exitDone || !strings.Contains(stderr, renamed) {
 		t.Errorf("inspect: exit code %d, stderr %q", code, stderr)
 	}
-	c := startProcesses(t, 1)
-	code, stdout, stderr := command(t, "", "--endpoints", c.leader().url, "snapshot", "restore", file, "--force", "--yes", "-o", "json")
+	c := testtools.StartNodes(t, 1)
+	code, stdout, stderr := command(t, "", "--endpoints", c.Leader().URL(), "snapshot", "restore", file, "--force", "--yes", "-o", "json")
 	if code != exitDone || !strings.Contains(stderr, renamed) || !strings.Contains(stdout, `"renamed_keys": 2`) {
 		t.Fatalf("restore: exit code %d, stdout %q, stderr %q", code, stdout, stderr)
 	}
-	if got := c.mustDo("GET", "/v1/kv/_leading", ""); string(got.raw) != "value of [ leading]" {
+	if got := c.API.Do("GET", "/v1/kv/_leading", ""); string(got.Raw) != "value of [ leading]" {
 		t.Errorf("the renamed key: %v", got)
 	}
 }

@@ -7,7 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testtools"
 )
 
 func TestTokenAndTokenFileAreOneSetting(t *testing.T) {
@@ -80,21 +82,21 @@ func TestLockAndItsCommandFollowTheTokenFile(t *testing.T) {
 	permissions, may := filepath.Join(t.TempDir(), "auth.yaml"), []string{"--acquire", "job", "--write", "job", "--read", "job"}
 	old := addPrincipal(t, permissions, "worker", may...)
 	file := writeConfig(t, old)
-	c := startProcesses(t, 1, "--auth-file", permissions)
+	c := testtools.StartNodes(t, 1, "--auth-file", permissions)
 	dir, err := os.Getwd()
 	relative, err2 := filepath.Rel(dir, file)
 	if err != nil || err2 != nil {
 		t.Fatal(err, err2)
 	}
 	script := `cd /usr; echo "${FENCEPOST_AUTH_TOKEN-none}"; until [ -e "$1.go" ]; do sleep 0.1; done; "$0" kv put job/k v >/dev/null`
-	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+c.urls(), "FENCEPOST_AUTH_TOKEN=outer")
-	l := startLock(t, c.bin, env, "job", "--ttl", "10m", "--auth-token-file", relative, "--", "sh", "-c", script, c.bin, file)
-	if got := l.lines(1); got[0] != "none" {
+	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+c.Endpoints(), "FENCEPOST_AUTH_TOKEN=outer")
+	l := cli.StartLock(t, c.Program, env, "job", "--ttl", "10m", "--auth-token-file", relative, "--", "sh", "-c", script, c.Program, file)
+	if got := l.Lines(1); got[0] != "none" {
 		t.Errorf("the command has the token %q", got)
 	}
 	next := addPrincipal(t, permissions, "worker", may...)
 	poll.Eventually(t, "the old token is refused", func() bool {
-		_, _, stderr := command(t, "", "leases", "job", "--endpoints", c.urls(), "--auth-token-file", file)
+		_, _, stderr := command(t, "", "leases", "job", "--endpoints", c.Endpoints(), "--auth-token-file", file)
 		return strings.Contains(stderr, "unauthenticated")
 	})
 	for _, path := range []string{file, file + ".go"} {
@@ -102,8 +104,8 @@ func TestLockAndItsCommandFollowTheTokenFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	l.wantExit(0)
-	if code, _, stderr := command(t, "", "acquire", "job", "--timeout", "1m", "--endpoints", c.urls(), "--auth-token-file", file); code != 0 {
+	l.WantExit(0)
+	if code, _, stderr := command(t, "", "acquire", "job", "--timeout", "1m", "--endpoints", c.Endpoints(), "--auth-token-file", file); code != 0 {
 		t.Errorf("lock has not released the lease: %s", stderr)
 	}
 }

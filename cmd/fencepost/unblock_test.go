@@ -9,23 +9,25 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testtools"
 )
 
 func TestP7_P12_AnAdminUnblocksNamesAfterARestore(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 3)
-	c.awaitMembers()
-	token := c.mustAcquire("job", 24*time.Hour)
-	c.mustAcquire("other", 24*time.Hour)
+	c := testtools.StartNodes(t, 3)
+	c.AwaitHealthy()
+	token := c.API.Acquire("job", 24*time.Hour)
+	c.API.Acquire("other", 24*time.Hour)
 	backup := filepath.Join(t.TempDir(), "backup")
-	cli := cliChecker(t, c)
-	cli("", exitDone, "", "snapshot", "save", backup)
-	cli("", exitDone, "fencepost unblock", "snapshot", "restore", backup, "--yes")
+	check := cliChecker(t, c)
+	check("", exitDone, "", "snapshot", "save", backup)
+	check("", exitDone, "fencepost unblock", "snapshot", "restore", backup, "--yes")
 
-	cli("", exitRefused, "fencepost unblock job", "release", "job", "--token", strconv.FormatUint(token, 10))
-	cli("", exitDone, "blocked", "leases")
-	cl, err := client.New(strings.Split(c.urls(), ","))
+	check("", exitRefused, "fencepost unblock job", "release", "job", "--token", strconv.FormatUint(token, 10))
+	check("", exitDone, "blocked", "leases")
+	cl, err := client.New(strings.Split(c.Endpoints(), ","))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,31 +38,31 @@ func TestP7_P12_AnAdminUnblocksNamesAfterARestore(t *testing.T) {
 			g, _ := cl.Grant(t.Context(), "job", client.Holder(holder), client.TTL(time.Hour), client.Wait(time.Hour))
 			granted <- g
 		}()
-		poll.Eventually(t, holder+" waits", func() bool { return c.mustDo("GET", "/v1/leases/job", "").number("queue_length") == uint64(i+1) })
+		poll.Eventually(t, holder+" waits", func() bool { return c.API.Do("GET", "/v1/leases/job", "").Number("queue_length") == uint64(i+1) })
 	}
 
-	cli("", exitUsage, "--all", "unblock")
-	cli("", exitUsage, "--all", "unblock", "", "--yes")
-	cli("", exitUsage, "--all", "unblock", "job", "--all")
-	cli("no\n", exitRefused, "former holders have stopped", "unblock", "job")
-	cli("", exitDone, "2 blocked", "unblock", "--all", "--dry-run")
-	cli("yes\n", exitDone, "1 unblocked", "unblock", "job")
+	check("", exitUsage, "--all", "unblock")
+	check("", exitUsage, "--all", "unblock", "", "--yes")
+	check("", exitUsage, "--all", "unblock", "job", "--all")
+	check("no\n", exitRefused, "former holders have stopped", "unblock", "job")
+	check("", exitDone, "2 blocked", "unblock", "--all", "--dry-run")
+	check("yes\n", exitDone, "1 unblocked", "unblock", "job")
 	for _, holder := range []string{"first", "second"} {
 		g := <-granted
 		if g == nil || g.Holder != holder {
 			t.Fatalf("got %+v, want a grant to %s", g, holder)
 		}
-		cli("", exitRefused, "no lease from before", "unblock", "job", "--yes")
-		if got := c.release("job", g.Token); got.body["released"] != true {
+		check("", exitRefused, "no lease from before", "unblock", "job", "--yes")
+		if got := c.API.Release("job", g.Token); got.Body["released"] != true {
 			t.Errorf("the new lease did not outlast an unblock: %s", got)
 		}
 	}
-	expect(t, "write with the old token", c.put("k", token, "v"), 412, "stale_token", "not_on_record")
-	cli("", exitDone, `"count": 1`, "unblock", "--all", "--yes", "-o", "json")
-	c.mustAcquire("other", time.Hour)
+	nodes.Expect(t, "write with the old token", c.API.Put("k", token, "v"), 412, "stale_token", "not_on_record")
+	check("", exitDone, `"count": 1`, "unblock", "--all", "--yes", "-o", "json")
+	c.API.Acquire("other", time.Hour)
 
 	var logs []byte
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		log, _ := os.ReadFile(n.Log)
 		logs = append(logs, log...)
 	}
@@ -71,26 +73,26 @@ func TestP7_P12_AnAdminUnblocksNamesAfterARestore(t *testing.T) {
 
 func TestUnblockAfterARecovery(t *testing.T) {
 	t.Parallel()
-	c := startProcesses(t, 1)
-	c.mustAcquire("job", 24*time.Hour)
-	n := c.nodes[0]
-	c.kill(n)
-	if out, code := runWith(t, "", "recover", "--data-dir", n.dir, "--yes"); code != exitDone || !strings.Contains(out, "fencepost unblock --all") {
+	c := testtools.StartNodes(t, 1)
+	c.API.Acquire("job", 24*time.Hour)
+	n := c.Nodes[0]
+	c.Kill(n)
+	if out, code := runWith(t, "", "recover", "--data-dir", n.Dir, "--yes"); code != exitDone || !strings.Contains(out, "fencepost unblock --all") {
 		t.Fatalf("exit %d: %s", code, out)
 	}
-	c.start(n)
-	c.awaitReady(n)
-	cli := cliChecker(t, c)
-	cli("", exitRefused, "fencepost unblock", "acquire", "job")
-	cli("", exitDone, "1 unblocked", "unblock", "--all", "--yes")
-	c.mustAcquire("job", time.Hour)
+	c.Launch(n)
+	c.AwaitReady(n)
+	check := cliChecker(t, c)
+	check("", exitRefused, "fencepost unblock", "acquire", "job")
+	check("", exitDone, "1 unblocked", "unblock", "--all", "--yes")
+	c.API.Acquire("job", time.Hour)
 }
 
 // cliChecker returns a function that runs a command against the cluster, and checks its exit code and output.
-func cliChecker(t *testing.T, c *processes) func(stdin string, code int, want string, args ...string) {
+func cliChecker(t *testing.T, c *nodes.TestCluster) func(stdin string, code int, want string, args ...string) {
 	return func(stdin string, code int, want string, args ...string) {
 		t.Helper()
-		got, stdout, stderr := command(t, stdin, append(args, "--endpoints", c.urls(), "--timeout", "1m")...)
+		got, stdout, stderr := command(t, stdin, append(args, "--endpoints", c.Endpoints(), "--timeout", "1m")...)
 		if got != code || !strings.Contains(stdout+stderr, want) {
 			t.Fatalf("%q: exit %d, want %d with %q:\n%s%s", args, got, code, want, stdout, stderr)
 		}

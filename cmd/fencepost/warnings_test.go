@@ -12,6 +12,7 @@ import (
 
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/cli"
 )
 
 // warningsOf reads a command's settings, but does not run it.
@@ -109,13 +110,13 @@ func TestListsInTheFileKeepTheirItems(t *testing.T) {
 	var list struct {
 		Principals []struct{ Read, Write, Watch []string }
 	}
-	saved(t, &list, "auth", "list", "--auth-file", path)
+	cli.JSON(t, &list, "auth", "list", "--auth-file", path)
 	if x := list.Principals[0]; !slices.Equal(x.Read, []string{"a", "b,c"}) || len(x.Write)+len(x.Watch) > 0 {
 		t.Errorf("got %q", x)
 	}
 	var result struct{ Allowed, Removed bool }
-	saved(t, &result, "auth", "can", "x", "read", "a", "--auth-file", path)
-	if saved(t, &result, "auth", "remove", "x", "--auth-file", path); !result.Allowed || !result.Removed {
+	cli.JSON(t, &result, "auth", "can", "x", "read", "a", "--auth-file", path)
+	if cli.JSON(t, &result, "auth", "remove", "x", "--auth-file", path); !result.Allowed || !result.Removed {
 		t.Errorf("got %+v", result)
 	}
 	n := workingNode(t)

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"os/exec"
 	"strings"
 	"syscall"
@@ -70,6 +71,18 @@ func Expect(t testing.TB, wantCode int, wantText string, args ...string) (output
 		t.Fatalf("fencepost %s: exit %d, want %d with %q in: %.2000s", strings.Join(args, " "), code, wantCode, wantText, output)
 	}
 	return output
+}
+
+// JSON runs a command that has to succeed with '-o json', and decodes its output.
+func JSON(t testing.TB, into any, args ...string) {
+	t.Helper()
+	code, stdout, stderr := Run(t, "", append(args, "-o", "json")...)
+	if code != ExitDone {
+		t.Fatalf("%v: exit %d: %s", args, code, stderr)
+	}
+	if err := json.Unmarshal([]byte(stdout), into); err != nil {
+		t.Fatalf("%v: %v in %s", args, err, stdout)
+	}
 }
 
 // AddPrincipal adds a principal to a permissions file, and returns its bearer token.

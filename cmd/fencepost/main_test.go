@@ -1,0 +1,9 @@
+package main
+
+import (
+	"testing"
+
+	"fencepost/scripts/testkit/testtools"
+)
+
+func TestMain(m *testing.M) { testtools.Main(m) }

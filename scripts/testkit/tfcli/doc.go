@@ -1,0 +1,2 @@
+// Package tfcli runs Terraform or OpenTofu with its state in a test's cluster.
+package tfcli

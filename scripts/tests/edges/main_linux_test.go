@@ -1,0 +1,11 @@
+//go:build edges
+
+package edges
+
+import (
+	"testing"
+
+	"fencepost/scripts/testkit/testtools"
+)
+
+func TestMain(m *testing.M) { testtools.Main(m) }
