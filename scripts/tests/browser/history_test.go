@@ -55,12 +55,12 @@ func TestLastNightsHolderIsShown(t *testing.T) {
 	}
 	b := browser.Start(t)
 	c := start(t, nodes.Config{Flags: []string{"--snapshot-entries", "1000"}})
-	late := c.mustDo("POST", "/v1/leases/nightly/acquire", `{"holder":"<b>batch-1</b>","ttl_ms":1000}`).Token
-	next := c.mustDo("POST", "/v1/leases/nightly/acquire", `{"holder":"batch-2","ttl_ms":600000,"wait_ms":60000}`).Token
-	if a := c.put("reports/today", late, "too late"); a.status != 412 {
+	late := c.API.Do("POST", "/v1/leases/nightly/acquire", `{"holder":"<b>batch-1</b>","ttl_ms":1000}`).Number("token")
+	next := c.API.Do("POST", "/v1/leases/nightly/acquire", `{"holder":"batch-2","ttl_ms":600000,"wait_ms":60000}`).Number("token")
+	if a := c.API.Put("reports/today", late, "too late"); a.Status != 412 {
 		t.Fatalf("a late write: %s", a)
 	}
-	c.release("nightly", next)
+	c.API.Release("nightly", next)
 	c.unrelated(operations)
 	c.Kill(c.Nodes...)
 	c.StartAll()
@@ -86,7 +86,7 @@ func TestLastNightsHolderIsShown(t *testing.T) {
 func TestWebPageSaysWhatIsMissing(t *testing.T) {
 	b := browser.Start(t)
 	c := start(t, nodes.Config{Count: 1, Flags: []string{"--max-history-bytes", "0"}})
-	c.mustAcquire("db", time.Hour)
+	c.API.Acquire("db", time.Hour)
 	p := openPage(b, c.Nodes[0], "#/refusals")
 	p.Await("it doesn't claim that nothing was refused", `document.querySelector('.gap') && document.body.innerText.includes('No refused write is on record')`)
 	p.Must(`location.hash = '#/leases/db'`, nil)

@@ -28,7 +28,7 @@ func TestWebPageBehindTheShippedNginx(t *testing.T) {
 	var p *browser.Page
 	for i, base := range []string{"http://locks.example.com", fmt.Sprint("http://locks.example.com:", ports[1], "/fencepost")} {
 		lease := fmt.Sprint("jobs/round", i)
-		c.mustAcquire(lease, time.Hour)
+		c.API.Acquire(lease, time.Hour)
 		p = b.Open(base+"#/leases/"+url.PathEscape(lease), 1280, 860)
 		p.Await("it asks for a token", `document.querySelector('.signin input')`)
 		p.Must(fmt.Sprintf(`sessionStorage.setItem('fencepost-token', %q); setTimeout(() => location.reload())`, c.Token), nil)
@@ -39,7 +39,7 @@ func TestWebPageBehindTheShippedNginx(t *testing.T) {
 			p.Must(button+`.click()`, nil)
 		}
 		p.Await("the lease is free", fmt.Sprintf(row+`(%q)?.includes('free')`, lease))
-		if a := c.mustDo("GET", "/v1/leases/"+lease, ""); a.status != 200 || a.Held {
+		if a := c.API.Do("GET", "/v1/leases/"+lease, ""); a.Status != 200 || a.Body["held"] == true {
 			t.Errorf("after the release at %s: %s", base, a)
 		}
 	}
@@ -49,6 +49,6 @@ func TestWebPageBehindTheShippedNginx(t *testing.T) {
 		c.Kill(n)
 		c.Restart(n)
 	}
-	c.mustAcquire("after-the-restarts", time.Hour)
+	c.API.Acquire("after-the-restarts", time.Hour)
 	p.Await("news arrives", row+`('after-the-restarts')`)
 }

@@ -25,9 +25,9 @@ func (c *cluster) command(args ...string) {
 func TestWebPageShowsABlockedLease(t *testing.T) {
 	b := browser.Start(t)
 	c := start(t, nodes.Config{Count: 1})
-	c.put("new", c.mustAcquire("db", time.Hour), "x", "Fencing-Lease", "other")
-	c.mustDo("LOCK", "/tf/net", `{"ID":"1","Who":"stuck"}`)
-	c.mustDo("UNLOCK", "/tf/net", "")
+	c.API.Put("new", c.API.Acquire("db", time.Hour), "x", "Fencing-Lease", "other")
+	c.API.Do("LOCK", "/tf/net", `{"ID":"1","Who":"stuck"}`)
+	c.API.Do("UNLOCK", "/tf/net", "")
 	p := openPage(b, c.Nodes[0], "#/leases/tf%2Fnet")
 	p.Await("the forced end is shown", `/stuck[^]*released by force/.test(document.querySelector('.history')?.innerText)`)
 
@@ -38,7 +38,7 @@ func TestWebPageShowsABlockedLease(t *testing.T) {
 	c.command("snapshot", "restore", backup, "--yes", "--force")
 	p.Await("the list says so", row+`('db')?.includes('blocked')`)
 	p.Await("it says why, and what to do", `/Blocked for[^]*fencepost unblock[^]*ended by a restore/.test(document.querySelector('.detail').innerText)`)
-	c.mustDo("POST", "/v1/unblock", `{"name":"db"}`)
+	c.API.Do("POST", "/v1/unblock", `{"name":"db"}`)
 	p.Await("it is free at once", row+`('db')?.includes('free') && document.querySelector('.detail').innerText.includes('Nobody holds it')`)
 }
 
@@ -59,8 +59,8 @@ func TestWebPageSaysWhyThereIsNoLeader(t *testing.T) {
 func TestWebPageTellsRefusalsOfOneEntryApart(t *testing.T) {
 	b := browser.Start(t)
 	c := start(t, nodes.Config{Count: 1})
-	token := c.mustAcquire("db", time.Hour)
-	c.release("db", token)
+	token := c.API.Acquire("db", time.Hour)
+	c.API.Release("db", token)
 	fp, err := client.New(c.URLs())
 	if err != nil {
 		t.Fatal(err)

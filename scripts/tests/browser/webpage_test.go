@@ -23,21 +23,21 @@ var pictures = flag.String("pictures", "", "write the documentation's pictures o
 func (c *cluster) work(apart time.Duration) {
 	c.t.Helper()
 	acquire := func(name, holder string, ttl time.Duration, more string) uint64 {
-		a := c.mustDo("POST", "/v1/leases/"+name+"/acquire", fmt.Sprintf(`{"holder":%q,"ttl_ms":%d%s}`, holder, ttl.Milliseconds(), more))
-		if a.status != 200 {
+		a := c.API.Do("POST", "/v1/leases/"+name+"/acquire", fmt.Sprintf(`{"holder":%q,"ttl_ms":%d%s}`, holder, ttl.Milliseconds(), more))
+		if a.Status != 200 {
 			c.t.Fatalf("acquire %s: %s", name, a)
 		}
-		return a.Token
+		return a.Number("token")
 	}
 	hold := func(name, holder string, ttl time.Duration, keys ...string) {
 		token := acquire(name, holder, ttl, `,"metadata":{"host":"`+holder+`.eu-west"}`)
 		for _, key := range keys {
-			c.put(key, token, "done by "+holder, "Content-Type", "text/plain")
+			c.API.Put(key, token, "done by "+holder, "Content-Type", "text/plain")
 		}
 	}
 	const report = "nightly-report"
 	first := acquire(report, "batch-1", 3*time.Second, "")
-	c.put("reports/today", first, "by batch-1")
+	c.API.Put("reports/today", first, "by batch-1")
 	hold("billing/invoices", "worker-7", 5*time.Minute, "billing/last-run", "billing/next-number")
 	hold("certificates", "ops-2", 40*time.Minute, "certificates/renewed")
 	hold("db-migration", "deploy-114", 15*time.Minute, "db/schema-version")
@@ -47,18 +47,18 @@ func (c *cluster) work(apart time.Duration) {
 	hold("thumbnails", "worker-12", 45*time.Second)
 	hold("warehouse/sync", "worker-5", 70*time.Second, "warehouse/cursor")
 	hold("sessions/cleanup", "worker-1", 25*time.Second)
-	c.release("mail-digest", acquire("mail-digest", "worker-2", time.Minute, ""))
+	c.API.Release("mail-digest", acquire("mail-digest", "worker-2", time.Minute, ""))
 	second := acquire(report, "batch-2", 4*time.Second, `,"wait_ms":60000`)
-	c.put("reports/today", second, "by batch-2")
+	c.API.Put("reports/today", second, "by batch-2")
 	time.Sleep(apart)
-	c.put("reports/today", first, "too late, by batch-1")
+	c.API.Put("reports/today", first, "too late, by batch-1")
 	third := acquire(report, "batch-3", 2*time.Minute, `,"wait_ms":60000,"metadata":{"host":"batch-3.eu-west"}`)
-	c.put("reports/today", third, "by batch-3")
+	c.API.Put("reports/today", third, "by batch-3")
 	time.Sleep(2 * apart)
-	c.put("reports/today", second, "too late, by batch-2")
+	c.API.Put("reports/today", second, "too late, by batch-2")
 	for i, waiter := range []string{"batch-1", "batch-2", "ops-1"} {
 		go http.Post(c.Nodes[0].URL()+"/v1/leases/"+report+"/acquire", "application/json", strings.NewReader(fmt.Sprintf(`{"holder":%q,"wait_ms":300000}`, waiter)))
-		poll.Eventually(c.t, waiter+" waits", func() bool { return c.mustDo("GET", "/v1/leases/"+report, "").QueueLength > i })
+		poll.Eventually(c.t, waiter+" waits", func() bool { return c.API.Do("GET", "/v1/leases/"+report, "").Number("queue_length") > uint64(i) })
 	}
 }
 
@@ -83,15 +83,15 @@ func TestWebPageFollowsTheCluster(t *testing.T) {
 	p := openPage(b, leader, "")
 	p.Must(`window.sameFromStartToEnd = true`, nil)
 
-	first := c.mustAcquire("nightly-report", 59*time.Second)
+	first := c.API.Acquire("nightly-report", 59*time.Second)
 	p.Await("the lease appears", row+`('nightly-report')?.includes('test')`)
 	p.Await("it counts down", row+`('nightly-report')?.match(/(\d+)\u00a0s/)?.[1] < 58`)
-	c.release("nightly-report", first)
+	c.API.Release("nightly-report", first)
 	p.Await("it is free", row+`('nightly-report')?.includes('free')`)
-	second := c.mustAcquire("nightly-report", 10*time.Minute)
+	second := c.API.Acquire("nightly-report", 10*time.Minute)
 	p.Await("somebody else has it", fmt.Sprintf(row+`('nightly-report')?.includes(%d)`, second))
 
-	if a := c.put("reports/today", first, "too late"); a.status != 412 {
+	if a := c.API.Put("reports/today", first, "too late"); a.Status != 412 {
 		t.Fatalf("a late write: %s", a)
 	}
 	p.Await("there is a new refusal", `document.querySelector('nav a[href="#/refusals"]').innerText.includes(1)`)
@@ -111,13 +111,13 @@ func TestWebPageFollowsTheCluster(t *testing.T) {
 	poll.Eventually(t, "there is one stream", watchers("1"))
 	hide(true)
 	poll.Eventually(t, "a hidden page has no stream", watchers("0"))
-	c.mustAcquire("while-hidden", 10*time.Minute)
+	c.API.Acquire("while-hidden", 10*time.Minute)
 	hide(false)
 	p.Await("it catches up", row+`('while-hidden')`)
 
 	c.Kill(leader)
 	p.Await("the page goes on with another node", isLive+` && document.body.innerText.includes('does not answer')`)
-	third := c.mustAcquire("after-the-leader", 10*time.Minute)
+	third := c.API.Acquire("after-the-leader", 10*time.Minute)
 	p.Must(`location.hash = '#/leases'`, nil)
 	p.Await("news still arrives", fmt.Sprintf(row+`('after-the-leader')?.includes(%d)`, third))
 	p.Await("the dead node is seen", `document.querySelector('nav a[href="#/nodes"]').innerText.includes('2 of 3')`)
@@ -131,10 +131,10 @@ func TestWebPageFollowsTheCluster(t *testing.T) {
 func TestWebPageChangesThings(t *testing.T) {
 	b := browser.Start(t)
 	c := start(t, nodes.Config{})
-	c.mustAcquire("payroll", 10*time.Minute)
-	waits := make(chan answer, 1)
+	c.API.Acquire("payroll", 10*time.Minute)
+	waits := make(chan nodes.Reply, 1)
 	go func() {
-		waits <- c.mustDo("POST", "/v1/leases/payroll/acquire", `{"holder":"impatient","wait_ms":300000}`)
+		waits <- c.API.Do("POST", "/v1/leases/payroll/acquire", `{"holder":"impatient","wait_ms":300000}`)
 	}()
 	p := openPage(b, c.Nodes[0], "#/leases/payroll")
 	press := func(label string) {
@@ -151,13 +151,13 @@ func TestWebPageChangesThings(t *testing.T) {
 		p.Await("it is done", `!document.querySelector('dialog')`)
 	}
 	confirm("Cancel")
-	if a := <-waits; a.Code != "lease_held" {
+	if a := <-waits; a.Text("code") != "lease_held" {
 		t.Errorf("the waiter was told %s", a)
 	}
 	press("Release")
 	press("Keep it")
 	p.Await("it asks no longer", `!document.querySelector('dialog')`)
-	if a := c.mustDo("GET", "/v1/leases/payroll", ""); !a.Held {
+	if a := c.API.Do("GET", "/v1/leases/payroll", ""); a.Body["held"] != true {
 		t.Errorf("released without a confirmation: %s", a)
 	}
 	confirm("Release")
@@ -178,7 +178,7 @@ func TestWebPageKnowsPermissions(t *testing.T) {
 	reader := c.addPrincipal("reader", "--read", "secret")
 	c.StartAll()
 	for _, l := range []struct{ name, token string }{{"payroll", payroll}, {"payroll-of-others", all}, {"secret", all}} {
-		c.mustDo("POST", "/v1/leases/"+l.name+"/acquire", `{"holder":"test","ttl_ms":600000}`, "Authorization", "Bearer "+l.token)
+		c.API.Do("POST", "/v1/leases/"+l.name+"/acquire", `{"holder":"test","ttl_ms":600000}`, "Authorization", "Bearer "+l.token)
 	}
 	p := b.Open(c.Nodes[0].URL(), 1280, 800)
 	enter := func(token string) {
@@ -296,7 +296,7 @@ func TestWebPageWarnsOfLimitsAndRejectedFiles(t *testing.T) {
 	cert, key := ca.Issue(dir, "<b>n1", time.Now().Add(-time.Hour), time.Now().Add(time.Hour), "127.0.0.1")
 	c := start(t, nodes.Config{Count: 1, Flags: []string{"--max-leases", "1", "--raft-tls-cert", cert, "--raft-tls-key", key, "--raft-tls-ca", ca.Write(dir)}})
 	p := openPage(b, c.Nodes[0], "#/nodes/n1")
-	c.mustAcquire("db", time.Hour)
+	c.API.Acquire("db", time.Hour)
 	p.Await("the limit shows", `['--max-leases is reached', '1 of 1 leases'].every(t => document.body.innerText.includes(t))`)
 	if err := os.Rename(key, key+".good"); err != nil {
 		t.Fatal(err)
