@@ -3,8 +3,6 @@ GO ?= go
 BIN := bin/fencepost
 NODES ?= 3
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-# Tests that drive Terraform, git or Debian's tools: `make integrations` runs them.
-TOOL_TESTS := ^Test(Terraform|TerraformSavesALargeStateWhileLeadersAreKilled|TerraformReportsAStateAboveTheLimit|TerraformStateEncryptedByOpenTofu|TerraformWithWrongSettingsLosesNoState|TerraformSavesItsStateAfterAnOutage|P4_TerraformWhileLeadersAreKilled)$$
 # Build tags of the suites that have their own target.
 TAGS := compat,conformance,deployments,edges,integrations,partitions,python,typescript
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
@@ -37,10 +35,10 @@ kill-leaders: build ## kill one leader after the other for a minute, and see wha
 	@$(GO) run ./scripts/cmd/killleaders
 
 test: ## the tests, except the long ones (about four minutes; TESTFLAGS=-shuffle=on)
-	GO=$(GO) scripts/test.sh short -skip '$(TOOL_TESTS)' $(TESTFLAGS)
+	GO=$(GO) scripts/test.sh short $(TESTFLAGS)
 
 test-long: ## the long tests, and the race detector on clients, whole nodes and real servers
-	GO=$(GO) scripts/test.sh long -skip '$(TOOL_TESTS)' $(TESTFLAGS)
+	GO=$(GO) scripts/test.sh long $(TESTFLAGS)
 
 databases: ## the guard with PostgreSQL, MariaDB, MySQL and SQLite: 10,000 transactions each, with workers and servers killed
 	cd guard/databases && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_TRANSACTIONS=$${TRANSACTIONS:-10000} FENCEPOST_TEST_FAULTS=$${FAULTS:-100} $(GO) test -v -timeout 60m
@@ -49,20 +47,18 @@ integrations: build ## the Python and TypeScript packages, Kubernetes controller
 	cd client/python && FENCEPOST_TEST_TOOLS=all python3 -m unittest
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags python,typescript -vet=off -count 1 -timeout 20m ./scripts/tests/python ./scripts/tests/typescript
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
-	FENCEPOST_TEST_TOOLS=all $(GO) test -count 1 -timeout 20m -run '$(TOOL_TESTS)' ./cmd/fencepost
-	FENCEPOST_TEST_TOOLS=all $(GO) test -tags integrations -vet=off -count 1 -timeout 20m ./scripts/tests/packaging
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags integrations -vet=off -count 1 -timeout 20m ./scripts/tests/terraform ./scripts/tests/packaging
 	cd scripts/tests/browser && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_OPERATIONS=$${OPERATIONS:-1000000} $(GO) test -vet=off -count 1 -timeout 20m
 
 # These tests mostly wait for timeouts of other programs, so many run at once.
 edges: ## clients and recipes with nginx, DNS and a packet filter, in network namespaces (needs root)
-	FENCEPOST_TEST_TOOLS=all $(GO) test -tags edges -count 1 -vet=off -ldflags=-w -parallel 10 -timeout 20m -run '^TestEdge' ./cmd/fencepost
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags edges -count 1 -vet=off -ldflags=-w -parallel 10 -timeout 20m ./scripts/tests/edges
 
 conformance: ## the Go, Python and TypeScript clients against three nodes behind a fault proxy (needs root)
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags conformance -count 1 -vet=off -ldflags=-w -timeout 20m ./scripts/tests/conformance
 
-partitions: build ## 256 partitions with PostgreSQL through 100 joins, kills and pauses; 10,000 on one worker
-	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags partitions -vet=off -count 1 -timeout 20m -run Partitions
-	$(GO) test -tags partitions -vet=off -count 1 -run TenThousand ./client/partition
+partitions: build ## 256 partitions with PostgreSQL through 100 joins, kills and pauses
+	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags partitions,only -vet=off -count 1 -timeout 20m
 
 deployments: ## deploy/compose.yaml and kubernetes.yaml with the real Compose, API server and scheduler
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags deployments -vet=off -count 1 ./scripts/tests/deployments
@@ -71,7 +67,7 @@ cross: ## compile and vet the product for macOS and Windows
 	GO=$(GO) scripts/cross.sh
 
 race: ## all tests at full size, with the race detector wherever there is concurrency (slow)
-	GO=$(GO) scripts/test.sh race -skip '$(TOOL_TESTS)' $(TESTFLAGS)
+	GO=$(GO) scripts/test.sh race $(TESTFLAGS)
 
 lint: ## gofmt, go vet, staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go' | grep -v '\.pb\.go$$')); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
@@ -105,10 +101,11 @@ planted: ## put known bugs into a copy of the sources: each must be found (a few
 
 compat: ## check upgrades, stored data, clients and names against the released commits (needs the git history, and the databases)
 	$(GO) test -tags compat -count 1 -v -parallel 4 -timeout 30m ./scripts/tests/compat
-	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags compat -vet=off -count 1 -run '^TestCompat'
+	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags compat,only -vet=off -count 1
 
+# This is no suite of its own: it repeats one test of 'make test' more often.
 cuts: ## 50 times: a host under 'fencepost lock' is cut off, and the next takes over
-	FENCEPOST_TEST_CUTS=50 $(GO) test -count 1 -v -run 'P7_CutOff' ./cmd/fencepost
+	FENCEPOST_TEST_CUTS=50 $(GO) test -count 1 -v -run 'P7_CutOff' ./scripts/tests/endtoend
 
 generate: ## make fsm/fsmpb anew; needs protoc (Debian: protobuf-compiler)
 	$(GO) install $(PROTOC_GEN_GO)

@@ -1,5 +1,3 @@
-//go:build partitions
-
 package partition
 
 import (
@@ -7,8 +5,11 @@ import (
 	"time"
 )
 
-// One worker starts alone, the others join at once, and all stop at once. 'make partitions' runs this.
+// One worker starts alone, the others join at once, and all stop at once.
 func TestTenThousandPartitionsStayWithinTheDefaultLimits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("10,000 partitions take long")
+	}
 	inWorld(t, func(t *testing.T, w *world) {
 		const count = 10_000
 		workers := []*testWorker{w.start(count, idle)}

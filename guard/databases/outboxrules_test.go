@@ -1,3 +1,5 @@
+//go:build !only
+
 package databases
 
 import (

@@ -1,0 +1,75 @@
+//go:build !only
+
+package databases
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// Processes change a table under a lease that moves on without telling its former holders. They
+// are stopped, their connections are cut, and the database is killed. The table's own history
+// shows no change by an older token after one by a newer.
+func TestNoOlderTokenAfterANewerOne(t *testing.T) {
+	each(t, func(t *testing.T, s *server) {
+		s.client(tables[s.dialect]+balance, "shop")
+		c, db := gather(t, s), s.db(s.port)
+		defer db.Close()
+		for i := range workers {
+			c.start(job{Do: "change", Worker: i})
+		}
+		ctx, cancel := context.WithTimeoutCause(t.Context(), 15*time.Minute, errors.New("it takes too long"))
+		defer cancel()
+		const holdersQuery = "SELECT count(DISTINCT token) FROM history"
+		// Faults keep pace with the transactions. By the clock alone, a slow machine would only reconnect.
+		const perFault, perKill = 10, 400
+		made, madeAtKill := 0, 0
+		for made < transactions() || !c.disturbed() || s.count(ctx, db, holdersQuery) < 10 {
+			kills := c.faults["database killed"]
+			c.spared = made < madeAtKill+perKill
+			if c.disturb(); c.faults["database killed"] > kills {
+				madeAtKill = made
+			}
+			for goal, polls := made+perFault, 0; made < goal && polls < 30; polls++ {
+				time.Sleep(time.Duration(rand.IntN(30)) * time.Millisecond)
+				made = s.count(ctx, db, "SELECT count(*) FROM history")
+			}
+		}
+		for _, w := range c.workers {
+			c.end(w)
+		}
+		made = s.count(ctx, db, "SELECT count(*) FROM history")
+		holders := s.count(ctx, db, holdersQuery)
+		if n := s.count(ctx, db, backwards); n > 0 {
+			t.Errorf("%d of %d changes were made by an older token after a newer one", n, made)
+		}
+		if n := s.count(ctx, db, "SELECT entries FROM balance"); n != made {
+			t.Errorf("the balance counts %d changes, the history %d", n, made)
+		}
+		t.Logf("%d transactions by %d holders of the lease; %v", made, holders, c.faults)
+	})
+}
+
+// The same test finds the bug that a check in a transaction of its own is.
+func TestACheckInATransactionOfItsOwnIsFound(t *testing.T) {
+	each(t, func(t *testing.T, s *server) {
+		s.client(tables[s.dialect]+balance, "shop")
+		c, db := gather(t, s), s.db(s.port)
+		defer db.Close()
+		for i := range workers {
+			c.start(job{Do: "change-apart", Worker: i})
+		}
+		ctx, cancel := context.WithTimeoutCause(t.Context(), 10*time.Minute, errors.New("the bug was not found"))
+		defer cancel()
+		for s.count(ctx, db, backwards) == 0 {
+			c.signal(c.workers[rand.IntN(workers)], syscall.SIGSTOP)
+			for _, w := range c.workers {
+				w.Process.Signal(syscall.SIGCONT)
+			}
+		}
+	})
+}
