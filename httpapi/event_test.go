@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"fencepost/fsm"
+	"fencepost/httpapi/internal/apidocs"
 )
 
 // Each kind of event that the state machine has is in one of the sets that a watch can
@@ -17,11 +18,15 @@ func TestP13_EveryKindOfEventIsKnown(t *testing.T) {
 		t.Fatal(err)
 	}
 	explained := map[string]bool{}
-	for _, c := range newDescription(t).constants {
-		if !strings.HasPrefix(c.name, "Event") {
+	constants, err := apidocs.ReadConstants("wire")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range constants {
+		if !strings.HasPrefix(c.Name, "Event") {
 			continue
 		}
-		explained[c.value] = c.comment != ""
+		explained[c.Value] = c.Comment != ""
 	}
 	kinds := regexp.MustCompile(`(?m)^\s+Event\w+\s+EventKind = "(\w+)"`).FindAllSubmatch(source, -1)
 	if len(kinds) < 11 || strings.Count(string(source), `EventKind = "`) != len(kinds) {

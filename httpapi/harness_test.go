@@ -254,7 +254,7 @@ type specPath struct {
 
 func loadSpec(t *testing.T) *spec {
 	t.Helper()
-	newer := strings.NewReplacer(`"3.1.0"`, `"3.2.0"`, otherMethods, "additionalOperations").Replace(string(openAPIDocument))
+	newer := strings.NewReplacer(`"3.1.0"`, `"3.2.0"`, "x-additionalOperations", "additionalOperations").Replace(string(openAPIDocument))
 	doc, err := openapi3.NewLoader().LoadFromData([]byte(newer))
 	if err != nil {
 		t.Fatal(err)

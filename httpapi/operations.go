@@ -9,7 +9,7 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// operation is a call of the API: where it is, and what answers it. descriptions_test.go has what
+// operation is a call of the API: where it is, and what answers it. Package apidocs has what
 // openapi.json says of it.
 type operation struct {
 	method string

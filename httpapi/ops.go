@@ -11,7 +11,7 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// openAPIDocument describes the API; openapi_test.go makes it, and the tests hold
+// openAPIDocument describes the API; 'make docs' makes it, and the tests hold
 // every answer against it. (Embedding needs a variable; nothing writes to it.)
 //
 //go:embed openapi.json

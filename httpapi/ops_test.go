@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"fencepost/cluster"
+	"fencepost/httpapi/internal/apidocs"
 	"fencepost/scripts/testkit/bubble"
 )
 
@@ -143,10 +144,10 @@ func TestTheDocumentIsServed(t *testing.T) {
 	if !json.Valid(got.raw) {
 		t.Error("it is not JSON")
 	}
-	for _, o := range descriptions() { // each is found where the document says that it is
-		path := strings.NewReplacer("{name}", "a/b", "{key}", "a/b").Replace(o.path)
-		if r, _, err := a.handler.router.find(httptest.NewRequest(o.method, path, nil), http.Header{}, &a.handler.limits); err != nil || r.path != o.path {
-			t.Errorf("%s %s is not found", o.method, path)
+	for _, o := range apidocs.Calls() { // each is found where the document says that it is
+		path := strings.NewReplacer("{name}", "a/b", "{key}", "a/b").Replace(o.Path)
+		if r, _, err := a.handler.router.find(httptest.NewRequest(o.Method, path, nil), http.Header{}, &a.handler.limits); err != nil || r.path != o.Path {
+			t.Errorf("%s %s is not found", o.Method, path)
 		}
 	}
 }

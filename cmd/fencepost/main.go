@@ -1,3 +1,5 @@
+//go:build !gendocs
+
 // Command fencepost is the server, a cluster for trying things, and the client
 // commands. A command has its flags, one call, and its printing here; the work is done by
 // package client, or by a package in internal/.

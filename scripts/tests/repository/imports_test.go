@@ -5,6 +5,7 @@ import (
 	"go/token"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
@@ -45,11 +46,17 @@ var layers = map[string][]string{
 	"httpapi/internal/past":       {"httpapi/internal/service", "httpapi/internal/problem", "httpapi/wire", "cluster", "fsm"},
 	"httpapi":                     {"httpapi", "cluster", "fsm"},
 
+	"httpapi/internal/apidocs":         {"httpapi", "cluster", "fsm", "scripts"},
+	"cmd/fencepost/internal/reference": {"cmd", "scripts"},
+
 	"client":  {"httpapi/wire"},
 	"guard":   {},
-	"cmd":     {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
+	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
 	"scripts": {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
 }
+
+// generators make the documentation. Go's rule for internal packages keeps them beside the product.
+var generators = []string{"httpapi/internal/apidocs", "cmd/fencepost/internal/reference"}
 
 // These run inside other people's programs, and bring no third party's code with them.
 var standardLibraryOnly = map[string]bool{"client": true, "guard": true}
@@ -102,6 +109,19 @@ func TestImportsPointOneWay(t *testing.T) {
 	for layer := range layers {
 		if !checked[layer] {
 			t.Errorf("no file is in layer %s", layer)
+		}
+	}
+}
+
+func TestTheProgramLinksNoToolAndNoGenerator(t *testing.T) {
+	module := moduleName(t)
+	out, err := exec.Command("go", "list", "-deps", module+"/cmd/fencepost").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, dir := range append([]string{"scripts"}, generators...) {
+		if strings.Contains(string(out), module+"/"+dir) {
+			t.Errorf("the program links %s", dir)
 		}
 	}
 }

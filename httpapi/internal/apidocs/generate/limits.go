@@ -1,12 +1,7 @@
-package httpapi
+package main
 
 import (
 	"fmt"
-	"os"
-	"reflect"
-	"regexp"
-	"strings"
-	"testing"
 	"time"
 
 	"fencepost/cluster"
@@ -16,29 +11,23 @@ import (
 	"fencepost/httpapi/internal/service"
 	"fencepost/httpapi/internal/terraform"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/testkit/testdocs"
+	"fencepost/scripts/testkit/markdown"
 )
 
-func TestReferenceOfLimits(t *testing.T) {
-	source, err := os.ReadFile("referencelimits_test.go")
+// limitsReference makes docs/reference/limits.md.
+func limitsReference(src *source) (string, error) {
+	server, err := src.serverLimits()
 	if err != nil {
-		t.Fatal(err)
+		return "", err
 	}
-	for settings, prefix := range map[reflect.Type]string{reflect.TypeFor[Limits](): "", reflect.TypeFor[cluster.Config](): "Max"} {
-		for f := range settings.Fields() {
-			if strings.HasPrefix(f.Name, prefix) && !regexp.MustCompile(`\b[lc]\.`+f.Name+`\b`).Match(source) {
-				t.Errorf("%s.%s is not in the reference: add a row here, and run 'make docs'", settings, f.Name)
-			}
-		}
-	}
-	p := testdocs.New("Limits", "httpapi/referencelimits_test.go")
-	listRequestLimits(p, DefaultLimits())
-	listQuotas(p, DefaultLimits(), cluster.DefaultConfig())
-	listNodeLimits(p, cluster.DefaultConfig())
-	p.Check(t, "../docs/reference/limits.md")
+	p := markdown.New("Limits", "httpapi/referencelimits_test.go")
+	listRequestLimits(p, service.DefaultLimits())
+	listQuotas(p, service.DefaultLimits(), cluster.DefaultConfig())
+	listNodeLimits(p, server, cluster.DefaultConfig())
+	return p.String(), nil
 }
 
-func listRequestLimits(p *testdocs.Page, l Limits) {
+func listRequestLimits(p *markdown.Page, l service.Limits) {
 	p.Text("## Requests\n\nThese are fixed. A request beyond them gets [`invalid_request` or `too_large`](http-api.md#error-codes).")
 	p.Table("what", "limit", "note")
 	p.Row("longest TTL", showMS(l.MaxTTLMS), "renew to hold a lease for longer")
@@ -62,7 +51,7 @@ func listRequestLimits(p *testdocs.Page, l Limits) {
 	p.Row("token, version or index", showCount(uint64(wire.MaxNumber)), "exact in every JSON parser")
 }
 
-func listQuotas(p *testdocs.Page, l Limits, c cluster.Config) {
+func listQuotas(p *markdown.Page, l service.Limits, c cluster.Config) {
 	p.Text("## Quotas\n\nSet these [server flags](commands.md#fencepost-server) alike on all nodes. A client is a principal, or without permissions an address. " +
 		"A refused request changes nothing; the [runbook](../operations/runbook.md#a-limit-is-reached) says what to do.")
 	p.Table("what", "default", "flag", "note")
@@ -86,7 +75,7 @@ func listQuotas(p *testdocs.Page, l Limits, c cluster.Config) {
 	p.Row("events", "up to "+showCount(c.WatchHistory)+", and as many renewals (`--watch-history`)")
 }
 
-func listNodeLimits(p *testdocs.Page, c cluster.Config) {
+func listNodeLimits(p *markdown.Page, s serverLimits, c cluster.Config) {
 	p.Text("## Admission control\n\nA node works on this many requests at once, and on fewer with a single core. Others wait for " +
 		showTime(admission.WaitBound) + " to " + showTime(2*admission.WaitBound) + ", and then get `overloaded`. Waiting for a lease doesn't count.")
 	p.Table("requests", "at once")
@@ -103,10 +92,10 @@ func listNodeLimits(p *testdocs.Page, c cluster.Config) {
 
 	p.Text("## Connections and buffers")
 	p.Table("what", "limit")
-	p.Row("request headers", showBytes(maxHeaderBytes)+", within "+showTime(readHeaderBound))
-	p.Row("slowest request body", showBytes(leastBytesPerSecond)+" a second, with no pause of "+showTime(bodyPause))
-	p.Row("idle connection", showTime(idleBound))
-	p.Row("a watcher that reads nothing", showTime(watchWriteBound))
+	p.Row("request headers", showBytes(s.maxHeaderBytes)+", within "+showTime(s.readHeaderBound))
+	p.Row("slowest request body", showBytes(s.leastBytesPerSecond)+" a second, with no pause of "+showTime(s.bodyPause))
+	p.Row("idle connection", showTime(s.idleBound))
+	p.Row("a watcher that reads nothing", showTime(s.watchWriteBound))
 	p.Row("in-flight bytes of large requests, and of large responses", showBytes(admission.TransferBytes)+" each")
 	p.Row("in-flight bytes of Terraform states", showBytes(admission.StateBytes)+", of which "+showBytes(admission.SmallStateBytes)+" only for small ones; more uploads wait for up to "+showTime(admission.StateWait))
 	p.Row("slowest upload of a state, while others wait", showBytes(admission.StateProgress)+" in "+showTime(admission.StateStall))

@@ -1,48 +1,49 @@
-package httpapi
+package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"testing"
 
 	"github.com/invopop/jsonschema"
 
 	"fencepost/httpapi/access"
+	"fencepost/httpapi/internal/apidocs"
 	"fencepost/httpapi/wire"
-	"fencepost/scripts/testkit/testdocs"
+	"fencepost/scripts/testkit/markdown"
 )
 
 // apiPage generates the API reference, from the same sources as the OpenAPI document.
 type apiPage struct {
-	*testdocs.Page
+	*markdown.Page
 	*description
 }
 
-func TestReferenceOfTheAPI(t *testing.T) {
-	p := apiPage{testdocs.New("HTTP API", "httpapi/reference_test.go"), newDescription(t)}
+// apiReference makes docs/reference/http-api.md.
+func apiReference(src *source) (string, error) {
+	p := apiPage{markdown.New("HTTP API", "httpapi/reference_test.go"), newDescription(src)}
 	p.Text("[Conventions](#conventions) · [Error codes](#error-codes) · [Events](#events) · [Parameters](#parameters) · " +
 		"[Response headers](#response-headers) · [Documents](#documents) · [Limits](limits.md)")
 	p.index()
-	p.Text("## Conventions\n\n" + apiDescription)
+	p.Text("## Conventions\n\n" + apidocs.Conventions)
 	p.Text("The examples use `URL=http://127.0.0.1:7001`. Replace token 41 with the one that your acquire returned.")
 	p.errorCodes()
 	var tags []string
-	for _, o := range descriptions() {
-		if !slices.Contains(tags, o.tag) {
-			tags = append(tags, o.tag)
+	for _, o := range p.calls {
+		if !slices.Contains(tags, o.Tag) {
+			tags = append(tags, o.Tag)
 		}
 	}
 	for _, tag := range tags {
 		p.Text("## " + tag)
-		for _, o := range descriptions() {
-			if o.tag == tag {
+		for _, o := range p.calls {
+			if o.Tag == tag {
 				p.call(o)
 			}
 		}
@@ -52,34 +53,27 @@ func TestReferenceOfTheAPI(t *testing.T) {
 	p.Row("`"+wire.EventCompacted+"`", "the watch fell behind and ends: list again. Its data is a "+p.link(wire.Compacted{}))
 	p.parametersAndHeaders()
 	p.documents()
-	p.Check(t, "../docs/reference/http-api.md")
+	return p.String(), errors.Join(p.errs...)
 }
 
-// index lists the calls. Permissions are functions, so their names come from the source.
+// index lists the calls.
 func (p apiPage) index() {
-	source, err := os.ReadFile("operations.go")
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	needs := regexp.MustCompile(`need: (?:\w+\(access\.)?(\w+)`).FindAllStringSubmatch(string(source), -1)
-	if len(needs) != len(descriptions()) {
-		p.t.Fatalf("operations.go has %d permissions for %d calls", len(needs), len(descriptions()))
-	}
 	words := strings.NewReplacer("everybody", "none", "known", "any principal", "each", "checked for each name", "backingup", "backup, or admin", "lookingback", "read, or watch", "releasing", "acquire, or admin", "nodes", "a node, or admin")
 	punctuation := regexp.MustCompile(`[^a-z0-9-]`)
 	seen := map[string]int{}
 	p.Table("call", "purpose", "[permission](permissions.md#what-a-principal-may-do)")
-	for i, o := range descriptions() {
-		anchor := punctuation.ReplaceAllString(strings.ToLower(o.method+"-"+o.path), "")
-		if seen[anchor]++; seen[anchor] > 1 {
+	for _, o := range p.calls {
+		anchor := punctuation.ReplaceAllString(strings.ToLower(o.Method+"-"+o.Path), "")
+		seen[anchor]++
+		if seen[anchor] > 1 {
 			anchor += "-" + strconv.Itoa(seen[anchor]-1)
 		}
-		function := strings.ToLower(needs[i][1])
+		function := strings.ToLower(o.permission)
 		permission := words.Replace(function)
 		if permission == function && !slices.Contains(access.Actions(), access.Action(function)) {
-			p.t.Errorf("%s %s needs %s, which is no permission: add words for it above", o.method, o.path, needs[i][1])
+			p.errs = append(p.errs, fmt.Errorf("%s %s needs %s, which is no permission: add words for it above", o.Method, o.Path, o.permission))
 		}
-		p.Row(fmt.Sprintf("[`%s %s`](#%s)", o.method, o.path, anchor), o.summary, permission)
+		p.Row(fmt.Sprintf("[`%s %s`](#%s)", o.Method, o.Path, anchor), o.Summary, permission)
 	}
 }
 
@@ -88,14 +82,14 @@ func (p apiPage) errorCodes() {
 		"[P10](promises.md#p10-honest-answers) says what each status means for a retry.")
 	var rows [][]string
 	for _, c := range p.constants {
-		if !strings.HasPrefix(c.name, "Code") {
+		if !strings.HasPrefix(c.Name, "Code") {
 			continue
 		}
-		if c.comment == "" {
-			p.t.Errorf("wire.%s needs a comment behind it that says what it means; then run 'make docs'", c.name)
+		if c.Comment == "" {
+			p.errs = append(p.errs, fmt.Errorf("wire.%s needs a comment behind it that says what it means; then run 'make docs'", c.Name))
 		}
-		status, _ := wire.Code(c.value).HTTP()
-		rows = append(rows, []string{strconv.Itoa(status), "`" + c.value + "`", c.comment})
+		status, _ := wire.Code(c.Value).HTTP()
+		rows = append(rows, []string{strconv.Itoa(status), "`" + c.Value + "`", c.Comment})
 	}
 	slices.SortFunc(rows, slices.Compare)
 	p.Table("status", "code", "meaning")
@@ -109,31 +103,31 @@ func (p apiPage) errorCodes() {
 func (p apiPage) constantTable(column, prefix string) {
 	p.Table(column, "meaning")
 	for _, c := range p.constants {
-		if strings.HasPrefix(c.name, prefix) {
-			p.Row("`"+c.value+"`", c.comment)
+		if strings.HasPrefix(c.Name, prefix) {
+			p.Row("`"+c.Value+"`", c.Comment)
 		}
 	}
 }
 
-func (p apiPage) call(o described) {
-	p.Text("### `" + o.method + " " + o.path + "`")
-	p.Text(strings.TrimSpace(strings.Replace(o.summary+". ", "?.", "?", 1) + o.description))
-	if o.id == "stream" {
+func (p apiPage) call(o call) {
+	p.Text("### `" + o.Method + " " + o.Path + "`")
+	p.Text(strings.TrimSpace(strings.Replace(o.Summary+". ", "?.", "?", 1) + o.Description))
+	if o.ID == "stream" {
 		p.Text("See [Streams](stream.md), " + p.link(wire.StreamRequest{}) + " and " + p.link(wire.StreamAnswer{}) + ".")
 	}
-	p.Code("console", exampleOf(o).transcript())
+	p.Code("console", o.Example().Transcript())
 	var facts, names, codes []string
 	for _, use := range p.parametersOf(o) {
 		name := strings.TrimPrefix(use["$ref"].(string), "#/components/parameters/")
-		if !strings.Contains(o.path, "{"+name+"}") {
+		if !strings.Contains(o.Path, "{"+name+"}") {
 			names = append(names, "`"+name+"`")
 		}
 	}
-	for _, c := range o.problems {
+	for _, c := range o.Problems {
 		codes = append(codes, "`"+string(c)+"`")
 	}
 	for _, fact := range [][2]string{
-		{"Request", p.link(o.request)}, {"Response", p.link(o.answer)},
+		{"Request", p.link(o.Request)}, {"Response", p.link(o.Answer)},
 		{"[Parameters](#parameters)", strings.Join(names, ", ")}, {"Specific [errors](#error-codes)", strings.Join(codes, ", ")},
 	} {
 		if fact[1] != "" {
@@ -162,19 +156,19 @@ func documentLink(name string) string {
 func (p apiPage) parametersAndHeaders() {
 	p.Text("## Parameters")
 	p.Table("name", "in", "type", "meaning")
-	for _, q := range parameters {
+	for _, q := range apidocs.Parameters() {
 		var s jsonschema.Schema
-		if err := json.Unmarshal([]byte(q.schema), &s); err != nil {
-			p.t.Fatal(err)
+		if err := json.Unmarshal([]byte(q.Schema), &s); err != nil {
+			p.errs = append(p.errs, fmt.Errorf("the schema of parameter %s: %w", q.Name, err))
 		}
-		if q.in != "path" {
-			p.Row("`"+q.name+"`", q.in, describeSchema(&s), q.description)
+		if q.In != "path" {
+			p.Row("`"+q.Name+"`", q.In, describeSchema(&s), q.Description)
 		}
 	}
 	p.Text("## Response headers")
 	p.Table("name", "only with status", "meaning")
-	for _, h := range headers {
-		p.Row("`"+h.name+"`", h.statuses, h.description)
+	for _, h := range apidocs.Headers() {
+		p.Row("`"+h.Name+"`", h.Statuses, h.Description)
 	}
 }
 

@@ -1,24 +1,55 @@
-package main
+// Package metrics makes the reference page of the metrics from what a real node serves.
+package metrics
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
-	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/markdown"
 	"fencepost/scripts/testkit/nodes"
-	"fencepost/scripts/testkit/testdocs"
-	"fencepost/scripts/testkit/testtools"
 )
 
-// The page lists what a real node serves. Only Linux has all metrics.
-func TestReferenceOfMetrics(t *testing.T) {
-	t.Parallel()
-	c := nodes.Start(t, nodes.Config{Program: testtools.Program(t), Count: 1, TLS: true})
-	c.API.Acquire("db", time.Minute)
-	scrape := string(c.Nodes[0].Do("GET", "/metrics", "").Raw)
-	p := testdocs.New("Metrics", "cmd/fencepost/referencemetrics_linux_test.go")
+// Path is where the page belongs, from the top of the repository.
+const Path = "docs/reference/metrics.md"
+
+// Page starts a node of the program, and describes its metrics. Only Linux has all of them.
+func Page(ctx context.Context, program string) (string, error) {
+	scrape, err := scrapeLeader(ctx, program)
+	if err != nil {
+		return "", err
+	}
+	return describe(scrape), nil
+}
+
+// scrapeLeader returns the metrics of a node that has them all: it leads, uses TLS and has served a request.
+func scrapeLeader(ctx context.Context, program string) (_ string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
+	defer cancel()
+	cluster, err := nodes.New(nodes.Config{Program: program, Count: 1, TLS: true, Flags: nodes.StableFlags()})
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, cluster.Close()) }()
+	if err := cluster.Start(ctx); err != nil {
+		return "", err
+	}
+	acquire := exec.CommandContext(ctx, program, "acquire", "db", "--ttl", "1m", "--timeout", "2m")
+	acquire.Env = cluster.ClientEnv()
+	if out, err := acquire.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("acquiring a lease: %w: %s", err, out)
+	}
+	scrape, err := cluster.Nodes[0].Get(ctx, "/metrics")
+	return string(scrape), err
+}
+
+func describe(scrape string) string {
+	p := markdown.New("Metrics", "cmd/fencepost/referencemetrics_linux_test.go")
 	p.Text("Each node serves these at `/metrics`; see [monitoring](../operations/monitoring.md). " +
 		"Metrics of the replicated state, such as grants and refused writes, are equal on all nodes: aggregate them with `max`, not `sum`. " +
 		"No name of a lease, key or holder becomes a label.")
@@ -31,7 +62,7 @@ func TestReferenceOfMetrics(t *testing.T) {
 	}
 	p.Text("Nodes also serve the standard `go_*` and `process_*` metrics, and those of hashicorp/raft as `fencepost_raft_*`. " +
 		"Each of the latter appears once Raft has first measured it.")
-	p.Check(t, "../../docs/reference/metrics.md")
+	return p.String()
 }
 
 // describeLabels names the labels of a metric's samples, and the values of "reason", which are fixed.

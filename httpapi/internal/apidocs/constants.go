@@ -1,0 +1,45 @@
+package apidocs
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// A Constant is a string constant of package wire, with the comment behind it.
+type Constant struct{ Name, Value, Comment string }
+
+// ReadConstants reads the constants from the sources of package wire, which are in dir.
+// It leaves out those with a comment above them, which are special cases.
+func ReadConstants(dir string) ([]Constant, error) {
+	paths, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	if err != nil {
+		return nil, err
+	}
+	var constants []Constant
+	for _, path := range paths {
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments)
+		if err != nil {
+			return nil, err
+		}
+		for node := range ast.Preorder(file) {
+			spec, ok := node.(*ast.ValueSpec)
+			if !ok || len(spec.Values) != 1 || spec.Doc != nil {
+				continue
+			}
+			literal, ok := spec.Values[0].(*ast.BasicLit)
+			if !ok || literal.Kind != token.STRING {
+				continue
+			}
+			value, err := strconv.Unquote(literal.Value)
+			if err != nil {
+				return nil, err
+			}
+			constants = append(constants, Constant{Name: spec.Names[0].Name, Value: value, Comment: strings.TrimSpace(spec.Comment.Text())})
+		}
+	}
+	return constants, nil
+}

@@ -1,0 +1,45 @@
+// Generate writes the OpenAPI document, and the reference pages of the API and of the limits.
+// 'make docs' runs it in the top directory of the repository.
+//
+// The documents follow from the table in httpapi/operations.go, the structs of package wire and
+// their comments, and the texts of package apidocs. The program is not in scripts/cmd because it
+// imports internal packages of httpapi.
+package main
+
+import (
+	"fmt"
+	"os"
+)
+
+const (
+	openAPIPath = "httpapi/openapi.json"
+	apiPath     = "docs/reference/http-api.md"
+	limitsPath  = "docs/reference/limits.md"
+)
+
+// A generator makes the text of a file.
+type generator func(*source) (string, error)
+
+func main() {
+	if err := run(); err != nil {
+		fmt.Fprintln(os.Stderr, "generate:", err)
+		os.Exit(1)
+	}
+}
+
+func run() error {
+	src, err := readSource()
+	if err != nil {
+		return err
+	}
+	for path, generate := range map[string]generator{openAPIPath: openAPI, apiPath: apiReference, limitsPath: limitsReference} {
+		text, err := generate(src)
+		if err != nil {
+			return fmt.Errorf("making %s: %w", path, err)
+		}
+		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}

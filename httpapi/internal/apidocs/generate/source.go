@@ -1,0 +1,157 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"go/ast"
+	"go/constant"
+	"go/types"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"fencepost/httpapi/internal/apidocs"
+
+	"github.com/invopop/jsonschema"
+)
+
+const apiPackage = "fencepost/httpapi"
+
+// A source has what the documents take from Go sources, because no program can import it:
+// comments, and what package httpapi does not export.
+type source struct {
+	calls     []call
+	constants []apidocs.Constant // of package wire
+	comments  map[string]string  // of the types and fields of package wire
+	api       *types.Package
+}
+
+// A call is a description, with what the table of operations says of it.
+type call struct {
+	apidocs.Call
+	query      string // names of its parameters, with a space around each
+	permission string // name of the function or action that decides who may call it
+}
+
+// readSource reads the repository whose top is the working directory.
+func readSource() (*source, error) {
+	constants, err := apidocs.ReadConstants("httpapi/wire")
+	if err != nil {
+		return nil, err
+	}
+	comments, err := readComments()
+	if err != nil {
+		return nil, err
+	}
+	api, info, err := checkTypes(apiPackage)
+	if err != nil {
+		return nil, err
+	}
+	calls, err := joinCalls(api, info)
+	if err != nil {
+		return nil, err
+	}
+	return &source{calls: calls, constants: constants, comments: comments, api: api}, nil
+}
+
+func readComments() (map[string]string, error) {
+	var reader jsonschema.Reflector
+	module := strings.TrimSuffix(apiPackage, "httpapi")
+	if err := reader.AddGoComments(module, "httpapi/wire", jsonschema.WithFullComment()); err != nil {
+		return nil, err
+	}
+	for key, comment := range reader.CommentMap {
+		reader.CommentMap[key] = strings.ReplaceAll(comment, "\n", " ")
+	}
+	return reader.CommentMap, nil
+}
+
+// joinCalls adds to each description its row of the table of operations.
+func joinCalls(api *types.Package, info *types.Info) ([]call, error) {
+	rows := readRows(api, info)
+	var calls []call
+	for _, described := range apidocs.Calls() {
+		route := described.Method + " " + described.Path
+		row, ok := rows[route]
+		if !ok {
+			return nil, fmt.Errorf("%s is described, but httpapi/operations.go has no row for it", route)
+		}
+		delete(rows, route)
+		calls = append(calls, call{Call: described, query: stringValue(info, row["query"]), permission: lastName(row["need"])})
+	}
+	if len(rows) > 0 {
+		return nil, fmt.Errorf("%q need a description in httpapi/internal/apidocs", slices.Sorted(maps.Keys(rows)))
+	}
+	return calls, nil
+}
+
+// readRows returns the fields of each row of the table of operations, by "METHOD path".
+func readRows(api *types.Package, info *types.Info) map[string]map[string]ast.Expr {
+	rows := map[string]map[string]ast.Expr{}
+	for expr, value := range info.Types {
+		literal, ok := expr.(*ast.CompositeLit)
+		if !ok || value.Type.String() != api.Path()+".operation" {
+			continue
+		}
+		fields := map[string]ast.Expr{}
+		for _, element := range literal.Elts {
+			if pair, ok := element.(*ast.KeyValueExpr); ok {
+				fields[lastName(pair.Key)] = pair.Value
+			}
+		}
+		if method := stringValue(info, fields["method"]); method != "" {
+			rows[method+" "+stringValue(info, fields["path"])] = fields
+		}
+	}
+	return rows
+}
+
+// stringValue is the value of a constant expression, or "" for a field that a row leaves out.
+func stringValue(info *types.Info, expr ast.Expr) string {
+	if expr == nil {
+		return ""
+	}
+	return constant.StringVal(info.Types[expr].Value)
+}
+
+// lastName is "admin" for admin, and "Read" for may(access.Read).
+func lastName(expr ast.Expr) (name string) {
+	if expr == nil {
+		return ""
+	}
+	for node := range ast.Preorder(expr) {
+		if ident, ok := node.(*ast.Ident); ok {
+			name = ident.Name
+		}
+	}
+	return name
+}
+
+// serverLimits are the constants of these names in package httpapi.
+type serverLimits struct {
+	maxHeaderBytes, leastBytesPerSecond                    int64
+	readHeaderBound, bodyPause, idleBound, watchWriteBound time.Duration
+}
+
+func (s *source) serverLimits() (serverLimits, error) {
+	var errs []error
+	number := func(name string) int64 {
+		if c, ok := s.api.Scope().Lookup(name).(*types.Const); ok {
+			if n, exact := constant.Int64Val(constant.ToInt(c.Val())); exact {
+				return n
+			}
+		}
+		errs = append(errs, fmt.Errorf("package httpapi has no integer constant %s", name))
+		return 0
+	}
+	limits := serverLimits{
+		maxHeaderBytes:      number("maxHeaderBytes"),
+		leastBytesPerSecond: number("leastBytesPerSecond"),
+		readHeaderBound:     time.Duration(number("readHeaderBound")),
+		bodyPause:           time.Duration(number("bodyPause")),
+		idleBound:           time.Duration(number("idleBound")),
+		watchWriteBound:     time.Duration(number("watchWriteBound")),
+	}
+	return limits, errors.Join(errs...)
+}
