@@ -4,7 +4,6 @@ package browser
 
 import (
 	"context"
-	_ "embed"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -153,15 +152,4 @@ func (b *Browser) Logs() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.logs)
-}
-
-//go:embed axe/axe.min.js
-var axe string // embedding needs a variable; nothing writes to it
-
-// Barriers are what axe-core finds that keeps people from using the page as it is now.
-func (p *Page) Barriers() (found []string) {
-	p.b.t.Helper()
-	p.Must(axe+"; undefined", nil)
-	p.Must(`axe.run().then(r => r.violations.flatMap(v => v.nodes.map(n => v.id + ': ' + v.help + ': ' + n.html + ': ' + n.failureSummary)))`, &found)
-	return found
 }
