@@ -72,6 +72,7 @@ race: ## all tests at full size, with the race detector wherever there is concur
 lint: ## gofmt, go vet, staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go' | grep -v '\.pb\.go$$')); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
 	$(GO) vet -tags $(TAGS) ./...
+	$(GO) vet -tags gendocs ./cmd/fencepost
 	cd guard/databases && $(GO) vet -tags $(TAGS)
 	cd deploy/schemas && $(GO) vet
 	$(GO) run $(STATICCHECK) -tags $(TAGS) ./...
@@ -112,9 +113,10 @@ generate: ## make fsm/fsmpb anew; needs protoc (Debian: protobuf-compiler)
 	PATH="$$PATH:$$($(GO) env GOPATH)/bin" protoc --go_out=. --go_opt=paths=source_relative --go_opt=Mfsm/fsmpb/fsm.proto=fsm/fsmpb fsm/fsmpb/fsm.proto
 
 .PHONY: docs
-docs: ## regenerate the OpenAPI document and the reference pages from the code
-	$(GO) test -vet=off -count 1 ./httpapi -run OpenAPIDocumentIsUpToDate -openapi
-	$(GO) test -vet=off -count 1 ./httpapi ./cmd/fencepost -run '^TestReference' -write-docs
+docs: build ## regenerate the OpenAPI document, the reference pages and NOTICE from the code
+	$(GO) run ./httpapi/internal/apidocs/generate
+	$(GO) run -tags gendocs ./cmd/fencepost
+	$(GO) run ./scripts/cmd/gendocs $(BIN)
 
 deb: build ## a Debian package of bin/fencepost, in dist/
 	scripts/deb.sh $(BIN)

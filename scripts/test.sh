@@ -21,7 +21,7 @@ for package in $packages; do
   dir=.${package#"$module"}
   case $dir in
   ./fsm* | ./scripts/testkit/check* | ./docs | ./scripts/cmd/longtests) sequential+=("$dir") ;;
-  ./scripts/tests/manual | ./scripts/tests/deployfiles | ./scripts/tests/repository) sequential+=("$dir") ;;
+  ./scripts/tests/manual | ./scripts/tests/deployfiles | ./scripts/tests/repository | ./httpapi/internal/apidocs*) sequential+=("$dir") ;;
   ./cmd/fencepost | ./cluster | ./cluster/storage | ./scripts/tests/sim | ./scripts/cmd/killleaders | ./scripts/testkit/nodes) costly+=("$dir") ;;
   ./cmd/fencepost/internal/server | ./cmd/fencepost/internal/bench | ./httpapi | ./httpapi/internal/terraform) costly+=("$dir") ;;
   ./scripts/tests/endtoend) costly=("$dir" "${costly[@]}") ;; # it takes longest, so it starts first

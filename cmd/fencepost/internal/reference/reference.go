@@ -20,7 +20,7 @@ const Path = "docs/reference/commands.md"
 // Page describes all commands below root, with their flags.
 func Page(root *cobra.Command) string {
 	root.InitDefaultCompletionCmd()
-	p := markdown.New("Commands", "cmd/fencepost/reference_test.go")
+	p := markdown.New("Commands", "cmd/fencepost/internal/reference")
 	p.Text("Every flag can also come from [the environment or a file](../guide/options.md). See also the [global flags](#global-flags) and [exit codes](#exit-codes).")
 	commands := visibleCommands(root)
 	p.Table("command", "purpose")

@@ -20,7 +20,7 @@ func limitsReference(src *source) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	p := markdown.New("Limits", "httpapi/referencelimits_test.go")
+	p := markdown.New("Limits", "httpapi/internal/apidocs/generate/limits.go")
 	listRequestLimits(p, service.DefaultLimits())
 	listQuotas(p, service.DefaultLimits(), cluster.DefaultConfig())
 	listNodeLimits(p, server, cluster.DefaultConfig())

@@ -27,7 +27,7 @@ type apiPage struct {
 
 // apiReference makes docs/reference/http-api.md.
 func apiReference(src *source) (string, error) {
-	p := apiPage{markdown.New("HTTP API", "httpapi/reference_test.go"), newDescription(src)}
+	p := apiPage{markdown.New("HTTP API", "httpapi/internal/apidocs"), newDescription(src)}
 	p.Text("[Conventions](#conventions) · [Error codes](#error-codes) · [Events](#events) · [Parameters](#parameters) · " +
 		"[Response headers](#response-headers) · [Documents](#documents) · [Limits](limits.md)")
 	p.index()

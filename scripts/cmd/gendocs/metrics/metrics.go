@@ -49,7 +49,7 @@ func scrapeLeader(ctx context.Context, program string) (_ string, err error) {
 }
 
 func describe(scrape string) string {
-	p := markdown.New("Metrics", "cmd/fencepost/referencemetrics_linux_test.go")
+	p := markdown.New("Metrics", "scripts/cmd/gendocs/metrics")
 	p.Text("Each node serves these at `/metrics`; see [monitoring](../operations/monitoring.md). " +
 		"Metrics of the replicated state, such as grants and refused writes, are equal on all nodes: aggregate them with `max`, not `sum`. " +
 		"No name of a lease, key or holder becomes a label.")

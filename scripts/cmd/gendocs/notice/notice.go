@@ -16,7 +16,7 @@ import (
 const Path = "NOTICE"
 
 const head = `The fencepost program contains the libraries below. Each list of libraries is followed by their licence.
-This file is made by: go test ./scripts -run Notice -notice
+This file is made by: make docs
 `
 
 // Text makes the notice of the repository whose top is the working directory.
