@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"path/filepath"
 	"strings"
@@ -116,6 +117,20 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 func (l *pipeListener) Close() error   { l.once.Do(func() { close(l.closed) }); return nil }
 func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: l.name} }
 
+// bufferedPipe is a net.Pipe that takes a write before the other end reads, as a socket does.
+// Without that, an end that closes its TLS session and an end that sends a request block each other.
+func bufferedPipe() (net.Conn, net.Conn) {
+	here, relayHere := net.Pipe()
+	there, relayThere := net.Pipe()
+	relay := func(to, from net.Conn) {
+		io.Copy(to, from)
+		to.Close()
+	}
+	go relay(relayHere, relayThere)
+	go relay(relayThere, relayHere)
+	return here, there
+}
+
 func (c *tlsSim) dial(address string, timeout time.Duration) (net.Conn, error) {
 	c.mu.Lock()
 	l := c.listening[address]
@@ -123,7 +138,7 @@ func (c *tlsSim) dial(address string, timeout time.Duration) (net.Conn, error) {
 	if l == nil {
 		return nil, fmt.Errorf("nobody listens at %s", address)
 	}
-	here, there := net.Pipe()
+	here, there := bufferedPipe()
 	select {
 	case l.arrives <- there:
 		conn := &timedConn{Conn: here, c: c}
@@ -132,8 +147,10 @@ func (c *tlsSim) dial(address string, timeout time.Duration) (net.Conn, error) {
 		c.opened[conn] = time.Now()
 		return conn, nil
 	case <-l.closed:
+		here.Close()
 		return nil, fmt.Errorf("nobody listens at %s any more", address)
 	case <-time.After(timeout):
+		here.Close()
 		return nil, context.DeadlineExceeded
 	}
 }
@@ -277,7 +294,11 @@ func TestP8_ALeaderWhoseCertificateRunsOutGivesWay(t *testing.T) {
 		for _, n := range s.followers(old) { // their idle connections have seen its former certificate, which stays valid
 			n.wired.(interface{ CloseStreams() }).CloseStreams()
 		}
-		time.Sleep(80 * time.Second)
+		time.Sleep(70 * time.Second)
+		if s.leader() != old {
+			t.Fatal("the leader changed before its certificate was near its end")
+		}
+		time.Sleep(10 * time.Second)
 		next := s.leader(old)
 		if old.Status().IsLeader {
 			t.Error("the leader stays, though its certificate runs out")
