@@ -4,7 +4,7 @@ BIN := bin/fencepost
 NODES ?= 3
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # Build tags of the suites that have their own target.
-TAGS := compat,conformance,deployments,edges,integrations,partitions,python,typescript
+TAGS := compat,conformance,deployments,edges,integrations,partitions
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 # The commit that the program shows. Without a clone it is empty, unless the caller sets it.
 # The test of .git keeps a source archive from taking the commit of a repository around it.
@@ -45,7 +45,7 @@ databases: ## the guard with PostgreSQL, MariaDB, MySQL and SQLite: 10,000 trans
 
 integrations: build ## the Python and TypeScript packages, Kubernetes controllers, gocron, goose, storage recipes, Terraform, the web page and the packages
 	cd client/python && FENCEPOST_TEST_TOOLS=all python3 -m unittest
-	FENCEPOST_TEST_TOOLS=all $(GO) test -tags python,typescript -vet=off -count 1 -timeout 20m ./scripts/tests/python ./scripts/tests/typescript
+	FENCEPOST_TEST_TOOLS=all $(GO) test -tags integrations -vet=off -count 1 -timeout 20m ./scripts/tests/python ./scripts/tests/typescript
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags integrations -vet=off -count 1 -timeout 20m ./scripts/tests/terraform ./scripts/tests/packaging
 	cd scripts/tests/browser && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_OPERATIONS=$${OPERATIONS:-1000000} $(GO) test -vet=off -count 1 -timeout 20m

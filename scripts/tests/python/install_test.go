@@ -1,4 +1,4 @@
-//go:build python && linux
+//go:build integrations && linux
 
 package python
 

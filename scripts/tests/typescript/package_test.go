@@ -1,4 +1,4 @@
-//go:build typescript && linux
+//go:build integrations && linux
 
 package typescript
 
