@@ -9,7 +9,6 @@ import (
 	"io"
 	"log"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -24,6 +23,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"fencepost/guard"
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -154,7 +154,7 @@ func changeApart(j job) error {
 type crowd struct {
 	t       *testing.T
 	s       *server
-	proxy   *proxy
+	proxy   *faultproxy.TCP
 	lease   *httptest.Server
 	workers []*worker
 	faults  map[string]int
@@ -191,7 +191,12 @@ func gather(t *testing.T, s *server) *crowd {
 	c := &crowd{t: t, s: s, lease: httptest.NewServer(grants()), faults: make(map[string]int)}
 	t.Cleanup(c.lease.Close)
 	if s.port != 0 {
-		c.proxy = newProxy(t, s.port)
+		proxy, err := faultproxy.NewTCP(fmt.Sprint("127.0.0.1:", s.port))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(proxy.Close)
+		c.proxy = proxy
 	}
 	t.Cleanup(func() {
 		for _, w := range c.workers {
@@ -206,7 +211,7 @@ func (c *crowd) source() string {
 	if c.proxy == nil {
 		return c.s.source(0)
 	}
-	return c.s.source(c.proxy.port)
+	return c.s.source(c.proxy.Port())
 }
 
 func (c *crowd) start(j job) *worker {
@@ -259,7 +264,9 @@ func (c *crowd) disturb() {
 		c.start(w.job)
 		c.faults["database killed"]++
 	case kind < 19 || c.spared || time.Now().Before(c.nextKill):
-		c.faults["connection cut"] += c.proxy.cut()
+		if c.proxy.Cut() {
+			c.faults["connection cut"]++
+		}
 	default:
 		killed := time.Now()
 		c.s.kill()
@@ -295,58 +302,3 @@ const balance = "CREATE TABLE balance (entries int NOT NULL); INSERT INTO balanc
 
 // backwards counts the changes by an older token after one by a newer.
 const backwards = "SELECT count(*) FROM (SELECT token, max(token) OVER (ORDER BY id) AS newest FROM history) h WHERE token < newest"
-
-// A proxy stands before a database, and cuts connections.
-type proxy struct {
-	port int
-	mu   sync.Mutex
-	open map[net.Conn]bool
-}
-
-func newProxy(t *testing.T, to int) *proxy {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &proxy{port: l.Addr().(*net.TCPAddr).Port, open: make(map[net.Conn]bool)}
-	t.Cleanup(func() { l.Close() })
-	go func() {
-		for {
-			in, err := l.Accept()
-			if err != nil {
-				return
-			}
-			go p.serve(in, to)
-		}
-	}()
-	return p
-}
-
-func (p *proxy) serve(in net.Conn, to int) {
-	defer in.Close()
-	out, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(to))
-	if err != nil {
-		return
-	}
-	defer out.Close()
-	p.mu.Lock()
-	p.open[in] = true
-	p.mu.Unlock()
-	go func() { io.Copy(in, out); in.Close() }()
-	io.Copy(out, in)
-	p.mu.Lock()
-	delete(p.open, in)
-	p.mu.Unlock()
-}
-
-// cut closes a random connection; 0 if there is none.
-func (p *proxy) cut() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for c := range p.open { // in random order
-		c.Close()
-		return 1
-	}
-	return 0
-}

@@ -52,10 +52,14 @@ func (f *Fault) Applied(t testing.TB) *Answer {
 	t.Helper()
 	var answer *Answer
 	poll.Eventually(t, "the fault lands on a request that succeeds", func() bool {
-		return slices.ContainsFunc(f.Hits(), func(x *Exchange) bool {
-			answer = x.Answer()
-			return answer.Status == http.StatusOK
-		})
+		for _, x := range f.Hits() {
+			for _, answer = range x.Answers() {
+				if answer.Status == http.StatusOK {
+					return true
+				}
+			}
+		}
+		return false
 	})
 	return answer
 }

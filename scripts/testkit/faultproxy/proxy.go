@@ -23,6 +23,8 @@ import (
 
 // Config has the settings of a [Proxy]. The zero value works.
 type Config struct {
+	// Default handles the requests that match no fault. The default is [Pass].
+	Default Action
 	// Listen opens the listener of a front. The default is net.Listen.
 	Listen func(network, address string) (net.Listener, error)
 	// Transport sends requests to the nodes. The default reuses no connections, so it never resends a request.
@@ -67,6 +69,9 @@ func (f *Front) URL() string {
 
 // New returns a proxy without fronts. End it with [Proxy.Down].
 func New(config Config) *Proxy {
+	if config.Default == nil {
+		config.Default = Pass
+	}
 	if config.Listen == nil {
 		config.Listen = net.Listen
 	}
@@ -182,5 +187,5 @@ func (p *Proxy) admit(x *Exchange) Action {
 			return f.action
 		}
 	}
-	return Pass
+	return p.config.Default
 }

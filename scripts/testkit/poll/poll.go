@@ -2,6 +2,7 @@
 package poll
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -41,24 +42,40 @@ func Succeeds(t testing.TB, try func() error) {
 	wait(t, limit, "an attempt succeeds", try)
 }
 
-func wait(t testing.TB, limit time.Duration, what string, try func() error) {
-	t.Helper()
-	failedBefore := t.Failed()
-	deadline := time.Now().Add(limit)
+// Until is Within for a tool, which has no test to fail. It returns ctx's error, or
+// context.DeadlineExceeded after the limit.
+func Until(ctx context.Context, limit time.Duration, done func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
 	pause := firstPause
 	for {
-		err := try()
-		if err == nil {
-			return
+		// Check once more after the limit: the machine may have stalled during the last check.
+		ended := ctx.Err()
+		if done() {
+			return nil
 		}
-		// Another goroutine may fail the test, such as one that sees a node exit.
-		if t.Failed() && !failedBefore {
-			t.Fatalf("the test failed while waiting until %s: %v", what, err)
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %s waiting until %s: %v", limit, what, err)
+		if ended != nil {
+			return ended
 		}
 		time.Sleep(pause)
 		pause = min(pause*3/2, longestPause)
+	}
+}
+
+func wait(t testing.TB, limit time.Duration, what string, try func() error) {
+	t.Helper()
+	failedBefore := t.Failed()
+	var last error
+	// The test's context won't do: it has ended in a clean-up.
+	timedOut := Until(context.Background(), limit, func() bool {
+		last = try()
+		// Another goroutine may fail the test, such as one that sees a node exit.
+		return last == nil || t.Failed() && !failedBefore
+	})
+	if timedOut != nil {
+		t.Fatalf("timed out after %s waiting until %s: %v", limit, what, last)
+	}
+	if last != nil {
+		t.Fatalf("the test failed while waiting until %s: %v", what, last)
 	}
 }

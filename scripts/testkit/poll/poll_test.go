@@ -1,6 +1,7 @@
 package poll
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"runtime"
@@ -69,5 +70,36 @@ func TestWaitingEndsWhenTheTestFailsMeanwhile(t *testing.T) {
 	})
 	if message == "" || took != 0 {
 		t.Errorf("ended after %s with %q, want a failure at once", took, message)
+	}
+}
+
+func TestUntilEndsWithItsContextOrLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		never := func() bool { return false }
+		if err := Until(t.Context(), time.Second, never); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("after the limit: got %v", err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := Until(ctx, time.Hour, never); !errors.Is(err, context.Canceled) {
+			t.Errorf("after a cancel: got %v", err)
+		}
+	})
+}
+
+func TestAStallDuringACheckIsNoTimeout(t *testing.T) {
+	message, _ := record(t, func(r *recorder) {
+		stalled := false
+		Eventually(r, "n1 answers", func() bool {
+			if stalled {
+				return true
+			}
+			stalled = true
+			time.Sleep(2 * limit)
+			return false
+		})
+	})
+	if message != "" {
+		t.Errorf("got %q, want no failure", message)
 	}
 }

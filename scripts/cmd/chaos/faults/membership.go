@@ -15,6 +15,7 @@ import (
 	"fencepost/scripts/cmd/chaos/judge"
 	"fencepost/scripts/cmd/chaos/testbed"
 	"fencepost/scripts/testkit/check"
+	"fencepost/scripts/testkit/poll"
 )
 
 const (
@@ -84,7 +85,7 @@ func (a *changeMembers) replace(ctx context.Context, c *testbed.Cluster, victim 
 			return "", err
 		}
 	}
-	if err := eventuallySays(ctx, memberBound, func() bool {
+	if err := poll.Until(ctx, memberBound, func() bool {
 		s := testbed.Status(ctx, victim)
 		return s != nil && s.Removed
 	}); err != nil {
@@ -93,7 +94,7 @@ func (a *changeMembers) replace(ctx context.Context, c *testbed.Cluster, victim 
 	if err := errors.Join(victim.Terminate(), os.RemoveAll(victim.Dir), victim.Restart(ctx)); err != nil {
 		return "", err
 	}
-	if err := eventuallySays(ctx, promoteBound, func() bool { return votes(ctx, c, victim) }); err != nil {
+	if err := poll.Until(ctx, promoteBound, func() bool { return votes(ctx, c, victim) }); err != nil {
 		return "", fmt.Errorf("%s was not promoted: %w", victim.Name, err)
 	}
 	return "it said that it was removed, and has a vote again", nil
@@ -113,17 +114,6 @@ func votes(ctx context.Context, c *testbed.Cluster, n *testbed.Node) bool {
 		}
 	}
 	return false
-}
-
-func eventuallySays(ctx context.Context, bound time.Duration, ok func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, bound)
-	defer cancel()
-	for !ok() {
-		if err := testbed.Sleep(ctx, 50*time.Millisecond); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // memberCall does what an operator does: the call is repeated, at any node, until it

@@ -1,20 +1,16 @@
 package testbed
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"sync"
 	"time"
 
-	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/check"
+	"fencepost/scripts/testkit/faultproxy"
 )
 
 // ProxyClient begins the name under which a proxy's own exchanges are recorded: the
@@ -40,11 +36,10 @@ func (b BadReply) String() string {
 // what it is told to spoil. Watches do not come this way. It refuses streams, and
 // itself sends half of the short requests on streams.
 type ReplyProxy struct {
-	Node   *Node
-	server http.Server
-	addr   string
-	pass   http.RoundTripper
-	own    http.RoundTripper // recorded
+	Node  *Node
+	proxy *faultproxy.Proxy
+	front *faultproxy.Front
+	own   http.RoundTripper // recorded
 
 	mu   sync.Mutex // guards next
 	next *Order
@@ -60,22 +55,24 @@ type Order struct {
 }
 
 func newReplyProxy(n *Node, addr string, recorder *check.Recorder) (*ReplyProxy, error) {
-	l, err := net.Listen("tcp", addr)
-	if err != nil {
-		return nil, err
-	}
 	fresh := func() http.RoundTripper {
 		return check.BothWays(&http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 64}, rand.Uint64())
 	}
-	p := &ReplyProxy{Node: n, addr: l.Addr().String(), pass: fresh(), own: recorder.Transport(ProxyClient+n.Name, fresh())}
-	p.server.Handler = p
-	go p.server.Serve(l)
+	p := &ReplyProxy{
+		Node:  n,
+		front: &faultproxy.Front{Address: addr, Node: n.HTTP},
+		own:   recorder.Transport(ProxyClient+n.Name, fresh()),
+	}
+	p.proxy = faultproxy.New(faultproxy.Config{Transport: fresh(), Default: p.serve})
+	if err := p.proxy.Open(p.front); err != nil {
+		return nil, err
+	}
 	return p, nil
 }
 
-func (p *ReplyProxy) url() string { return "http://" + p.addr }
+func (p *ReplyProxy) url() string { return p.front.URL() }
 
-func (p *ReplyProxy) close() { p.server.Close() }
+func (p *ReplyProxy) close() { p.proxy.Down() }
 
 // Order spoils the next mutation.
 func (p *ReplyProxy) Order(what BadReply) *Order {
@@ -111,37 +108,23 @@ func (p *ReplyProxy) take(q *http.Request) *Order {
 	return o
 }
 
-func (p *ReplyProxy) ServeHTTP(w http.ResponseWriter, q *http.Request) {
-	if q.URL.Path == wire.StreamPath {
-		http.NotFound(w, q)
-		return
-	}
-	body, err := io.ReadAll(q.Body)
-	if err != nil {
-		panic(http.ErrAbortHandler)
-	}
-	o := p.take(q)
+// serve carries out the order that a request meets, if any.
+func (p *ReplyProxy) serve(x *faultproxy.Exchange) {
+	o := p.take(x.Request)
 	if o == nil {
-		p.relay(w, q, body)
+		faultproxy.Pass(x)
 		return
 	}
-	o.Path = q.Method + " " + q.URL.Path
-	header := q.Header.Clone()
-	again := func(ctx context.Context) {
-		if resp, err := p.own.RoundTrip(p.request(ctx, q.Method, q.URL.RequestURI(), header, body)); err == nil {
-			resp.Body.Close()
-		}
-	}
+	o.Path = x.Method + " " + x.URL.Path
+	again := func(ctx context.Context) { x.AskVia(ctx, p.own) }
 	switch o.what {
 	case AnswerLost:
 		o.Send = func(context.Context) {}
 		// The client is still there, and will hear nothing: neither the exchange
 		// here nor its answer is anything that it saw, so neither is recorded.
-		if resp, err := p.pass.RoundTrip(p.request(q.Context(), q.Method, q.URL.RequestURI(), header, body)); err == nil {
-			io.Copy(io.Discard, resp.Body)
-			resp.Body.Close()
-		}
+		x.Ask(x.Context())
 		close(o.Met)
+		faultproxy.Reset(x)
 	case askedTwice:
 		done := make(chan struct{})
 		o.Send = func(ctx context.Context) {
@@ -157,38 +140,12 @@ func (p *ReplyProxy) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 			again(ctx)
 		}()
 		close(o.Met)
-		p.relay(w, q, body)
-		return
+		faultproxy.Pass(x)
 	case HeldBack:
 		o.Send = again
 		close(o.Met)
+		faultproxy.Reset(x)
 	}
-	panic(http.ErrAbortHandler) // the connection ends without a word
-}
-
-func (p *ReplyProxy) request(ctx context.Context, method, uri string, header http.Header, body []byte) *http.Request {
-	q, err := http.NewRequestWithContext(ctx, method, p.Node.URL()+uri, bytes.NewReader(body))
-	if err != nil {
-		panic(http.ErrAbortHandler)
-	}
-	q.Header = header.Clone()
-	return q
-}
-
-// relay asks the node, and ends as it does.
-func (p *ReplyProxy) relay(w http.ResponseWriter, q *http.Request, body []byte) {
-	resp, err := p.pass.RoundTrip(p.request(q.Context(), q.Method, q.URL.RequestURI(), q.Header, body))
-	if err != nil {
-		panic(http.ErrAbortHandler)
-	}
-	defer resp.Body.Close()
-	got, err := io.ReadAll(resp.Body)
-	if err != nil {
-		panic(http.ErrAbortHandler)
-	}
-	maps.Copy(w.Header(), resp.Header)
-	w.WriteHeader(resp.StatusCode)
-	w.Write(got) // the client may have gone
 }
 
 // Bounds of an order: how long until a request meets it, and how long what is sent
