@@ -13,6 +13,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/poll"
 )
 
 // detourNode is a node with a listener, which counts the acquires that it gets.
@@ -77,11 +78,12 @@ func newDetourCluster(t *testing.T) *detourCluster {
 // acquire repeats the call while the search for a detour goes on.
 func (c *detourCluster) acquire(headers ...string) *answer {
 	c.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		if got := c.do("POST", "/v1/leases/l/acquire", acquireBody, headers...); got.status != 503 || time.Now().After(deadline) {
-			return got
-		}
-	}
+	var got *answer
+	poll.Eventually(c.t, "the acquire gets another answer than 503", func() bool {
+		got = c.do("POST", "/v1/leases/l/acquire", acquireBody, headers...)
+		return got.status != 503
+	})
+	return got
 }
 
 // Its own reading of the cluster clock is too old for a key.

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // Nginx runs nginx with Debian's main configuration and one site, and waits for any answer at probeURL.
@@ -48,16 +50,14 @@ func Nginx(t testing.TB, site, probeURL string) (log func(name string) string) {
 		}
 	})
 	client := http.Client{Timeout: 10 * time.Second}
-	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+	poll.Succeeds(t, func() error {
 		resp, err := client.Get(probeURL)
-		if err == nil {
-			resp.Body.Close()
-			return log
+		if err != nil {
+			return fmt.Errorf("nginx does not answer: %w", err)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("nginx does not answer: %v", err)
-		}
-	}
+		return resp.Body.Close()
+	})
+	return log
 }
 
 // ShippedNginxSite is deploy/nginx.conf with these nodes.

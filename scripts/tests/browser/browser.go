@@ -15,6 +15,7 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -130,11 +131,13 @@ func (p *Page) Must(js string, into any) {
 func (p *Page) Await(what, condition string) {
 	p.b.t.Helper()
 	var err error
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	timedOut := poll.Until(context.Background(), time.Minute, func() bool {
 		ok := false
-		if err = p.Do("!!("+condition+")", &ok); ok {
-			return
-		}
+		err = p.Do("!!("+condition+")", &ok)
+		return ok
+	})
+	if timedOut == nil {
+		return
 	}
 	var text string
 	_ = p.Do("document.body.innerText", &text)

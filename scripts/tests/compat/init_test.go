@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testdir"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -125,13 +125,11 @@ func (s *site) restart(versions map[string]*version) {
 func (s *site) awaitHealthy() {
 	s.t.Helper()
 	want := fmt.Sprintf("OK: %d of %[1]d", len(s.running))
-	for end := time.Now().Add(patience); ; time.Sleep(200 * time.Millisecond) {
+	poll.Succeeds(s.t, func() error {
 		out, err := output(s.command(current, "cluster", "status", "--timeout=5s"))
-		if strings.Contains(out, want) {
-			return
+		if !strings.Contains(out, want) {
+			return fmt.Errorf("want %q, got %v:\n%s", want, err, out)
 		}
-		if time.Now().After(end) || s.t.Failed() {
-			s.t.Fatalf("want %q, got %v:\n%s", want, err, out)
-		}
-	}
+		return nil
+	})
 }
