@@ -199,7 +199,7 @@ class Call:
             raise refused  # whatever became of earlier attempts
         self._failed(address, refused)  # also after a refusal: another node may know newer permissions
         self._reached = self._reached or not of_proxy
-        if not 200 < response.status < 500:
+        if not 300 <= response.status < 500:
             self.unknown = self.unknown or refused.code not in _NOT_APPLIED
             return
         if refused.reason == "cancelled":  # a revoked waiter was taken out of its queue, which settles all earlier attempts
@@ -219,7 +219,8 @@ class Call:
         """The error in an answer, and whether it comes from a proxy or another server that is not fencepost."""
         problem, of_node = response.document, "fencepost-node" in response.headers
         code = problem.get("code")
-        ours = isinstance(code, str) and code and (response.status != 503 or code in _NOT_APPLIED)
+        is_problem = response.headers.get("content-type", "").startswith("application/problem+json")
+        ours = is_problem and isinstance(code, str) and code and (response.status != 503 or code in _NOT_APPLIED)
         if ours or problem and of_node:
             return {"lease_held": Held, "compacted": Compacted}.get(str(code), Refused)(response.status, problem), False
         said = str(Refused(response.status, problem)) if code else response.body.decode(errors="replace")

@@ -28,7 +28,7 @@ class Endpoint:
         host = f"[{self.host.partition('%')[0]}]" if ":" in self.host else self.host
         self.authority = host if self.port == usual_port else f"{host}:{self.port}"
         self.prefix = urllib.parse.quote(parts.path.rstrip("/"), safe="/%:")
-        self.url = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self.prefix}"
+        self.url = f"{parts.scheme}://{parts.netloc}{self.prefix}"
         self.addresses: tuple[Address, ...] = ()
         self.problem = "the name server has not answered"  # while there are no addresses
         self._driver, self._lookup = driver, Background(driver)
@@ -75,6 +75,8 @@ def parse_endpoints(driver: Driver, given: str | Sequence[str]) -> list[Endpoint
         raise TypeError("endpoints must be a str, or a list of them")
     urls = [url.strip() for item in items for url in item.split(",") if url.strip()]
     endpoints = []
+    if any("@" in url.split("://", 1)[-1].partition("/")[0] for url in urls):
+        raise ValueError("an endpoint must not have a user or password; use a bearer token")
     for number, url in enumerate(urls, 1):
         with contextlib.suppress(ValueError):
             endpoints.append(Endpoint(driver, url))

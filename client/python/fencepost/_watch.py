@@ -55,13 +55,15 @@ class Follower:
 
     async def begin(self) -> None:
         """Returns once no later event can be missed."""
+        give_up = time.monotonic() + self._nodes.patience
         while not (self._begun or self._closed):
-            await self._advance()
+            await self._advance(give_up)
 
     async def next(self) -> Event | None:
         """None: the watch was closed."""
+        give_up = time.monotonic() + self._nodes.patience
         while not (self._events or self._closed):
-            await self._advance()
+            await self._advance(give_up)
         return None if self._closed else self._events.popleft()
 
     def close(self) -> None:
@@ -69,26 +71,29 @@ class Follower:
         if not self._reading:  # else the reader closes the stream
             self._drop()
 
-    async def _advance(self) -> None:
+    async def _advance(self, give_up: float) -> None:
+        """give_up is when the patience ends. It only counts until the watch has begun."""
         if self._reading:
             raise RuntimeError("two threads or tasks read one watch")
         self._reading = True
         try:
             with contextlib.suppress(_Closed):
-                await self._read(self._stream or await self._open())
+                await self._read(self._stream or await self._open(give_up), give_up)
         finally:
             self._reading = False
             if self._closed:
                 self._drop()
 
-    async def _open(self) -> Connection:
+    async def _open(self, give_up: float) -> Connection:
         """Once the watch has begun, it sits out outages. Nodes keep different events, so each is asked before Compacted."""
         nodes, compacted = self._nodes, 0
         headers = {"Accept": "text/event-stream", **({} if self._done is None else {"Last-Event-ID": str(self._done)})}
         await nodes.await_lookups()
         while True:
+            patience = None if self._begun else max(0.0, give_up - time.monotonic())
+            request = Request("GET", self._path, headers=headers, stream=True, patience=patience, before=self._check_open)
             try:
-                answer = await Call(nodes, Request("GET", self._path, headers=headers, stream=True, before=self._check_open)).run()
+                answer = await Call(nodes, request).run()
             except Compacted:
                 compacted += 1
                 if compacted >= len(nodes.all()):
@@ -106,7 +111,7 @@ class Follower:
         if self._closed:
             raise _Closed
 
-    async def _read(self, stream: Connection) -> None:
+    async def _read(self, stream: Connection, give_up: float) -> None:
         self._nodes.refresh()
         await self._nodes.credentials.refresh()
         if self._begun and stream.tls is not self._nodes.credentials.tls:  # its CA may have been removed
@@ -125,6 +130,8 @@ class Follower:
             if not silent or time.monotonic() >= self._heard + limits.SILENCE_SECONDS:
                 self._nodes.failed(stream.address, limits.SILENCE_SECONDS if silent else 0.0)
                 self._drop()
+                if not (self._begun or self._closed) and time.monotonic() >= give_up:
+                    raise Unavailable(f"GET {self._path}: the stream broke before its first message: {stream.address}: {e}") from e
                 await back_off(self._nodes)
 
     def _take(self, message: Mapping[bytes, bytes]) -> None:
