@@ -125,6 +125,7 @@ async function use(r: Request, lease: Lease | undefined): Promise<object | void>
 function outcomeOf(error: unknown, { controller }: Call): object {
   if (error === controller.signal.reason) return { outcome: "cancelled" };
   if (error instanceof RefusedError) return { outcome: "refused", code: error.code };
+  if (error instanceof TypeError && "code" in error && error.code === "invalid_request") return { outcome: "refused", code: error.code };
   if (error instanceof UnavailableError) return { outcome: "unavailable" };
   if (error instanceof OutcomeUnknownError) return { outcome: "unknown" };
   return { outcome: error instanceof LeaseLostError ? "lost" : "failed" };

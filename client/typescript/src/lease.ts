@@ -1,6 +1,6 @@
 import { acquire, type LeaseOptions } from "./acquire.js";
 import type { Call, Cluster } from "./cluster.js";
-import { RefusedError } from "./errors.js";
+import { RefusedError, warn } from "./errors.js";
 import { Keeper } from "./keeper.js";
 import { type Condition, deleteCall, type Operation, putCall, type PutOptions, txnCall, type Value } from "./keys.js";
 import { Scope } from "./scope.js";
@@ -78,10 +78,23 @@ export class Lease {
   }
 }
 
+/** Acquires a lease. If the grant has run out on its way, it queues again for what is left of the wait. */
+async function keep(cluster: Cluster, name: string, options: LeaseOptions): Promise<Keeper> {
+  const began = performance.now();
+  let { waitMs } = options;
+  for (;;) {
+    const keeper = new Keeper(cluster, await acquire(cluster, name, { ...options, waitMs }));
+    waitMs = Math.ceil((options.waitMs ?? 0) - (performance.now() - began));
+    if (!keeper.ended || waitMs <= 0) return keeper;
+    warn("a lease had run out when it arrived, so the wait goes on", keeper.ended);
+    await keeper.release();
+  }
+}
+
 /** Runs work under a lease, and releases it when the work and its writes have ended. */
 export async function hold<T>(cluster: Cluster, name: string, options: LeaseOptions, work: Work<T>): Promise<T> {
   if (typeof work !== "function") throw new TypeError("the arguments are a name, options, and a function");
-  const keeper = new Keeper(cluster, await acquire(cluster, name, options));
+  const keeper = await keep(cluster, name, options);
   const scope = new Scope(keeper.signal, options.signal);
   const signal = keeper.checking(scope.signal);
   const writes = new Set<Promise<unknown>>();

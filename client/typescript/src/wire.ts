@@ -25,11 +25,16 @@ export function wellFormed(text: string): string {
   return text;
 }
 
+/** A bad argument that a node would refuse, too. It has the code of that refusal. */
+class InvalidNameError extends TypeError {
+  readonly code: Code = "invalid_request";
+}
+
 /** Escapes a name for a path. It refuses what a proxy could clean into another name; the cluster checks the rest. */
 export function escape(name: string): string {
   const segments = wellFormed(name).split("/");
   if (segments.some((segment) => ["", ".", ".."].includes(segment))) {
-    throw new TypeError(`the name ${JSON.stringify(name)} has an empty, "." or ".." segment`);
+    throw new InvalidNameError(`the name ${JSON.stringify(name)} has an empty, "." or ".." segment`);
   }
   return segments.map(encodeURIComponent).join("/");
 }
