@@ -54,8 +54,9 @@ integrations: build ## the Python and TypeScript packages, Kubernetes controller
 edges: ## clients and recipes with nginx, DNS and a packet filter, in network namespaces (needs root)
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags edges -count 1 -vet=off -ldflags=-w -parallel 10 -timeout 20m ./scripts/tests/edges
 
+# Without a package as its argument, go test shows the output of a suite that passes: here, its repeats.
 conformance: ## the Go, Python and TypeScript clients against three nodes behind a fault proxy (needs root)
-	FENCEPOST_TEST_TOOLS=all $(GO) test -tags conformance -count 1 -vet=off -ldflags=-w -timeout 20m ./scripts/tests/conformance
+	FENCEPOST_TEST_TOOLS=all $(GO) test -C scripts/tests/conformance -tags conformance -vet=off -ldflags=-w -timeout 20m
 
 partitions: build ## 256 partitions with PostgreSQL through 100 joins, kills and pauses
 	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags partitions,only -vet=off -count 1 -timeout 20m

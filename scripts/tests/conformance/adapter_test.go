@@ -35,8 +35,12 @@ type line struct {
 }
 
 // is matches an outcome, such as "ok", or a refusal, such as "refused lease_held".
-func (l line) is(outcomes ...string) bool {
-	return slices.Contains(outcomes, l.Outcome) || slices.Contains(outcomes, l.Outcome+" "+l.Code)
+// "refused" alone is a refusal without a code.
+func (l line) is(outcome string) bool {
+	if l.Outcome == "refused" {
+		return outcome == strings.TrimSpace("refused "+l.Code)
+	}
+	return outcome == l.Outcome
 }
 
 func (l line) String() string { return strings.TrimSpace(l.Outcome + " " + l.Code + " " + l.Message) }
@@ -46,6 +50,8 @@ type adapter struct {
 	t   testing.TB
 	pid int
 	in  io.Writer
+
+	patience time.Duration // of its client
 
 	mu         sync.Mutex // guards what follows
 	calls      int
@@ -103,7 +109,12 @@ func (s *scene) connect(settings ...fields) *adapter {
 func impatient() fields { return fields{"patience_ms": 1000} }
 
 func (a *adapter) connect(settings ...fields) *adapter {
-	a.send("connect", append([]fields{{"patience_ms": patience.Milliseconds()}}, settings...)...).want("ok")
+	all := fields{"patience_ms": int(patience.Milliseconds())}
+	for _, f := range settings {
+		maps.Copy(all, f)
+	}
+	a.patience = time.Duration(all["patience_ms"].(int)) * time.Millisecond
+	a.send("connect", all).want("ok")
 	return a
 }
 
@@ -151,12 +162,15 @@ type call struct {
 	*adapter
 	id   int
 	what string
+	sent time.Time
+	// mayRunOut is the earliest time at which its lease can have run out. It is zero without a lease.
+	mayRunOut time.Time
 }
 
 func (a *adapter) send(op string, all ...fields) *call {
 	a.mu.Lock()
 	a.calls++
-	c := &call{adapter: a, id: a.calls}
+	c := &call{adapter: a, id: a.calls, sent: time.Now()}
 	a.mu.Unlock()
 	request := fields{"id": c.id, "op": op}
 	for _, f := range all {
@@ -179,30 +193,29 @@ const forever = -time.Millisecond
 
 // ask begins a hold.
 func (a *adapter) ask(name string, ttl, wait time.Duration) *call {
-	return a.send("hold", acquisition(name, ttl, wait))
+	c := a.send("hold", acquisition(name, ttl, wait))
+	c.mayRunOut = c.sent.Add(ttl / 2) // the other half allows for the client's margin
+	return c
 }
 
 func acquisition(name string, ttl, wait time.Duration) fields {
 	return fields{"name": name, "ttl_ms": ttl.Milliseconds(), "wait_ms": wait.Milliseconds(), "holder": "adapter"}
 }
 
-// hold returns once the client works under the lease. A slow machine can use up a short TTL on the way, so it tries again.
+// hold returns once the client works under the lease.
 func (a *adapter) hold(name string, ttl time.Duration) *call {
-	for try := 1; ; try++ {
-		c := a.ask(name, ttl, patience)
-		if l := c.next(0); l.Event == "held" {
-			return c
-		} else if try == tries || !l.is("lost", "refused lease_lost") {
-			a.t.Fatalf("%s: got %s, want the event held", c.what, l)
-		}
-	}
+	c := a.ask(name, ttl, patience)
+	c.token()
+	return c
 }
 
 func (a *adapter) get(key string) *call { return a.send("get", fields{"key": key}) }
 
 // about sends a request that refers to this one.
 func (c *call) about(op string, all ...fields) *call {
-	return c.send(op, append(all, fields{"call": c.id})...)
+	next := c.send(op, append(all, fields{"call": c.id})...)
+	next.mayRunOut = c.mayRunOut
+	return next
 }
 
 func (c *call) put(key, text string, more ...fields) *call {
@@ -238,7 +251,7 @@ func (c *call) next(i int) line {
 func (c *call) event(name string) line {
 	l := c.next(0)
 	if l.Event != name {
-		c.t.Fatalf("%s: got %s%s, want the event %s", c.what, l.Event, l, name)
+		c.blame(l).Fatalf("%s: got %s%s, want the event %s", c.what, l.Event, l, name)
 	}
 	return l
 }
@@ -253,7 +266,7 @@ func (c *call) ended() bool {
 // running fails if the call has ended.
 func (c *call) running() {
 	if c.ended() {
-		c.t.Fatalf("%s: it has ended: %s", c.what, c.result())
+		c.blame(c.result()).Fatalf("%s: it has ended: %s", c.what, c.result())
 	}
 }
 
@@ -263,11 +276,30 @@ func (c *call) result() line {
 	return lines[len(lines)-1]
 }
 
-// want waits for the result, which has to be one of these.
-func (c *call) want(outcomes ...string) line {
+// want waits for the result, which has to be this one.
+func (c *call) want(outcome string) line {
 	l := c.result()
-	if !l.is(outcomes...) {
-		c.t.Fatalf("%s: got %s, want %s", c.what, l, strings.Join(outcomes, " or "))
+	if l.is(outcome) {
+		return l
 	}
+	t := c.blame(l)
+	if outcome == "lost" { // a stall never lets a client use a lost lease
+		t = c.t
+	}
+	t.Fatalf("%s: got %s, want %s", c.what, l, outcome)
 	return l
+}
+
+// blame returns the test that an unwanted result fails. A stall can only make a client give up,
+// and only when its lease or its patience has had the time to run out.
+func (c *call) blame(l line) testing.TB {
+	ranOut := !c.mayRunOut.IsZero() && !time.Now().Before(c.mayRunOut)
+	if ranOut && (l.is("lost") || l.is("refused lease_lost") || l.is("unknown")) {
+		return timedTB{c.t}
+	}
+	outOfPatience := time.Since(c.sent) >= min(c.patience, shortestTimeout)
+	if outOfPatience && (l.is("unavailable") || l.is("unknown")) {
+		return timedTB{c.t}
+	}
+	return c.t
 }

@@ -73,6 +73,7 @@ func cases() []testCase {
 		{"C1 nobody listens", nobodyListens},
 		{"C1 held by another", heldByAnother},
 		{"C2 answers of a proxy", answersOfAProxy},
+		{"C2 refusals of a proxy after a lost answer", proxyRefusalsAfterALostAnswer},
 		{"C2 a grant without a token", foreignGrant},
 		{"C2 http_proxy", forwardProxy},
 		{"C3 lost answers", lostAnswers},
@@ -84,6 +85,7 @@ func cases() []testCase {
 		{"C4 a node without a leader", badNode(faultproxy.Refuse("no_leader"))},
 		{"C4 every kind of bad address", everyKindOfBadAddress},
 		{"C4 a name moves to another address", nameMovesToAnotherAddress},
+		{"C4 every call ends with the patience", everyCallEndsWithThePatience},
 		{"C4 leader kill", leaderKill},
 		{"C4 hung leader", hungLeader},
 		{"C5 late grant", lateGrant},
@@ -119,6 +121,7 @@ func cases() []testCase {
 		{"C12 values", values},
 		{"C13 broken streams", brokenStreams},
 		{"C13 silent stream", silentStream},
+		{"C13 empty streams", emptyStreams},
 		{"C13 compacted", compacted},
 		{"C14 once for a value", onceForAValue},
 		{"C14 once per period", oncePerPeriod},
@@ -135,6 +138,7 @@ func cases() []testCase {
 		{"C16 a removed CA", removedCA},
 		{"C16 a certificate that is not valid", invalidReplacement},
 		{"C17 a refused token is retried", refusedTokenIsRetried},
+		{"C17 every call outlasts a rotation", everyCallOutlastsARotation},
 		{"C17 a wait moves to the new token", waitMovesToTheNewToken},
 		{"C17 token, certificate and CA rotate, and the nodes restart", everythingRotates},
 		{"C18 each renewal takes 2.2 s", slowRenewals(10*time.Second, slowness)},
@@ -172,7 +176,7 @@ func TestClients(t *testing.T) {
 			for _, c := range cases() {
 				t.Run(c.name, func(t *testing.T) {
 					t.Parallel()
-					meter.run(t, func(t testing.TB) { c.run(newScene(t, command, shared.cluster)) })
+					runCase(t, meter, os.Stdout, func(t testing.TB) { c.run(newScene(t, command, shared.cluster)) })
 				})
 			}
 		})

@@ -59,7 +59,7 @@ func bearerTokens(s *scene) {
 
 func (s *scene) refusesTheCertificate(a *adapter) {
 	s.until("the error is about the certificate", func() bool {
-		return strings.Contains(strings.ToLower(a.ask(s.name("job"), time.Hour, 0).want("unavailable", "failed").Message), "certificate")
+		return strings.Contains(strings.ToLower(a.ask(s.name("job"), time.Hour, 0).want("unavailable").Message), "certificate")
 	})
 }
 
@@ -85,7 +85,7 @@ func clientCertificates(s *scene) {
 	settings := fields{"endpoints": strings.Join(c.URLs(), ","), "tls_ca": c.CAFile}
 
 	s.worksWithin(s.connect(settings, fields{"tls_cert": cert, "tls_key": key}))
-	s.connect(settings, impatient()).get(s.name("k")).want("unavailable", "failed")
+	s.connect(settings, impatient()).get(s.name("k")).want("unavailable")
 }
 
 func secretsStaySecret(s *scene) {
@@ -93,19 +93,16 @@ func secretsStaySecret(s *scene) {
 	s.try(trial{"an error page that quotes the request", func(key string) (*call, *fault) {
 		f := s.proxy.Inject(to(key), faultproxy.ErrorPage(http.StatusBadGateway))
 		return a.get(key), f
-	}, []string{"unavailable"}, ""})
+	}, "unavailable", ""})
 	equal(s, "the token is shown after an error page", a.shows(secret), false)
 
-	s.proxy.Down()
 	for what, settings := range map[string]fields{
 		"a token with a line break":      {"endpoints": s.endpoints(), "auth_token": secret + "\n" + secret},
 		"the password in an endpoint":    {"endpoints": "http://user:" + secret + "@" + s.proxy.Fronts()[0].Address},
 		"the password in a bad endpoint": {"endpoints": "http://user:" + secret + "@127.0.0.1:port"},
 	} {
 		a := s.start()
-		if a.send("connect", settings, impatient()).want("ok", "failed").is("ok") {
-			a.get(s.name("k")).want("unavailable", "failed")
-		}
+		a.send("connect", settings, impatient()).want("failed")
 		equal(s, what+" is shown", a.shows(secret), false)
 	}
 }

@@ -106,10 +106,10 @@ func invalidNames(s *scene) {
 	a := s.connect()
 	lease, from := a.hold(s.name("job"), time.Hour), s.index()
 	for _, end := range []string{"a/../b", "a/./b", "a//b", "a/", "a\tb", "a\nb", "a "} {
-		if got := a.ask(s.name(end), time.Hour, 0).next(0); !got.is("refused invalid_request", "failed") {
-			s.Errorf("acquiring %q: got %s%s, want a refusal", end, got.Event, got)
+		if got := a.ask(s.name(end), time.Hour, 0).next(0); !got.is("refused invalid_request") {
+			s.Errorf("acquiring %q: got %s%s, want refused invalid_request", end, got.Event, got)
 		}
-		lease.put(s.name(end), "v").want("refused invalid_request", "failed")
+		lease.put(s.name(end), "v").want("refused invalid_request")
 	}
 	equal(s, "the events", s.story(from), "")
 }
@@ -130,7 +130,13 @@ func values(s *scene) {
 	}
 	lease.put(key, "héllo 🙂").want("ok")
 	equal(s, "the text", s.value(key), "héllo 🙂")
+	// A node may close the connection before the client has sent all, or read the refusal.
 	s.until("a value that is too large is refused", func() bool {
-		return !lease.about("put", fields{"key": key, "value_base64": append(largest, 0)}).want("refused too_large", "failed", "unknown").is("unknown")
+		put := lease.about("put", fields{"key": key, "value_base64": append(largest, 0)})
+		if put.result().is("unknown") {
+			return false
+		}
+		put.want("refused too_large")
+		return true
 	})
 }

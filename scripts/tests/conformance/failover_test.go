@@ -37,8 +37,9 @@ func (s *scene) outlivesTheLeader(harm func(*nodes.Node)) {
 	lease.put(s.name("k"), "v", fields{"if_version": 0}).want("ok")
 	equal(s, "the leader has changed", s.cluster.Leader() != leader, true)
 	s.renewed(lease)
-	equal(s, "the holder's token", s.lease(name).Token, lease.token())
+	s.stillHolds(lease, name)
 	lease.finish()
+	s.free(name)
 	equal(s, "the events", s.story(from), "granted put released")
 	s.sawAll(watch, from)
 }

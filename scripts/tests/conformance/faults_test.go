@@ -3,12 +3,15 @@
 package conformance
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
+	"net/http"
 	"strings"
 
 	"fencepost/scripts/testkit/faultproxy"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -19,7 +22,7 @@ type (
 
 // newProxy gives the case a proxy without fronts, in place of the one that it had.
 func (s *scene) newProxy() {
-	p := faultproxy.New(faultproxy.Config{Listen: s.listen, HideNodes: true, Record: true})
+	p := faultproxy.New(faultproxy.Config{Default: pass, Listen: s.listen, HideNodes: true, Record: true})
 	s.proxy = p
 	s.Cleanup(func() {
 		p.Down()
@@ -27,6 +30,27 @@ func (s *scene) newProxy() {
 			s.logChanges(p)
 		}
 	})
+}
+
+// pass relays a request. A release or cancel reaches the node also if the client hangs up, which a
+// stall can make it do. So a lease is leaked only if the client has sent neither.
+func pass(x *exchange) {
+	if !releases(x) && !cancels(x) {
+		faultproxy.Pass(x)
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	x.Reply(x.Ask(ctx))
+}
+
+// deliver sends a request that the proxy has held back, and returns the status that decides it.
+func (s *scene) deliver(x *exchange) (status int) {
+	poll.Eventually(s, "a node decides the late request", func() bool {
+		status = x.Ask(s.ctx()).Status
+		return status != 0 && status < http.StatusInternalServerError
+	})
+	return status
 }
 
 // listen opens a listener in the case's network.

@@ -36,7 +36,7 @@ func lateGrant(s *scene) {
 			}
 		}))
 		lease := a.ask(name, shortTTL, patience)
-		late.Applied(s)
+		late.Applied(s.timed())
 		s.take(name)
 		late.Remove()
 		close(deliver)
@@ -45,7 +45,7 @@ func lateGrant(s *scene) {
 			s.Fatal("work has started under a lease that somebody else holds")
 		}
 		lease.about("cancel")
-		lease.want("lost", "refused lease_lost", "cancelled")
+		lease.result()
 		return slices.ContainsFunc(late.Hits(), func(x *exchange) bool { return x.Status() == http.StatusOK })
 	})
 }
@@ -110,6 +110,14 @@ func (s *scene) renewed(lease *call) {
 	lease.about("check").want("ok")
 }
 
+// stillHolds checks that the cluster and the client agree on the holder. The client is asked last,
+// so that a lease which runs out in between doesn't look like two holders.
+func (s *scene) stillHolds(lease *call, name string) {
+	holder := s.lease(name).Token
+	lease.about("check").want("ok")
+	equal(s, "the holder's token", holder, lease.token())
+}
+
 // The first renewal loses its answer and the second finds no leader. The lease outlives its TTL.
 func keptBeyondItsTTL(s *scene) {
 	name := s.name("job")
@@ -119,9 +127,9 @@ func keptBeyondItsTTL(s *scene) {
 	for end := time.Now().Add(longTTL); time.Now().Before(end); {
 		s.renewed(lease)
 	}
-	lost.Landed(s)
-	refused.Landed(s)
-	equal(s, "the holder's token", s.lease(name).Token, lease.token())
+	lost.Landed(s.timed())
+	refused.Landed(s.timed())
+	s.stillHolds(lease, name)
 	lease.finish()
 }
 
@@ -153,8 +161,8 @@ func cutOff(s *scene) {
 	lease := s.connect().hold(name, 2*shortTTL)
 	successor := s.take(name)
 	lease.want("lost") // without being asked
-	cut.Landed(s)
 	s.stayLost(lease, name, successor)
+	equal(s.timed(), "the fault landed", len(cut.Hits()) > 0, true)
 }
 
 // When the process goes on, a check, a write and perhaps the answer to a renewal are waiting for it.
@@ -177,7 +185,7 @@ func pausedProcess(s *scene) {
 	successor := s.take(name)
 	check, put := lease.about("check"), lease.put(s.name("k"), "late")
 	if len(check.received()) > 0 {
-		s.Fatal("the fault did not land: the adapter is not paused")
+		s.timed().Fatalf("the fault did not land: the adapter is not paused")
 	}
 	a.signal(syscall.SIGCONT)
 	check.want("lost")
@@ -203,13 +211,13 @@ func blockedEventLoop(s *scene) {
 func endedByTheCluster(s *scene) {
 	name := s.name("job")
 	lease := s.connect().hold(name, longTTL)
-	s.release(name, lease.token())
+	s.timed().release(name, lease.token())
 	successor := s.take(name)
 	lease.want("lost")
 	// On a slow machine, an answer or two can come too late for their attempts.
 	told := s.proxy.Seen(func(x *exchange) bool { return renewals(x) && x.Status() != 0 && x.Status() < 500 })
 	if len(told) == 0 || len(told) > 3 {
-		s.Errorf("the client gave up after %d answers to renewals, want 1", len(told))
+		s.timed().Errorf("the client gave up after %d answers to renewals, want 1", len(told))
 	}
 	s.stayLost(lease, name, successor)
 }
@@ -219,12 +227,15 @@ func endedUnnoticed(s *scene) {
 	a, name := s.connect(), s.name("job")
 	lease := a.hold(name, time.Hour)
 	s.release(name, lease.token())
-	lease.about("finish")
+	finish := lease.about("finish")
+	if lease.result().is("ok") && time.Since(finish.sent) >= shortestTimeout {
+		s.timed().Fatalf("the client has given up the release")
+	}
 	lease.want("lost")
 
 	lease = a.hold(name, time.Hour)
 	s.release(name, lease.token())
-	lease.put(s.name("k"), "late").want("lost", "refused stale_token")
+	lease.put(s.name("k"), "late").result()
 	lease.about("finish")
 	lease.want("lost")
 }

@@ -93,7 +93,7 @@ func allNameServersAreSilent(s *scene) {
 	}
 	hung := s.proxy.Inject(faultproxy.BadNodes(1, renewals), faultproxy.Hang)
 	s.renewed(lease)
-	hung.Landed(s)
+	hung.Landed(s.timed())
 	poll.Eventually(s.TB, "a lookup gets no answer", func() bool { return s.network.DNS[0].Unanswered() > 0 })
 	lease.finish()
 }
@@ -105,10 +105,12 @@ func forwardProxy(s *scene) {
 	refusing := s.proxy.Inject(func(x *exchange) bool { return x.Front.Address == "127.0.3.1:7001" }, faultproxy.ErrorPage(http.StatusServiceUnavailable))
 	a := s.start("http_proxy=http://user:"+secret+"@127.0.3.1:7001").connect(fields{"endpoints": "http://locks:7001"}, impatient())
 	s.until("the client ignores http_proxy, or its error names the proxy", func() bool {
-		got := a.get(s.name("k")).want("ok", "unavailable")
+		get := a.get(s.name("k"))
+		got := get.result()
 		if len(refusing.Hits()) == 0 {
 			return got.is("ok")
 		}
+		get.want("unavailable")
 		return strings.Contains(got.Message, "proxy") && strings.Contains(got.Message, "127.0.3.1")
 	})
 	equal(s, "the proxy's password is shown", a.shows(secret), false)
@@ -133,7 +135,7 @@ func nameIsVerified(s *scene) {
 	s.connect(trust, fields{"endpoints": "https://locks.test:7001"}).hold(s.name("job"), time.Hour).finish()
 	other := s.connect(trust, fields{"endpoints": "https://other.test:7001"}, impatient())
 	s.until("the client meets the certificate", func() bool {
-		other.get(s.name("k")).want("unavailable", "failed")
+		other.get(s.name("k")).want("unavailable")
 		return wrongName.Load()
 	})
 	for _, x := range s.proxy.Seen(faultproxy.Everything) {

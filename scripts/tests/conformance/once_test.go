@@ -98,8 +98,8 @@ func atMostOnce(s *scene) {
 func onceThatCannotBeRecorded(s *scene) {
 	a, name, when := s.connect(), s.name("job"), fields{"for": "monday"}
 	full := s.proxy.Inject(func(x *exchange) bool { return faultproxy.Changes(x) && to(name+"/once")(x) || txns(x) }, faultproxy.Refuse("forbidden"))
-	if got := a.once(name, when).next(0); got.Event == "held" || got.is("ok") {
-		s.Fatalf("got %s%s, want an error before the job starts", got.Event, got)
+	if got := a.once(name, when).next(0); !got.is("refused forbidden") {
+		s.Fatalf("got %s%s, want refused forbidden before the job starts", got.Event, got)
 	}
 	full.Landed(s)
 	full.Remove()
@@ -107,6 +107,6 @@ func onceThatCannotBeRecorded(s *scene) {
 	job := a.once(name, when)
 	s.release(name, job.token())
 	job.about("finish")
-	job.want("lost", "refused stale_token", "failed")
+	job.want("failed")
 	equal(s, "a run that lost its lease is repeated", a.once(name, when).ran(), true)
 }

@@ -18,7 +18,7 @@ import (
 type trial struct {
 	what   string
 	begin  func(key string) (*call, *fault)
-	want   []string
+	want   string
 	unsure string // the outcome if a slow machine makes an attempt time out: then the trial is repeated
 }
 
@@ -35,14 +35,15 @@ func (s *scene) try(trials ...trial) (results []line) {
 			got := calls[i].result()
 			landed := len(faults[i].Hits()) > 0
 			switch {
-			case landed && got.is(t.want...):
+			case landed && (got.is(t.want) || t.want == "lost" && got.is("refused stale_token")):
 				results = append(results, got)
-			case round < tries && (!landed || got.is(t.unsure)):
+			case landed && !got.is(t.unsure):
+				s.Errorf("%s: got %s, want %s", t.what, got, t.want)
+			case round < tries:
+				printRepeat(os.Stdout, s, fmt.Sprintf("the trial %q, after a timeout: %s", t.what, got))
 				again = append(again, t)
-			case !landed:
-				s.Errorf("%s: the fault did not land: %s", t.what, got)
 			default:
-				s.Errorf("%s: got %s, want %s", t.what, got, strings.Join(t.want, " or "))
+				s.timed().Errorf("%s: got %s, want %s; the fault landed: %t", t.what, got, t.want, landed)
 			}
 		}
 		trials = again
@@ -51,19 +52,19 @@ func (s *scene) try(trials ...trial) (results []line) {
 }
 
 // eachCode visits the table that all clients follow.
-func (s *scene) eachCode(visit func(code wire.Code, status int, want []string)) {
+func (s *scene) eachCode(visit func(code wire.Code, status int, want string)) {
 	text, err := os.ReadFile(root + "/httpapi/wire/testdata/outcomes.json")
 	s.must(err)
 	var table map[string]map[wire.Code]int
 	s.must(json.Unmarshal(text, &table))
 	for outcome, codes := range table {
 		for code, status := range codes {
-			want := []string{outcome}
+			want := outcome
 			if outcome == "refused" {
-				want[0] += " " + string(code)
+				want += " " + string(code)
 			}
-			if code == wire.CodeLeaseLost || code == wire.CodeStaleToken {
-				want = append(want, "lost")
+			if code == wire.CodeStaleToken {
+				want = "lost"
 			}
 			visit(code, status, want)
 		}
@@ -74,7 +75,7 @@ func (s *scene) eachCode(visit func(code wire.Code, status int, want []string)) 
 func everyCode(s *scene) {
 	a := s.connect(impatient())
 	var trials []trial
-	s.eachCode(func(code wire.Code, _ int, want []string) {
+	s.eachCode(func(code wire.Code, _ int, want string) {
 		trials = append(trials, trial{string(code), func(key string) (*call, *fault) {
 			f := s.proxy.Inject(to(key), faultproxy.Refuse(code))
 			return a.hold(key, time.Hour).put(key, "v"), f
@@ -86,13 +87,11 @@ func everyCode(s *scene) {
 func everyCodeAfterALostAnswer(s *scene) {
 	a := s.connect(impatient())
 	var trials []trial
-	s.eachCode(func(code wire.Code, status int, want []string) {
+	s.eachCode(func(code wire.Code, status int, want string) {
 		switch status {
-		case http.StatusConflict, http.StatusPreconditionFailed, http.StatusUnprocessableEntity:
-		case http.StatusNotFound:
-			want = append(want, "unknown")
+		case http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed, http.StatusUnprocessableEntity:
 		default:
-			want = []string{"unknown"}
+			want = "unknown"
 		}
 		trials = append(trials, trial{string(code), func(key string) (*call, *fault) {
 			f := s.proxy.Inject(to(key), faultproxy.Refuse(code))
@@ -111,10 +110,10 @@ func noAnswer(s *scene) {
 		trials = append(trials, trial{"a write that meets " + what, func(key string) (*call, *fault) {
 			f := s.proxy.Inject(to(key), do)
 			return lease.put(key, "v"), f
-		}, []string{"unknown"}, ""}, trial{"a read that meets " + what, func(key string) (*call, *fault) {
+		}, "unknown", ""}, trial{"a read that meets " + what, func(key string) (*call, *fault) {
 			f := s.proxy.Inject(to(key), do)
 			return a.get(key), f
-		}, []string{"unavailable"}, ""})
+		}, "unavailable", ""})
 	}
 	s.try(trials...)
 }
@@ -136,9 +135,10 @@ func answersOfAProxy(s *scene) {
 		return trial{what, func(key string) (*call, *fault) {
 			f := s.proxy.Inject(to(key), do)
 			return lease.put(key, "v"), f
-		}, []string{"unknown"}, ""}
+		}, "unknown", ""}
 	}
-	s.try(put("200", faultproxy.ErrorPage(200)), put("502", faultproxy.ErrorPage(502)), put("503", faultproxy.ErrorPage(503)), put("504", faultproxy.ErrorPage(504)),
+	s.try(put("200", faultproxy.ErrorPage(200)), put("202", faultproxy.ErrorPage(202)),
+		put("502", faultproxy.ErrorPage(502)), put("503", faultproxy.ErrorPage(503)), put("504", faultproxy.ErrorPage(504)),
 		put("200 with foreign JSON", foreignSuccess),
 		put("503 with a foreign code", func(x *exchange) {
 			x.Reply(&faultproxy.Answer{Status: 503, Header: http.Header{"Content-Type": {wire.ContentTypeProblem}}, Body: []byte(`{"code":"upstream_down"}`)})
@@ -146,11 +146,31 @@ func answersOfAProxy(s *scene) {
 		trial{"a proxy's 404 is not a missing key", func(key string) (*call, *fault) {
 			f := s.proxy.Inject(to(key), faultproxy.ErrorPage(404))
 			return a.get(key), f
-		}, []string{"refused", "unavailable", "failed"}, ""})
+		}, "refused", "unavailable"})
 	s.until("the error names the proxy", func() bool {
 		results := s.try(put("503", faultproxy.ErrorPage(503)))
 		return len(results) == 1 && strings.Contains(results[0].Message, "proxy")
 	})
+}
+
+// Only a node's document settles a write that may have been applied.
+func proxyRefusalsAfterALostAnswer(s *scene) {
+	lease := s.connect(impatient()).hold(s.name("job"), time.Hour)
+	var trials []trial
+	for what, do := range map[string]faultproxy.Action{
+		"404": faultproxy.ErrorPage(http.StatusNotFound),
+		"409": faultproxy.ErrorPage(http.StatusConflict),
+		"404 with a gateway's JSON": func(x *exchange) {
+			x.Reply(&faultproxy.Answer{Status: 404, Header: http.Header{"Content-Type": {"application/json"}}, Body: []byte(`{"code":"not_found"}`)})
+		},
+	} {
+		trials = append(trials, trial{what, func(key string) (*call, *fault) {
+			f := s.proxy.Inject(to(key), do)
+			s.proxy.Inject(faultproxy.First(to(key)), faultproxy.After(faultproxy.Reset))
+			return lease.put(key, "v"), f
+		}, "unknown", ""})
+	}
+	s.try(trials...)
 }
 
 func foreignSuccess(x *exchange) {
@@ -167,5 +187,5 @@ func foreignGrant(s *scene) {
 			s.Fatal("work has started without a token")
 		}
 		return c, f
-	}, []string{"unknown"}, ""})
+	}, "unknown", ""})
 }

@@ -3,7 +3,6 @@
 package conformance
 
 import (
-	"context"
 	"net/http"
 	"time"
 
@@ -24,7 +23,7 @@ func (s *scene) everyChangeOnce(do func() faultproxy.Action) {
 	under := func(m faultproxy.Match, change func()) *faultproxy.Answer {
 		f := s.proxy.Inject(m, do())
 		change()
-		answer, attempts := f.Applied(s), f.Hits()
+		answer, attempts := f.Applied(s.timed()), f.Hits()
 		f.Remove()
 		for _, x := range attempts {
 			if x.Key() == "" || keys[x.Key()] {
@@ -38,13 +37,17 @@ func (s *scene) everyChangeOnce(do func() faultproxy.Action) {
 		return answer
 	}
 
+	// A slow attempt of the put may still arrive during the delete.
+	using := func(method string) faultproxy.Match {
+		return func(x *exchange) bool { return x.Method == method && to(key)(x) }
+	}
 	var lease *call
 	var put line
 	granted := under(acquires, func() { lease = a.ask(name, time.Hour, 0); lease.next(0) })
 	equal(s, "the token", lease.token(), granted.Number("token"))
-	written := under(to(key), func() { put = lease.put(key, "v", fields{"if_version": 0}).want("ok") })
+	written := under(using(http.MethodPut), func() { put = lease.put(key, "v", fields{"if_version": 0}).want("ok") })
 	equal(s, "the version", put.Version, written.Number("version"))
-	under(to(key), func() { lease.about("delete", fields{"key": key, "if_version": put.Version}).want("ok") })
+	under(using(http.MethodDelete), func() { lease.about("delete", fields{"key": key, "if_version": put.Version}).want("ok") })
 	under(txns, func() { lease.about("txn", fields{"ops": []client.TxnOp{client.PutOp(key, []byte("w"))}}).want("ok") })
 	under(releases, func() { lease.finish() })
 
@@ -66,7 +69,7 @@ func lateRequest(s *scene) {
 	lease.put(key, "old").want("ok")
 	lease.put(key, "new").want("ok")
 	// It gets its first outcome, or key_expired if its lane has gone on to the newer write (P11).
-	if status := late.Landed(s).Ask(context.Background()).Status; status != http.StatusGone {
+	if status := s.deliver(late.Landed(s)); status != http.StatusGone {
 		equal(s, "the status of the late attempt", status, 200)
 	}
 	equal(s, "the value", s.value(key), "new")

@@ -111,7 +111,12 @@ func refusedTokenIsRetried(s *scene) {
 	s.until("an impatient client is answered", func() bool { return quick.get(s.name("k")).result().is("ok") })
 	s.acceptOnly("new")
 	s.until("its patience ends with the 401", func() bool {
-		return quick.get(s.name("k")).want("refused unauthenticated", "unavailable").is("refused")
+		get := quick.get(s.name("k"))
+		if get.result().is("unavailable") { // its last attempt has timed out
+			return false
+		}
+		get.want("refused unauthenticated")
+		return true
 	})
 	s.connect(fields{"auth_token_file": path}).get(s.name("never")).want("refused unauthenticated")
 	equal(s, "a token that never worked is retried", len(s.proxy.Seen(to(s.name("never")))) > tries, false)
@@ -133,7 +138,7 @@ func waitMovesToTheNewToken(s *scene) {
 	wait := s.connect(fields{"auth_token_file": path}).ask(name, time.Hour, forever)
 	place := s.queue(name, 1)[0]
 	s.replaceFile(path, "new")
-	poll.Within(s.TB, 15*time.Second, "only requests with the new token wait", func() bool { // sooner than C9 would repeat the wait
+	poll.Within(s.timed(), 15*time.Second, "only requests with the new token wait", func() bool { // sooner than C9 would repeat the wait
 		open := slices.DeleteFunc(s.proxy.Seen(acquires), func(x *exchange) bool { return x.Closed() })
 		return len(open) > 0 && !slices.ContainsFunc(open, bearing("old"))
 	})

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -27,6 +28,8 @@ const (
 	patience = 90 * time.Second
 	// tries is how often a case repeats a step whose fault has missed, as it can on a slow machine.
 	tries = 8
+	// shortestTimeout is when a patient client may give up connecting, or releasing.
+	shortestTimeout = 5 * time.Second
 )
 
 // scene is what one case works with.
@@ -86,6 +89,14 @@ func (s *scene) restore(above uint64) {
 	s.cluster.StartAll()
 }
 
+// timed is the scene for a check that a correct client can fail on a slow machine. Only such a
+// failure lets the case be repeated. Don't use it for a check of holders, writes or leaks.
+func (s *scene) timed() *scene {
+	timed := *s
+	timed.TB = timedTB{s.TB}
+	return &timed
+}
+
 func (s *scene) name(end string) string { return s.prefix + end }
 
 func (s *scene) ctx() context.Context {
@@ -108,12 +119,12 @@ func equal[V comparable](s *scene, what string, got, want V) {
 
 // until repeats a step that says whether its fault has landed. What the step checks must hold each time.
 func (s *scene) until(what string, step func() bool) {
-	for range tries {
-		if step() {
-			return
+	for try := 1; !step(); try++ {
+		if try == tries {
+			s.timed().Fatalf("not once in %d tries: %s", tries, what)
 		}
+		printRepeat(os.Stdout, s, "one step, until "+what)
 	}
-	s.Fatalf("not once in %d tries: %s", tries, what)
 }
 
 // take waits for a lease, and holds it for the rest of the case.
@@ -139,8 +150,10 @@ func (s *scene) lease(name string) *wire.Lease {
 }
 
 // free waits until nobody holds the lease or waits for it.
-func (s *scene) free(name string) {
-	poll.Eventually(s.TB, name+" is free", func() bool { l := s.lease(name); return !l.Held && l.QueueLength == 0 })
+func (s *scene) free(name string) { s.freeWithin(patience, name) }
+
+func (s *scene) freeWithin(limit time.Duration, name string) {
+	poll.Within(s.TB, limit, name+" is free", func() bool { l := s.lease(name); return !l.Held && l.QueueLength == 0 })
 }
 
 // queue waits until so many wait for the lease.

@@ -25,8 +25,8 @@ func slowRenewals(ttl, delay time.Duration) func(*scene) {
 		for end := time.Now().Add(ttl + ttl/3); time.Now().Before(end); {
 			s.renewed(lease)
 		}
-		slow.Applied(s)
-		equal(s, "the holder's token", s.lease(name).Token, lease.token())
+		slow.Applied(s.timed())
+		s.stillHolds(lease, name)
 		lease.finish()
 	}
 }
@@ -42,10 +42,10 @@ func overdueRenewalCountsFromItsSending(s *scene) {
 	}))
 	lease := s.connect().hold(name, ttl)
 	granted := time.Now()
-	slow.Applied(s)
+	slow.Applied(s.timed())
 	time.Sleep(time.Until(granted.Add(ttl)))
 	lease.about("check").want("ok")
-	hung.Landed(s)
+	hung.Landed(s.timed())
 	s.take(name)
 	lease.about("check").want("lost")
 	lease.want("lost")
@@ -65,7 +65,7 @@ func slowRenewalsEndWithTheLease(s *scene) {
 
 // noneOpen waits until the client has closed the requests that a fault has met. A timeout of theirs would be too late.
 func (s *scene) noneOpen(f *fault) {
-	poll.Within(s.TB, 10*time.Second, "the client closes its attempts", func() bool { return !slices.ContainsFunc(f.Hits(), isOpen) })
+	poll.Within(s.timed(), 10*time.Second, "the client closes its attempts", func() bool { return !slices.ContainsFunc(f.Hits(), isOpen) })
 }
 
 // The wait is long enough to be probed, and the probes are slow, too.
@@ -84,7 +84,7 @@ func everyRequestIsSlow(s *scene) {
 	lease.put(key, "w", fields{"if_version": 0}).want("refused version_mismatch")
 	a.get(key).want("ok")
 	lease.finish()
-	equal(s, "a slow release was answered", slices.ContainsFunc(slow.Hits(), func(x *exchange) bool {
+	equal(s.timed(), "a slow release was answered", slices.ContainsFunc(slow.Hits(), func(x *exchange) bool {
 		return releases(x) && x.Status() == http.StatusOK
 	}), true)
 	equal(s, "the value", s.value(key), "v")
@@ -95,6 +95,6 @@ func slowAcquire(s *scene) {
 	slow := s.proxy.Inject(acquires, faultproxy.Delay(slowness))
 	lease := s.connect().ask(s.name("job"), longTTL, 0)
 	lease.token()
-	slow.Applied(s)
+	slow.Applied(s.timed())
 	lease.finish()
 }

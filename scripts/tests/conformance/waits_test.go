@@ -3,7 +3,6 @@
 package conformance
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"os"
@@ -46,11 +45,11 @@ func cancelOvertakesTheAcquire(s *scene) {
 	late := s.proxy.Inject(acquires, faultproxy.Hang)
 	waiter := s.connect().ask(s.name("job"), time.Hour, forever)
 	acquire := late.Landed(s)
-	cancel := s.proxy.Inject(cancels, faultproxy.Pass)
+	cancel := s.proxy.Inject(cancels, pass)
 	waiter.about("cancel")
 	waiter.want("cancelled")
 	cancel.Applied(s)
-	equal(s, "the status of the late acquire", acquire.Ask(context.Background()).Status, http.StatusConflict)
+	equal(s, "the status of the late acquire", s.deliver(acquire), http.StatusConflict)
 }
 
 func unknownAcquire(s *scene) {
@@ -128,11 +127,11 @@ func longWait(s *scene) {
 	waiter := s.connect().ask(name, time.Hour, forever)
 	tickets := s.queue(name, 1)
 	// A slow machine can make the client leave a node, and then the overlap comes later.
-	poll.Within(s.TB, 3*patience, "the next request is sent before the last is closed", func() bool {
+	poll.Within(s.timed(), 3*patience, "the next request is sent before the last is closed", func() bool {
 		waiter.running()
 		for _, x := range s.proxy.Seen(acquires) {
 			if !x.Closed() && time.Since(x.Arrived) > proxyTimeout {
-				s.Fatalf("a request has been silent for %s", proxyTimeout)
+				s.timed().Fatalf("a request has been silent for %s", proxyTimeout)
 			}
 		}
 		return len(overlapped) > 0
@@ -219,12 +218,12 @@ http {
 	token := s.take(name)
 	other := a.hold(s.name("other"), longTTL)
 	waiters, tickets := s.lineUp(a, name)
-	poll.Eventually(s.TB, "the client, and not nginx, has ended each waiter's request", func() bool {
+	poll.Eventually(s.timed(), "the client, and not nginx, has ended each waiter's request", func() bool {
 		return strings.Count(read("access"), "499 /fencepost/v1/leases/"+name+"/acquire") >= len(waiters)
 	})
 	s.servedInTurn(waiters, tickets, func() { s.release(name, token) })
 	other.finish()
 	if log := read("errors"); strings.Contains(log, "upstream timed out") {
-		s.Errorf("a request timed out:\n%s", log)
+		s.timed().Errorf("a request timed out:\n%s", log)
 	}
 }

@@ -61,8 +61,9 @@ type call struct {
 }
 
 type adapter struct {
-	client atomic.Pointer[client.Client]
-	mu     sync.Mutex // guards stdout
+	client   atomic.Pointer[client.Client]
+	patience atomic.Int64 // a Go watch has its own
+	mu       sync.Mutex   // guards stdout
 }
 
 func main() {
@@ -105,13 +106,17 @@ func describe(ctx context.Context, result fields, err error) {
 		return
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
 		result["outcome"] = "cancelled"
+	case errors.Is(err, client.ErrNotRecorded): // whatever its cause
+		result["outcome"] = "failed"
 	case errors.Is(err, client.ErrUnknown):
 		result["outcome"] = "unknown"
 	case errors.Is(err, client.ErrUnavailable):
 		result["outcome"] = "unavailable"
+	case errors.As(err, new(*client.LostError)):
+		result["outcome"] = "lost"
 	case errors.As(err, &refused):
 		result["outcome"], result["code"] = "refused", refused.Code
-	case errors.Is(err, client.ErrLost), errors.Is(err, client.ErrReleased):
+	case errors.Is(err, client.ErrReleased):
 		result["outcome"] = "lost"
 	default:
 		result["outcome"] = "failed"
@@ -159,7 +164,7 @@ func (a *adapter) run(ctx context.Context, c, earlier *call) (fields, error) {
 	case "put", "delete", "txn":
 		return write(ctx, cl, c, earlier.lease.Load())
 	case "watch":
-		for e, err := range cl.Watch(ctx, client.Watch{Prefix: c.Prefix, From: c.From}) {
+		for e, err := range cl.Watch(ctx, client.Watch{Prefix: c.Prefix, From: c.From, Patience: time.Duration(a.patience.Load())}) {
 			if err != nil {
 				return nil, err
 			}
@@ -173,6 +178,7 @@ func (a *adapter) connect(c *call) error {
 	cl, err := client.New([]string{c.Endpoints}, client.WithPatience(c.Patience.duration()), client.WithLogger(slog.Default()),
 		client.WithBearerToken(c.AuthToken), client.WithBearerTokenFile(c.TokenFile), client.WithTLSFiles(c.CA, c.Cert, c.CertKey))
 	a.client.Store(cl)
+	a.patience.Store(int64(c.Patience.duration()))
 	return err
 }
 
