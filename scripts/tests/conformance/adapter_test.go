@@ -291,14 +291,17 @@ func (c *call) want(outcome string) line {
 }
 
 // blame returns the test that an unwanted result fails. A stall can only make a client give up,
-// and only when its lease or its patience has had the time to run out.
+// and only when its lease, its patience or an attempt has had the time to run out.
 func (c *call) blame(l line) testing.TB {
 	ranOut := !c.mayRunOut.IsZero() && !time.Now().Before(c.mayRunOut)
 	if ranOut && (l.is("lost") || l.is("refused lease_lost") || l.is("unknown")) {
 		return timedTB{c.t}
 	}
-	outOfPatience := time.Since(c.sent) >= min(c.patience, shortestTimeout)
-	if outOfPatience && (l.is("unavailable") || l.is("unknown")) {
+	took := time.Since(c.sent)
+	if l.is("unavailable") && took >= min(c.patience, shortestTimeout) {
+		return timedTB{c.t}
+	}
+	if l.is("unknown") && took >= stall { // one attempt that times out is enough
 		return timedTB{c.t}
 	}
 	return c.t
