@@ -4,12 +4,15 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 )
 
-// TCP relays connections to one server, and can cut them.
+// TCP relays connections to one server, and can cut or silence them.
 type TCP struct {
 	listener net.Listener
 	target   string
+	silent   atomic.Bool
+	done     chan struct{} // closed by Close
 
 	mu     sync.Mutex // guards what follows
 	open   map[net.Conn]struct{}
@@ -22,7 +25,7 @@ func NewTCP(target string) (*TCP, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &TCP{listener: listener, target: target, open: make(map[net.Conn]struct{})}
+	p := &TCP{listener: listener, target: target, done: make(chan struct{}), open: make(map[net.Conn]struct{})}
 	go p.accept()
 	return p, nil
 }
@@ -46,10 +49,17 @@ func (p *TCP) Cut() bool {
 	return true
 }
 
+// Silence drops all data from now on, in both directions, like a pulled cable. No connection
+// breaks before Close, and new ones are accepted.
+func (p *TCP) Silence() { p.silent.Store(true) }
+
 // Close stops listening, and cuts all connections.
 func (p *TCP) Close() {
 	p.listener.Close()
 	p.mu.Lock()
+	if !p.closed {
+		close(p.done)
+	}
 	p.closed = true
 	p.mu.Unlock()
 	for p.Cut() {
@@ -78,10 +88,27 @@ func (p *TCP) relay(client net.Conn) {
 	}
 	defer p.forget(client)
 	go func() {
-		io.Copy(client, server)
+		p.pump(client, server)
 		client.Close()
 	}()
-	io.Copy(server, client)
+	p.pump(server, client)
+}
+
+// pump copies until one side fails. A silent proxy hides that from the other side.
+func (p *TCP) pump(to io.Writer, from io.Reader) {
+	buffer := make([]byte, 32<<10)
+	for {
+		n, err := from.Read(buffer)
+		if p.silent.Load() {
+			io.Copy(io.Discard, from)
+			<-p.done
+			return
+		}
+		_, writeErr := to.Write(buffer[:n])
+		if err != nil || writeErr != nil {
+			return
+		}
+	}
 }
 
 // track returns false if the proxy is closed.

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -56,29 +55,21 @@ func startCluster(t *testing.T, v *version) *cluster {
 	return c
 }
 
-func (c *cluster) endpoints() string { return strings.Join(c.URLs(), ",") }
-
 // start starts nodes, and waits until the whole cluster is healthy.
 func (c *cluster) start(v *version, stopped ...*nodes.Node) {
 	c.t.Helper()
 	for _, n := range stopped {
 		n.Program = v.program
-		must(c.t, n.Start())
 	}
-	poll.Succeeds(c.t, c.healthy)
+	c.Launch(stopped...)
+	c.awaitAll()
 }
 
-func (c *cluster) healthy() error {
-	for _, n := range c.Nodes {
-		if _, err := c.get(n, "/readyz"); err != nil {
-			return err
-		}
-	}
-	s, err := c.api.Cluster(c.t.Context())
-	if err == nil && (len(s.Nodes) != len(c.Nodes) || slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return !n.Healthy || n.Role != "voter" })) {
-		err = fmt.Errorf("not all nodes are healthy voters: %+v", s.Nodes)
-	}
-	return err
+// awaitAll waits until all nodes are ready, and healthy voters.
+func (c *cluster) awaitAll() {
+	c.t.Helper()
+	c.AwaitReady(c.Nodes...)
+	c.AwaitHealthy()
 }
 
 func (c *cluster) get(n *nodes.Node, path string) (string, error) {
@@ -108,7 +99,7 @@ func (c *cluster) answer(n *nodes.Node, path string, want int) (http.Header, []b
 // client prepares a program that uses this cluster.
 func (c *cluster) client(program string, args ...string) *exec.Cmd {
 	cmd := command(c.t.Context(), c.Dir, program, args...)
-	cmd.Env = append(cmd.Env, "FENCEPOST_ENDPOINTS="+c.endpoints(), "FENCEPOST_AUTH_TOKEN="+c.Token, "FENCEPOST_TIMEOUT="+patience.String())
+	cmd.Env = append(cmd.Env, "FENCEPOST_ENDPOINTS="+c.Endpoints(), "FENCEPOST_AUTH_TOKEN="+c.Token, "FENCEPOST_TIMEOUT="+patience.String())
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return cmd
 }

@@ -59,7 +59,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		load.stopAndCheck()
 		c.keys()
-		poll.Succeeds(c.t, c.healthy)
+		c.awaitAll()
 	})
 }
 

@@ -29,6 +29,6 @@ func TestASecretRotationThatBeginsBeforeTheUpgradeCutsNobodyOff(t *testing.T) {
 		}
 		c.cli(current, "auth", "rotate-secret", "--finish", "--auth-file", c.AuthFile)
 		c.cli(current, wait...)
-		poll.Succeeds(c.t, c.healthy)
+		c.awaitAll()
 	})
 }

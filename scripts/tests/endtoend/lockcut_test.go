@@ -2,119 +2,17 @@ package endtoend
 
 import (
 	"fmt"
-	"io"
-	"net"
 	"os"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"fencepost/scripts/testkit/cli"
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/testtools"
 )
-
-// A cable is what one host reaches a node by. Cut, it swallows what is sent, in
-// both directions, and says nothing: no connection breaks, new ones are accepted.
-type cable struct {
-	listener net.Listener
-	target   string
-	wg       sync.WaitGroup
-
-	mu    sync.Mutex // guards what follows
-	cut   bool
-	ended bool
-	conns []net.Conn
-}
-
-func newCable(t *testing.T, target string) *cable {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &cable{listener: l, target: target}
-	c.wg.Go(c.accept)
-	t.Cleanup(c.close)
-	return c
-}
-
-func (c *cable) url() string { return "http://" + c.listener.Addr().String() }
-
-func (c *cable) accept() {
-	for {
-		near, err := c.listener.Accept()
-		if err != nil {
-			return
-		}
-		if !c.keep(near) {
-			continue
-		}
-		c.wg.Go(func() {
-			far, err := net.Dial("tcp", c.target)
-			if err != nil || !c.keep(far) {
-				return // near stays open, and is heard by nobody
-			}
-			c.wg.Go(func() { c.pump(near, far) })
-			c.pump(far, near)
-		})
-	}
-}
-
-// keep remembers a connection for close; false, and it is closed, if that was.
-func (c *cable) keep(conn net.Conn) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.ended {
-		conn.Close()
-		return false
-	}
-	c.conns = append(c.conns, conn)
-	return true
-}
-
-func (c *cable) pump(to, from net.Conn) {
-	buf := make([]byte, 32<<10)
-	for {
-		n, err := from.Read(buf)
-		if c.isCut() {
-			io.Copy(io.Discard, from)
-			return
-		}
-		if n > 0 {
-			to.Write(buf[:n])
-		}
-		if err != nil {
-			to.Close()
-			return
-		}
-	}
-}
-
-func (c *cable) isCut() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.cut
-}
-
-func (c *cable) sever() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.cut = true
-}
-
-func (c *cable) close() {
-	c.listener.Close()
-	c.mu.Lock()
-	c.ended = true
-	for _, conn := range c.conns {
-		conn.Close()
-	}
-	c.mu.Unlock()
-	c.wg.Wait()
-}
 
 // ticking writes the time, in nanoseconds, about every 5 ms, and cannot be talked
 // out of it.
@@ -193,11 +91,16 @@ func TestP7_CutOffCommandEndsBeforeTheNextBegins(t *testing.T) {
 // cutOff is one run; it returns the time between the two commands.
 func cutOff(t *testing.T, c *nodes.TestCluster, name, ttl string) time.Duration {
 	t.Helper()
-	var cables []*cable
+	var cables []*faultproxy.TCP
 	var urls []string
 	for _, n := range c.Nodes {
-		w := newCable(t, n.HTTP)
-		cables, urls = append(cables, w), append(urls, w.url())
+		w, err := faultproxy.NewTCP(n.HTTP)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer w.Close()
+		cables = append(cables, w)
+		urls = append(urls, fmt.Sprint("http://127.0.0.1:", w.Port()))
 	}
 	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+strings.Join(urls, ","))
 	first := cli.StartLock(t, c.Program, env, name, "--ttl", ttl, "--", "sh", "-c", ticking)
@@ -205,15 +108,12 @@ func cutOff(t *testing.T, c *nodes.TestCluster, name, ttl string) time.Duration 
 	second := cli.LockAt(t, c, name, "--ttl", ttl, "--", "date", "+%s%N")
 	c.API.AwaitQueue(name, 1)
 	for _, w := range cables {
-		w.sever()
+		w.Silence()
 	}
 	second.WantExit(0)
 	first.WantExit(cli.ExitLost)
 	lines := first.Written()
 	pid, _ := strconv.Atoi(lines[0])
 	cli.WantGone(t, []int{pid})
-	for _, w := range cables {
-		w.close()
-	}
 	return stamp(t, second.Written()[0]).Sub(stamp(t, lines[len(lines)-1]))
 }
