@@ -57,7 +57,10 @@ func (c historyCluster) whole(token string, at *nodes.Node, args ...string) (out
 func (c historyCluster) compact(token string, all ...*nodes.Node) {
 	c.t.Helper()
 	fence := c.run(token, all[0], 0, "acquire", fmt.Sprint("other/", time.Now().UnixNano()), "--ttl", "1h", "-o", "token")
-	write := func() { c.run(token, all[0], 0, "kv", "put", "other/"+fence, "x", "--token", fence) }
+	write := func() { // a process for each write would take too long
+		reply := c.API.Do("PUT", "/v1/kv/other/"+fence, "x", "Fencing-Token", fence, "Authorization", "Bearer "+token)
+		nodes.Expect(c.t, "write", reply, http.StatusOK, "", "")
+	}
 	for range 300 { // more than a compaction leaves
 		write()
 	}
