@@ -1,91 +1,115 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
+	"fencepost/client/internal/call"
+	"fencepost/client/internal/clock"
+	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
 )
 
-// Acquire asks for the lease and keeps it: it is renewed in the background until
-// it is released, or lost, or the client is closed. Held by somebody else, also
-// after [Wait], it is ErrHeld.
+// Acquire acquires a lease, and renews it in the background until it is released or lost, or the client is closed.
+// It returns [ErrHeld] if somebody else holds the lease, and still does after the [Wait].
 //
-// The end of ctx ends the call, not the lease. A place in the queue, or a lease,
-// that the call may have got and cannot return is given back in the background at
-// once, also if the error is ErrUnknown; only under a key of the caller's own
-// (WithIdempotencyKey) that is left to the caller. A lease whose time had run out
-// on the way is given back and is an error, a *LostError.
+// ctx limits the call, not the lease. If the call fails with [ErrUnknown], the client cancels it in the
+// background, so that no lease or place in the queue is left behind. With [WithIdempotencyKey], that is up to you:
+// see [Client.Cancel].
 //
-// A waiter that no node was reached for in seconds loses its place, as does one
-// whose cluster is restored from a backup; Acquire then queues up again for what
-// is left of the wait.
+// A waiter loses its place if it reaches no node for several seconds, or if the cluster is restored from a backup.
+// And an answer can take so long that its lease has already run out. In these cases, Acquire queues again for
+// the rest of the wait. If none is left, it returns [ErrCancelled] or [ErrLost].
 func (c *Client) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Lease, error) {
-	if err := c.keep.open(); err != nil {
-		return nil, fmt.Errorf("acquire %s: %w", brief(name), err)
+	if c.caller.Tasks.Stopped() {
+		return nil, callError("acquire "+name, ErrClosed)
 	}
-	asked, err := c.asked(name, opts)
+	asked, err := newAcquisition(name, c.config.holder, opts)
 	if err != nil {
 		return nil, err
 	}
-	g, a, err := c.grant(ctx, name, asked)
-	if err != nil {
-		c.giveUp(ctx, name, err)
-		return nil, err
-	}
-	l := c.newLease(ctx, g, a.sent)
-	if err := c.keep.add(l); err != nil {
-		c.background("release "+name, l.Release)
-		return nil, fmt.Errorf("acquire %s: %w", brief(name), err)
-	}
-	return l, nil
+	var l *Lease
+	err = asked.untilGranted(ctx, func() (err error) {
+		l, err = c.acquire(ctx, name, &asked)
+		return err
+	})
+	return l, err
 }
 
-// giveUp gives back what an acquire may have got.
-func (c *Client) giveUp(ctx context.Context, name string, err error) {
-	var o *OutcomeError
-	if key, _ := ctx.Value(keyInContext{}).(string); key == "" && errors.As(err, &o) && o.Unknown {
-		c.background("cancel "+name, func(ctx context.Context) error {
+// untilGranted calls acquire, and again for the rest of the wait whenever that has lost its place in the queue,
+// or its lease. Under the application's own key it does not, since the application may have cancelled it.
+func (a *acquisition) untilGranted(ctx context.Context, acquire func() error) (err error) {
+	wait := a.wait
+	loop := retry.Loop{Backoff: retry.DefaultBackoff()}
+	loop.Until(ctx, func() bool {
+		if loop.Attempts > 1 {
+			a.waitFor(max(wait-loop.Elapsed(), 0))
+		}
+		err = acquire()
+		return err == nil || a.futile || ownKey(ctx) != "" || loop.Elapsed() >= wait || !lostPlace(err, wait)
+	})
+	return err
+}
+
+// lostPlace reports whether an acquire has ended before its wait was over, and another one may succeed.
+func lostPlace(err error, wait time.Duration) bool {
+	switch {
+	case errors.Is(err, ErrHeld):
+		// One request can't ask for the whole wait, and the cluster got no repeat of it for minutes.
+		return wait > call.LongestWait
+	case errors.Is(err, ErrClosed):
+		return false
+	}
+	return errors.Is(err, ErrCancelled) || errors.Is(err, ErrLost)
+}
+
+// acquire makes one acquire, and hands its lease to the keeper. It leaves nothing behind if it fails.
+func (c *Client) acquire(ctx context.Context, name string, asked *acquisition) (*Lease, error) {
+	g, sent, err := c.grant(ctx, name, asked)
+	if o, ok := errors.AsType[*OutcomeError](err); ok && o.Unknown && ownKey(ctx) == "" {
+		c.cleanUp("cancel "+name, func(ctx context.Context) error {
 			_, err := c.Cancel(ctx, name, o.Key)
 			return err
 		})
 	}
+	if err != nil {
+		return nil, err
+	}
+	l := newLease(ctx, c, g, sent)
+	err = c.keeper.add(l)
+	if err != nil {
+		asked.futile = l.margin >= l.ttl
+		c.cleanUp("release "+name, l.Release)
+		return nil, callError("acquire "+name, err)
+	}
+	return l, nil
 }
 
-func (c *Client) newLease(ctx context.Context, g *Grant, sent instant) *Lease {
-	l := &Lease{
-		c: c, told: g.Acquired, ttl: time.Duration(g.TTLMS) * time.Millisecond,
-		lost: make(chan struct{}),
-	}
-	l.margin = c.margin
-	if l.margin == 0 {
-		l.margin = max(l.ttl/10, minMargin)
-	}
+func newLease(ctx context.Context, c *Client, g *Grant, sent clock.Instant) *Lease {
+	l := &Lease{c: c, grant: g.Acquired, ttl: duration(g.TTLMS), lost: make(chan struct{})}
+	l.margin = cmp.Or(c.config.margin, max(l.ttl/10, minMargin))
 	// Not with the key of the acquire, which is for that call alone.
 	l.ctx, l.cancel = context.WithCancelCause(WithIdempotencyKey(context.WithoutCancel(ctx), ""))
 	l.writes.life, l.writes.stop = context.WithCancelCause(context.Background())
-	l.granted(sent, time.Duration(g.ExpiresInMS+g.WaitedMS)*time.Millisecond)
+	l.granted(sent, duration(g.ExpiresInMS+g.WaitedMS))
 	return l
 }
 
-// Do acquires the lease, calls f, and releases the lease when f has returned, or
-// panicked, and not before. The context of f ends with the lease and with ctx, and
-// has the lease's cause; f must return when it ends.
+// Do acquires a lease, calls f, and releases the lease when f has returned or panicked.
+// The context of f ends when the lease is lost, or when ctx ends. f must return then.
 //
-// The error is that of the acquire, in which case f was not called, or what f
-// returned, joined with the *LostError if the lease was lost meanwhile: the work
-// of an f that returns nil then may have run beside another holder's. A release
-// that fails is logged, and no error: the work is done, and the lease ends by its
-// TTL.
+// If the acquire fails, Do returns its error, and does not call f. Otherwise it returns the error of f. If the
+// lease was lost while f ran, that error is joined with a *[LostError], even if f returned nil: another holder
+// may have worked at the same time. A failed release is only logged, because the lease ends by its TTL anyway.
 func (c *Client) Do(ctx context.Context, name string, f func(context.Context, *Lease) error, opts ...AcquireOption) (err error) {
 	l, err := c.Acquire(ctx, name, opts...)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		if lost := c.giveBack(ctx, l); lost != nil && !isLost(err) {
+		if lost := l.releaseAfterWork(ctx); lost != nil && !isLost(err) {
 			err = errors.Join(err, lost)
 		}
 	}()
@@ -95,15 +119,15 @@ func (c *Client) Do(ctx context.Context, name string, f func(context.Context, *L
 	return f(leaseContext{work, l}, l)
 }
 
-// giveBack releases a lease after its work, also if the caller's context has
+// releaseAfterWork releases a lease after its work, also if the caller's context has
 // ended. It returns a *LostError if the lease was lost during the work.
-func (c *Client) giveBack(ctx context.Context, l *Lease) error {
+func (l *Lease) releaseAfterWork(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseBound)
 	defer cancel()
 	held := l.Err() == nil
 	early, err := l.release(ctx)
 	if err != nil {
-		c.logger().Warn("the lease was not released, so it ends by its TTL", "lease", l.Name(), "token", l.Token(), "error", err)
+		l.c.config.log.Warn("the lease was not released, so it ends by its TTL", "lease", l.Name(), "token", l.Token(), "error", err)
 	}
 	if lost := l.Err(); isLost(lost) {
 		return lost
@@ -114,17 +138,20 @@ func (c *Client) giveBack(ctx context.Context, l *Lease) error {
 	return nil
 }
 
-// background gives something back without holding up the caller. On a closed
-// client it does hold it up, since nobody would wait for it.
-func (c *Client) background(what string, f func(context.Context) error) {
-	run := func(life context.Context) {
-		ctx, cancel := context.WithTimeout(life, releaseBound)
+// cleanUp cancels or releases what an acquire can't return, in the background. On a closed
+// client it blocks, since nobody would wait for a goroutine.
+func (c *Client) cleanUp(what string, undo func(context.Context) error) {
+	run := func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, releaseBound)
 		defer cancel()
-		if err := f(ctx); err != nil {
-			c.logger().Warn("what was not wanted could not be given back, so it ends by itself", "call", what, "error", err)
+		err := undo(ctx)
+		if err != nil {
+			c.config.log.Warn("could not undo the abandoned acquire, so it ends by itself", "call", what, "error", err)
 		}
 	}
-	if !c.keep.start(func() { run(c.life) }) {
+	tasks := c.caller.Tasks
+	started := tasks.Start(func() { run(tasks.CleanupContext()) })
+	if !started {
 		run(context.Background())
 	}
 }

@@ -32,11 +32,11 @@ func (c *Client) AcquireAll(ctx context.Context, names []string, opts ...Acquire
 	if len(names) == 0 {
 		return nil, fmt.Errorf("acquire all: %w", invalid("names", "the list of names must not be empty"))
 	}
-	if key, _ := ctx.Value(keyInContext{}).(string); key != "" {
+	if ownKey(ctx) != "" {
 		return nil, fmt.Errorf("acquire all: %w", invalid("Idempotency-Key", "one Idempotency-Key can't acquire several leases"))
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	asked, err := c.asked(names[0], opts)
+	asked, err := newAcquisition(names[0], c.config.holder, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (c *Client) AcquireAll(ctx context.Context, names []string, opts ...Acquire
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseBound)
 		defer cancel()
 		if failed := s.Release(bounded); failed != nil {
-			c.logger().Warn("releasing after a failed AcquireAll failed, so the leases end by their TTL", "error", failed)
+			c.config.log.Warn("releasing after a failed AcquireAll failed, so the leases end by their TTL", "error", failed)
 		}
 		return nil, err
 	}
@@ -73,15 +73,15 @@ func (s *LeaseSet) acquire(ctx context.Context, c *Client, names []string, wait 
 	return s.Err()
 }
 
-// DoAll is [Client.Do] for the leases of [Client.AcquireAll]. The context of f ends with ctx, and
-// when any lease is lost. The others stay held until f has returned.
+// DoAll is like [Client.Do], for the leases of [Client.AcquireAll]. The context of f ends when any of the
+// leases is lost, or when ctx ends. The other leases stay held until f has returned.
 func (c *Client) DoAll(ctx context.Context, names []string, f func(context.Context, *LeaseSet) error, opts ...AcquireOption) (err error) {
 	s, err := c.AcquireAll(ctx, names, opts...)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		lost := s.each(func(l *Lease) error { return c.giveBack(ctx, l) })
+		lost := s.each(func(l *Lease) error { return l.releaseAfterWork(ctx) })
 		if lost != nil && !isLost(err) {
 			err = errors.Join(err, lost)
 		}
@@ -92,7 +92,7 @@ func (c *Client) DoAll(ctx context.Context, names []string, f func(context.Conte
 	return f(leaseSetContext{work, s}, s)
 }
 
-// Lease is the lease of this name, or nil if it is not in the set.
+// Lease returns the lease of this name, or nil if it is not in the set.
 func (s *LeaseSet) Lease(name string) *Lease {
 	i, found := slices.BinarySearchFunc(s.leases, name, func(l *Lease, name string) int { return strings.Compare(l.Name(), name) })
 	if !found {
@@ -101,10 +101,10 @@ func (s *LeaseSet) Lease(name string) *Lease {
 	return s.leases[i]
 }
 
-// Leases are all of them, sorted by name.
+// Leases returns all leases of the set, sorted by name.
 func (s *LeaseSet) Leases() []*Lease { return slices.Clone(s.leases) }
 
-// Tokens has each lease's token by its name, as a transaction over several leases needs them.
+// Tokens returns the token of each lease by its name, as the field Tokens of a [TxnRequest] needs them.
 func (s *LeaseSet) Tokens() map[string]uint64 {
 	tokens := make(map[string]uint64, len(s.leases))
 	for _, l := range s.leases {
@@ -113,11 +113,11 @@ func (s *LeaseSet) Tokens() map[string]uint64 {
 	return tokens
 }
 
-// Context ends when the first lease is lost or released, with the cause of [Lease.Context].
-// The other leases stay held until Release, because the work may not have stopped yet.
+// Context returns a context that ends when any of the leases is lost or released. Its cause is that of
+// [Lease.Context]. The other leases stay held until Release, because the work may not have stopped yet.
 func (s *LeaseSet) Context() context.Context { return leaseSetContext{s.ctx, s} }
 
-// Err is nil while all leases are held, else the cause of Context. It looks at the clocks.
+// Err returns nil while all leases are held, and then the cause of Context. Like [Lease.Err], it checks the time.
 func (s *LeaseSet) Err() error {
 	for _, l := range s.leases {
 		if err := l.Err(); err != nil {
@@ -128,7 +128,7 @@ func (s *LeaseSet) Err() error {
 	return context.Cause(s.ctx)
 }
 
-// Release is [Lease.Release] for every lease, even if some fail. After an error it may be called again.
+// Release calls [Lease.Release] for every lease, even if some fail. After an error, you may call it again.
 func (s *LeaseSet) Release(ctx context.Context) error {
 	if l, _ := ctx.Value(leaseInContext{}).(*Lease); ctx.Value(leaseSetInContext{}) == s || slices.Contains(s.leases, l) {
 		// This call is about to end that context.

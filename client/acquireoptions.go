@@ -1,28 +1,29 @@
 package client
 
 import (
-	"fmt"
 	"maps"
 	"math"
 	"time"
 
+	"fencepost/client/internal/call"
+	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
 )
 
-// An AcquireOption says what is asked for. Durations go out in whole
-// milliseconds, rounded up. A value that cannot be meant is refused as the
-// cluster refuses it, by an *Error with invalid_request, and nothing is sent.
+// An AcquireOption says how to acquire a lease. Durations are rounded up to whole milliseconds.
+// An invalid value makes the call fail with an *[Error] that has [CodeInvalidRequest].
 type AcquireOption func(*acquisition) error
 
 // acquisition is what Acquire and Grant ask for.
 type acquisition struct {
 	wire.AcquireRequest
-	wait time.Duration
+	wait    time.Duration
+	futile  bool          // the margin leaves nothing of the TTL, so no grant can arrive in time
+	stretch retry.Stretch // outlasts a lost place, or a slow waiter would lose each new one, too
 }
 
-// TTL is how long the lease outlives its last renewal: 100 ms to 24 h, the
-// cluster's default of 10 s without this option. It bounds how long others wait
-// for a holder that has died, and how long a holder survives without an answer.
+// TTL sets how long the lease lasts after its last renewal: from 100 ms to 24 hours, and 10 seconds by default.
+// That is how long others wait if the holder dies, and how long the holder can survive an outage of the cluster.
 func TTL(d time.Duration) AcquireOption {
 	return func(a *acquisition) error {
 		if d <= 0 {
@@ -36,9 +37,8 @@ func TTL(d time.Duration) AcquireOption {
 // Forever is a [Wait] without a limit.
 const Forever time.Duration = math.MaxInt64
 
-// Wait is how long to stand in the queue of a lease that is not free: not at all
-// without this option, and [Forever] for a standby. The queue is first come, first served
-// (P12), and the place is kept over broken connections and new leaders.
+// Wait sets how long to wait for a lease that somebody else holds. By default, the call does not wait.
+// Waiters get the lease in the order in which they came. They keep their place if a connection breaks, or a node fails.
 func Wait(d time.Duration) AcquireOption {
 	return func(a *acquisition) error {
 		if d < 0 {
@@ -50,12 +50,12 @@ func Wait(d time.Duration) AcquireOption {
 }
 
 func (a *acquisition) waitFor(d time.Duration) {
-	a.wait, a.WaitMS = d, milliseconds(min(d, longestWait))
+	a.wait = d
+	a.WaitMS = milliseconds(min(d, call.LongestWait))
 }
 
-// Holder is a label for people, up to 256 bytes. It is no identity: two processes
-// with one label are two holders, told apart by their tokens. Without this option
-// it is host/pid and a random part.
+// Holder sets a label of up to 256 bytes that shows people who holds the lease. The default is the host name,
+// the process id and a random part. The label is not an identity: two processes with the same label are two holders.
 func Holder(label string) AcquireOption {
 	return func(a *acquisition) error {
 		if label == "" {
@@ -66,8 +66,8 @@ func Holder(label string) AcquireOption {
 	}
 }
 
-// Slots is how many slots the lease has: 1, an exclusive one, without this
-// option; n makes it a semaphore. All holders of a lease ask for the same number.
+// Slots makes the lease a semaphore with n slots, so that up to n holders can have it at once.
+// The default is 1, an exclusive lease. All holders of a lease must ask for the same number.
 func Slots(n uint64) AcquireOption {
 	return func(a *acquisition) error {
 		if n == 0 {
@@ -78,8 +78,8 @@ func Slots(n uint64) AcquireOption {
 	}
 }
 
-// Take is how many of the slots this holder takes: 1 without this option; all of
-// them keeps everybody else out, as a writer among readers.
+// Take sets how many of the lease's [Slots] this holder takes. The default is 1.
+// For a read-write lock, let each reader take one slot, and a writer all of them.
 func Take(n uint64) AcquireOption {
 	return func(a *acquisition) error {
 		if n == 0 {
@@ -90,8 +90,8 @@ func Take(n uint64) AcquireOption {
 	}
 }
 
-// Grace keeps the name from everybody for so long after the lease has expired (not
-// after a release), up to a minute: for resources that cannot check a token.
+// Grace keeps everybody from acquiring the lease for d after it has expired, for up to a minute. That gives a
+// failed holder more time to stop, if it works on something that can't check tokens. A release has no grace period.
 func Grace(d time.Duration) AcquireOption {
 	return func(a *acquisition) error {
 		if d < 0 {
@@ -102,7 +102,7 @@ func Grace(d time.Duration) AcquireOption {
 	}
 }
 
-// Metadata is shown with the lease: up to 4 KiB. Given more than once, it adds up.
+// Metadata attaches up to 4 KiB to the lease, which others see in [LeaseStatus]. Several Metadata options are merged.
 func Metadata(m map[string]string) AcquireOption {
 	return func(a *acquisition) error {
 		if a.AcquireRequest.Metadata == nil {
@@ -113,34 +113,26 @@ func Metadata(m map[string]string) AcquireOption {
 	}
 }
 
-func invalid(field, format string, args ...any) error {
-	status, title := wire.CodeInvalidRequest.HTTP()
-	return &Error{Status: status, Code: wire.CodeInvalidRequest, Title: title, Field: field, Detail: fmt.Sprintf(format, args...)}
-}
-
-// asked is what the options ask for.
-func (c *Client) asked(name string, opts []AcquireOption) (acquisition, error) {
-	a := acquisition{AcquireRequest: wire.AcquireRequest{Holder: c.holder}}
-	for _, o := range opts {
-		if err := o(&a); err != nil {
-			return a, fmt.Errorf("acquire %s: %w", brief(name), err)
+// newAcquisition returns what the options ask for.
+func newAcquisition(name, defaultHolder string, opts []AcquireOption) (acquisition, error) {
+	a := acquisition{AcquireRequest: wire.AcquireRequest{Holder: defaultHolder}}
+	for _, option := range opts {
+		if err := option(&a); err != nil {
+			return a, callError("acquire "+name, err)
 		}
 	}
 	return a, nil
 }
 
-// call is the request for a lease. While it waits, each attempt asks for what is
-// left of the wait.
-func (a acquisition) call(name string) (*call, error) {
-	q, err := shortCall(wire.StreamOpAcquire, "acquire "+name, name, a.AcquireRequest)
-	if err != nil {
-		return nil, err
-	}
+// request returns the request for a lease, without its body. While it waits, each attempt asks for what is left of the wait.
+func (a *acquisition) request(name string) call.Request {
+	req := call.Request{Short: call.Short{Op: wire.StreamOpAcquire, Name: name}, Wait: a.wait, Stretch: a.stretch}
 	if a.wait > 0 {
-		q.wait, q.waiting = a.wait, func(left time.Duration) ([]byte, error) {
-			a.WaitMS = milliseconds(left)
-			return encode(a.AcquireRequest)
+		body := a.AcquireRequest
+		req.WaitBody = func(left time.Duration) ([]byte, error) {
+			body.WaitMS = milliseconds(left)
+			return call.Encode(body)
 		}
 	}
-	return q, nil
+	return req
 }

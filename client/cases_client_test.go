@@ -300,10 +300,8 @@ func TestLongWaitAvoidsNoNode(t *testing.T) {
 		if n := len(net.requests("/acquire")); n != 11 {
 			t.Errorf("%d attempts, want one each 22 s", n)
 		}
-		for _, n := range b.nodes.all {
-			if n.penalty != 0 {
-				t.Errorf("%s is avoided for %s", n.base, n.penalty)
-			}
+		if n := len(net.requests("/acquire", "n2", "n3")); n != 0 {
+			t.Errorf("%d attempts avoided the node that it waited at", n)
 		}
 	})
 }

@@ -228,9 +228,9 @@ func TestNodesThatTheClusterTells(t *testing.T) {
 		net.set(reset, "n1", "n3")
 		net.set(nil, "n2")
 		mustAcquire(t, c, "e") // back to the one that was configured
-		c.meet(t.Context(), "http://n2", &wire.Cluster{ClusterID: "c1", Nodes: []wire.Node{{HTTPAddr: "n2"}, {HTTPAddr: "bad host"}, {HTTPAddr: "u:p@x"}}})
-		if len(c.nodes.all) != 1 || c.nodes.at.base != "http://n2" {
-			t.Errorf("knows %d nodes", len(c.nodes.all))
+		c.caller.Discovery.VerifyMembers(t.Context(), "http://n2", &wire.Cluster{ClusterID: "c1", Nodes: []wire.Node{{HTTPAddr: "n2"}, {HTTPAddr: "bad host"}, {HTTPAddr: "u:p@x"}}})
+		if len(c.caller.Nodes.List()) != 1 || c.caller.Nodes.Pick().URL != "http://n2" {
+			t.Errorf("knows %d nodes", len(c.caller.Nodes.List()))
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"fencepost/client/internal/clock"
 	"fencepost/scripts/testkit/bubble"
 )
 
@@ -41,11 +42,11 @@ type skewed struct {
 	mono, wall time.Duration
 }
 
-func (s *skewed) read() instant {
+func (s *skewed) read() clock.Instant {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := readClocks()
-	return instant{mono: now.mono.Add(s.mono), wall: now.wall.Add(s.wall)}
+	now := clock.Now()
+	return clock.Instant{Mono: now.Mono.Add(s.mono), Wall: now.Wall.Add(s.wall)}
 }
 
 func (s *skewed) jump(mono, wall time.Duration) {
@@ -72,7 +73,7 @@ func TestSuspendedMachine(t *testing.T) {
 					_, nodes := newCluster(t)
 					c, net := connect(t, nodes)
 					clocks := new(skewed)
-					c.clocks = clocks.read
+					c.caller.Now = clocks.read
 					l := mustAcquire(t, c, "a")
 					sleep(time.Second)
 					n := len(net.requests(""))
@@ -95,7 +96,7 @@ func TestSuspendedMachine(t *testing.T) {
 			_, nodes := newCluster(t)
 			c, net := connect(t, nodes)
 			clocks := new(skewed)
-			c.clocks = clocks.read
+			c.caller.Now = clocks.read
 			l := mustAcquire(t, c, "a")
 			clocks.jump(0, -time.Hour)
 			sleep(20 * time.Second)
@@ -201,7 +202,7 @@ func TestAnswerAfterThePauseRevivesNothing(t *testing.T) {
 		cluster, nodes := newCluster(t)
 		c, net := connect(t, nodes)
 		clocks := new(skewed)
-		c.clocks = clocks.read
+		c.caller.Now = clocks.read
 		l := mustAcquire(t, c, "a")
 		var paused sync.Once
 		net.set(only("/v1/renew", func(w http.ResponseWriter, r *http.Request, node http.Handler) {
@@ -265,19 +266,18 @@ func TestPanicsAreNotSilence(t *testing.T) {
 	t.Run("of the transport: the next attempt renews, or all are lost in time", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			_, nodes := newCluster(t)
-			c, net := connect(t, nodes)
+			_, net := connect(t, nodes)
 			var panics bool
 			var mu sync.Mutex
-			real := c.http.Transport
-			c.http.Transport = transport(func(r *http.Request) (*http.Response, error) {
+			c, _ := connect(t, nodes, WithTransport(roundTripFunc(func(r *http.Request) (*http.Response, error) {
 				mu.Lock()
 				now := panics
 				mu.Unlock()
 				if now && strings.HasSuffix(r.URL.Path, "/renew") {
 					panic("mine")
 				}
-				return real.RoundTrip(r)
-			})
+				return net.RoundTrip(r)
+			})))
 			set := func(p bool) { mu.Lock(); panics = p; mu.Unlock() }
 			l := mustAcquire(t, c, "a")
 			set(true)

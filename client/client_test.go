@@ -14,6 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/bubble"
 	"fencepost/scripts/testkit/testtools"
@@ -186,7 +187,7 @@ func TestDeadEndpointIsPassedAtOnce(t *testing.T) {
 	if _, err := c.Grant(within(t, 10*time.Second), "a", Holder("me")); err != nil {
 		t.Fatal(err)
 	}
-	if got := c.nodes.pick().base; got != live.URL {
+	if got := c.caller.Nodes.Pick().URL; got != live.URL {
 		t.Fatalf("the next to be asked is %s, want the node that answered", got)
 	}
 }
@@ -252,17 +253,17 @@ func TestP10_ACallBeforeThisOneMayHaveBeenApplied(t *testing.T) {
 	}
 }
 
-// transport answers without a network, so that a test can run in fake time.
-type transport func(*http.Request) (*http.Response, error)
+// roundTripFunc answers without a network, so that a test can run in fake time.
+type roundTripFunc func(*http.Request) (*http.Response, error)
 
-func (f transport) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
 // A call that is only ever told "not now" ends as unavailable, after attempts that
 // come ever more seldom: at most 0.5 s apart.
 func TestP10_NotNowUntilTheEnd(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var at []time.Time
-		c := newClient(t, []string{"http://a", "http://b"}, WithTransport(transport(func(r *http.Request) (*http.Response, error) {
+		c := newClient(t, []string{"http://a", "http://b"}, WithTransport(roundTripFunc(func(r *http.Request) (*http.Response, error) {
 			if r.Method == http.MethodPost { // and not the request for the members, which runs beside the call
 				at = append(at, time.Now())
 			}
@@ -276,11 +277,11 @@ func TestP10_NotNowUntilTheEnd(t *testing.T) {
 		if got := time.Since(start); got != time.Minute {
 			t.Errorf("ended after %s, want the context's minute", got)
 		}
-		if first := at[1].Sub(at[0]); first < firstBackOff/2 || first > firstBackOff {
+		if first := at[1].Sub(at[0]); first < retry.FirstPause/2 || first > retry.FirstPause {
 			t.Errorf("first pause %s", first)
 		}
 		for i := range at[1:] {
-			if d := at[i+1].Sub(at[i]); d > maxBackOff {
+			if d := at[i+1].Sub(at[i]); d > retry.MaxPause {
 				t.Errorf("pause %d is %s", i, d)
 			}
 		}
@@ -292,7 +293,7 @@ func TestP10_NotNowUntilTheEnd(t *testing.T) {
 
 // What a foreign transport fails with may have left.
 func TestForeignTransportFailsUnknown(t *testing.T) {
-	c := newClient(t, []string{"http://a"}, WithoutRetry(), WithTransport(transport(func(*http.Request) (*http.Response, error) {
+	c := newClient(t, []string{"http://a"}, WithoutRetry(), WithTransport(roundTripFunc(func(*http.Request) (*http.Response, error) {
 		return nil, errors.New("broken")
 	})))
 	_, err := c.Release(t.Context(), "a", 7)
@@ -487,7 +488,7 @@ func TestP10_TheTransportRepeatedIt(t *testing.T) {
 	for _, answer := range []http.HandlerFunc{noLeader, refuse(429, `{"status":429,"code":"quota_reached"}`), refuse(404, "who are you?")} {
 		n := newNode(t, ok(granted), cut, answer)
 		c := newClient(t, []string{n.URL}, WithoutRetry())
-		c.nodes.members.asking = true // so no discovery takes the connection
+		c.caller.Tasks.Stop() // so that no poll of the members takes the connection
 		if _, err := c.Grant(t.Context(), "a", Holder("me")); err != nil {
 			t.Fatal(err)
 		}

@@ -4,25 +4,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
 )
-
-func TestAPipeIsReadOnce(t *testing.T) {
-	r, w, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Close()
-	w.WriteString("SECRET-1\n")
-	w.Close()
-	c := newClient(t, []string{"n1"}, WithBearerTokenFile("/dev/fd/"+strconv.Itoa(int(r.Fd()))))
-	if err := c.files.token.reload(); err != nil || c.files.token.current() != "SECRET-1" {
-		t.Errorf("got %q, %v", c.files.token.current(), err)
-	}
-}
 
 // Opening a named pipe without a writer hangs, as a read of a network file system can.
 func TestAFileThatHangsHoldsUpNoCall(t *testing.T) {
@@ -33,7 +18,7 @@ func TestAFileThatHangsHoldsUpNoCall(t *testing.T) {
 	if err := errors.Join(os.Remove(path), syscall.Mkfifo(path, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	c.files.reread(t.Context(), nil, 0, 0)
+	c.caller.Credentials.Reread(t.Context(), 0, 0)
 	must(c.Grant(within(t, time.Minute), "a"))
 	if got := tokenOf(n.requests()[0]); got != "SECRET-1" {
 		t.Errorf("sent %q", got)

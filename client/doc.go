@@ -1,5 +1,5 @@
-// Package client keeps leases of a fencepost cluster, and writes to its guarded
-// keys. It needs the standard library only.
+// Package client is the Go client of fencepost, a replicated service for leases with fencing tokens.
+// It is the only package that you need to import, and it depends only on the standard library.
 //
 //	c, err := client.New([]string{"http://10.0.0.1:7001", "http://10.0.0.2:7001", "http://10.0.0.3:7001"})
 //	if err != nil {
@@ -17,134 +17,100 @@
 //
 // # Leases
 //
-// [Client.Acquire] acquires a [Lease], and the client renews it in the background until you
-// release it, or close the client. [Client.Do] acquires a lease, calls a function, and releases
-// the lease when the function has returned. Without the option [Wait], both return [ErrHeld] at
-// once if somebody else holds the lease. Other options are [TTL], [Slots] and [Take] for leases
-// that several can hold, [Grace], [Holder] and [Metadata]. If you want to renew leases yourself,
-// use [Client.Grant], [Client.Renew] and [Client.Release].
+// A lease is a named lock that expires unless its holder renews it within its TTL (time to live).
 //
-// Work under [Lease.Context]: it is cancelled when the lease is lost, before anybody else can get
-// it. [Lease.Lost] and [Lease.Err] tell it, too. A lost lease never comes back. If you acquire it
-// again, that is a new lease with a greater token.
+// [Client.Do] acquires a lease, calls a function, and releases the lease when the function has returned.
+// [Client.Acquire] returns a [Lease] that you release yourself. Either way, the client renews it in the
+// background. If somebody else holds the lease, both return [ErrHeld] at once, unless you pass [Wait].
+// To renew a lease yourself, use [Client.Grant], [Client.Renew] and [Client.Release].
 //
-// Choose the TTL by how long others may wait if a holder dies. It is also how long a holder keeps
-// its lease while no node answers. Ten seconds are enough for a failover.
+// Work under [Lease.Context]. It is cancelled when the lease is lost, before anybody else can acquire it.
+// A lost lease never comes back. If you acquire the name again, you get a new lease.
 //
-// # Writes
+// Choose the [TTL] by how long others may wait if a holder dies. It is also how long a holder keeps
+// its lease while no node answers. Ten seconds are enough to outlast the failure of a node.
 //
-// No lease can keep a process from writing after it has lost the lease: the process may be paused
-// between its last check and the write. So the storage must check the token ([Lease.Token]) and
-// refuse older ones. fencepost's own keys do. A write under [Lease.Guard] carries the token. It
-// is refused as soon as somebody else has acquired the lease (P4), or, with [Held], as soon as
-// this lease has ended. For other databases, see the package guard.
+// Built on leases are [Election], which chooses a leader, [Client.DoOnce], which runs a scheduled job on only
+// one machine, and [Client.DoAll], which holds several leases. With [Slots], a lease is a semaphore.
 //
-// A key belongs to the lease that created it. Writes under another lease get [ErrWrongLease]
-// (P16). [Write].Open creates a key that every lease can change, and [Client.Move] and
-// [Client.Open] give a key to another lease, or to all.
+// # Fencing tokens and keys
 //
-// # Outcomes
+// No lock can keep a process from writing after it has lost the lock: the process may be paused between
+// its last check and the write. So each acquisition gets a fencing token ([Lease.Token]), a number that is
+// greater than all before it. The storage must check that token, and refuse older ones.
 //
-// Every call ends in one of three ways (P10):
+// The cluster has a small key-value store that does so. A write with [Lease.Guard] carries the token. It is
+// refused with [ErrStale] once somebody else has acquired the lease, or, with [Held], as soon as the lease has
+// ended. Each key also remembers the greatest token that has written it, which is called its watermark, and
+// refuses lower ones. To check tokens in your own database, see the package fencepost/guard.
+//
+// A key belongs to the lease that created it, and writes under another lease get [ErrWrongLease].
+// [Client.Move] gives a key to another lease. [Client.Open], or the field Open of a [Write], lets all leases change it.
+//
+// Every change has an index, which is its position in the cluster's log. The version of a key is the index of
+// its last write. [Client.Watch] reports changes in the order of their indexes.
+//
+// # Errors
+//
+// Every call ends in one of three ways:
 //
 //   - Done: the error is nil.
-//   - Refused: the error is an *[Error], and nothing was changed. [ErrHeld], [ErrLost],
-//     [ErrStale], [ErrWrongLease], [ErrNotIssued], [ErrNotFound] and [ErrMismatch] are the
-//     refusals that programs usually care about.
-//   - No answer: the error is an *[OutcomeError]. It is [ErrUnavailable] if nothing was changed,
-//     or [ErrUnknown] if the change may have happened.
+//   - Refused: the error wraps an *[Error], and the call has changed nothing. Test for the common reasons with
+//     [errors.Is]: [ErrHeld], [ErrLost], [ErrStale], [ErrWrongLease], [ErrNotFound] and [ErrMismatch].
+//   - No answer: the error is an *[OutcomeError]. It matches [ErrUnavailable] if nothing was changed,
+//     and [ErrUnknown] if the change may have been applied.
 //
-// If a lease has ended, the error is a *[LostError], which is ErrLost, or [ErrReleased]. The
-// client sends no write under such a lease. If the lease ended while a write was under way, the
-// error is an OutcomeError that is also ErrLost.
+// The client sends no write under a lease that has ended. It returns a *[LostError], which matches ErrLost, or
+// [ErrReleased]. If the lease is lost while a write is under way, the error is an OutcomeError that also matches ErrLost.
 //
 // # Retries
 //
-// A call is retried on another node if a node can't be reached, has no leader, or doesn't answer.
-// It ends with its context, or with its lease. Without a deadline, it gives up after 30 seconds
-// ([WithPatience]) beyond its Wait; if no node can be reached at all, after 10
-// ([WithConnectTimeout]). A Wait of [Forever], a watch and an [Election] outlast any outage.
+// If a node can't be reached, has no leader, or doesn't answer in time ([WithAttemptTimeout]), the client
+// retries the call at another node. It gives up when the context ends, or after 10 seconds if no node accepts
+// a connection ([WithConnectTimeout]). If the context has no deadline, it gives up after 30 seconds
+// ([WithPatience]), not counting a Wait. A Wait of [Forever], a watch and an Election outlast any outage.
 //
-// All attempts of a change carry the same Idempotency-Key, so it is applied only once (P11). To
-// find out what became of a change after ErrUnknown, repeat the call with the key of the
-// OutcomeError ([WithIdempotencyKey]), within a minute. After an Acquire without an answer,
-// the client releases in the background what it may have got.
+// Retries are safe. All attempts of a change carry the same idempotency key, a unique string by which the cluster
+// recognizes a repeat, so the change is applied only once. To find out what became of a change after
+// ErrUnknown, repeat the call within a minute, with the Key of the OutcomeError ([WithIdempotencyKey]).
 //
-// An attempt that has no answer in time stays open beside the next one, and the first answer
-// counts. Only an acquire's is closed; its next attempt gets twice as long. Either way, a call succeeds
-// if each answer takes less than 8 seconds. [Client.Renew] is the exception.
+// A slow cluster is still usable. When an attempt is overdue, the client keeps it open beside the next one,
+// or gives the next one more time. By default, a call succeeds if each answer takes less than 8 seconds.
 //
-// The client keeps using a node that answers. It avoids one that has not answered in time
-// ([WithAttemptTimeout]) for a while. It sends requests only to the endpoints given to [New] and
-// to the members that the cluster has named, since requests carry the bearer token.
-// It looks names up in the background and keeps the last good addresses, so no renewal waits for DNS.
+// # Connections
+//
+// The client keeps using a node that answers, and avoids one that was silent for a while. Requests carry your
+// credentials, so it sends them only to the endpoints given to [New], and to the members of their cluster.
+// It looks up DNS names in the background and keeps the last good addresses, so no renewal waits for DNS.
+//
+// A busy client sends its short calls to the leader over one multiplexed connection, which is faster.
+// It uses ordinary HTTP requests if a proxy does not allow that, and with [WithTransport].
 //
 // # Credentials
 //
-// The files of [WithBearerTokenFile] and [WithTLSFiles] can be replaced while the client runs. A client
-// in use reads them once a second, and after a 401 or a failed connection. If one is missing, empty or cut
-// off, or a certificate doesn't match its key, the last good content stays in use, and [WithLogger] warns.
-// After the TLS files have changed, all requests and watches use new connections. After the token
-// has changed, waits are repeated with the new one, and keep their place.
+// You can replace the files of [WithBearerTokenFile] and [WithTLSFiles] while the client runs. A client in use
+// reads them once a second, and after a 401 or a failed connection. If a file is missing, empty or cut
+// off, or a certificate doesn't match its key, the client keeps the last good content, and logs a warning.
+// After the TLS files have changed, all requests and watches move to new connections. After the bearer token
+// has changed, waiting acquires use the new one, and keep their place.
 //
 // While the nodes refuse the file's token, the client also tries the last one that they accepted. If
-// they refuse both, renewals go on until the lease ends. Other calls, waits and watches are retried
-// for 30 seconds from the first 401 ([WithPatience]). A token that was wrong from the start fails at once.
-//
-// # Streams
-//
-// A busy client sends its short calls to the leader on one connection, a stream. Renewals, waits,
-// watches, large values and retries stay plain requests. So does everything if the upgrade is
-// refused, or with [WithTransport].
+// they refuse both, it retries renewals until the lease ends, and other calls for 30 seconds from the
+// first 401 ([WithPatience]). A token that was wrong from the start fails at once.
 //
 // # Time
 //
-// The clocks of client and cluster are never compared. The TTL counts from when the client sent
-// the request (P7), on both the monotonic clock, which may stand still while a laptop sleeps, and
-// the wall clock, which can be set back. The lease ends when the first of them says so. The
-// client gives it up a tenth of the TTL earlier ([WithMargin]), so that the work can stop in
-// time.
+// The clocks of client and cluster are never compared. The client counts a TTL from when it sent the
+// request. It uses both the monotonic clock, which may stand still while a laptop sleeps, and the wall clock,
+// which can be set back, and believes the one that runs out first. It reports the lease as lost a tenth
+// of the TTL before that ([WithMargin]), so that your work can stop in time.
 //
-// The client renews a lease after a third of its TTL, together with others that are nearly due.
-// If an attempt has no answer after a sixth of the TTL, or after [WithAttemptTimeout] if that is
-// shorter, the next one goes to another node. So with three nodes, a lease survives two nodes that
-// hang. The slow attempt stays open, and its answer counts. So a lease also survives a cluster that
-// takes half the TTL, and at most 30 seconds, for each renewal.
-//
-// # Elections and events
-//
-// An [Election] uses a lease to choose a leader. [Client.Watch] streams events without missing or
-// repeating one, or ends with [ErrCompacted] (P13).
+// The client renews a lease after a third of its TTL. If it has no answer after a sixth of the TTL, or after
+// the attempt timeout if that is shorter, it also asks another node. So with three nodes, a lease survives two
+// that hang. A late answer still counts, so a lease also survives renewals that each take half the TTL, up to 30 seconds.
 //
 // # Closing
 //
-// [Client.Close] stops renewing, and all leases count as lost. It releases none of them, because
-// only the program knows whether its work has stopped.
-//
-// # Files
-//
-//	client.go          a client and its options
-//	acquire.go         acquire, do; acquireoptions.go what is asked for
-//	acquireall.go      several leases together
-//	lease.go           a lease, as its holder sees it
-//	keep.go            the keeper: deadlines; renewals.go renews
-//	hooks.go           functions of the program that are called
-//	instant.go         the two clocks
-//	election.go        choosing a leader
-//	once.go            once per period; onceperiod.go periods; oncerecord.go the record
-//	members.go         changes of the cluster
-//	leases.go, keys.go the other calls; watch.go, stream.go server-sent events
-//	documents.go       what calls take and return
-//	call.go            a call: attempts, keys, outcomes; errors.go how it ends
-//	hedge.go           slow attempts of a call
-//	requestkey.go      Idempotency-Keys and their lanes
-//	streamcall.go      when a call goes on a stream; shortcall.go which calls can
-//	pipeline.go        a stream's connection; pipelinejson.go its lines
-//	endpoints.go       which node is asked; discover.go, probe.go finding others
-//	addresses.go       an endpoint for each address; resolver.go DNS
-//	transport.go       connections and proxies; baseurl.go endpoints as typed
-//	credentials.go     files that are reread: tokenfile.go, tlsfiles.go
-//	queue.go           long waits, in overlapping attempts
-//	leasewrites.go     writes that end with their lease
-//	snapshot.go        backups
+// [Client.Close] stops renewing, and reports all leases as lost. It releases none of them, because
+// only your program knows whether its work has stopped.
 package client

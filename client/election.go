@@ -5,19 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"sync"
 
+	"fencepost/client/internal/call"
+	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
 )
 
 const valueKey = "value" // of the metadata of a leader's lease
 
-// An Election uses a lease to choose a leader: whoever holds it
-// leads. Candidates lead in the order in which they came (P12). It is safe for
-// concurrent use; several elections of one name, in one process or many, are
-// candidates beside each other.
+// An Election chooses a leader among your processes: whoever holds its lease leads. Candidates lead in the order
+// in which they came. Each Election value is one candidate, also within one process. It is safe for concurrent use.
 //
-// A leader may have been replaced without noticing. Only the token check protects its data.
+// A leader that was paused may have been replaced without noticing. So pass its token with every write.
 type Election struct {
 	c    *Client
 	name string
@@ -28,23 +29,22 @@ type Election struct {
 	campaigning bool
 }
 
-// A Leader is who leads; the zero Leader is nobody.
+// A Leader is the winner of an [Election]. The zero Leader means that nobody leads.
 type Leader struct {
-	Holder string
-	Token  uint64
-	Value  string // that it campaigned with
+	Holder string // its label; see the option Holder
+	Token  uint64 // its fencing token
+	Value  string // what it passed to Campaign
 }
 
-// NewElection is an election over the lease of this name. The options are those
-// of each campaign's acquire; Wait is not used.
+// NewElection returns a candidate for the lease of this name. The options apply to each campaign; [Wait] is ignored.
 func NewElection(c *Client, name string, opts ...AcquireOption) *Election {
 	return &Election{c: c, name: name, opts: opts}
 }
 
-// Campaign waits until this candidate leads, or ctx ends, and tells the others the
-// value (up to 4 KiB), such as an address. It leads until the lease ends: work
-// under its Context, and campaign again to be a candidate again. Who leads
-// already, or is a candidate, by this Election, is refused.
+// Campaign waits until this candidate leads, or ctx ends. It publishes value to the observers: up to 4 KiB, such as an address.
+//
+// The candidate leads until the returned lease ends, so work under [Lease.Context]. After that, call Campaign
+// again to be a candidate again. Campaign fails if this Election already leads, or is already campaigning.
 func (e *Election) Campaign(ctx context.Context, value string) (*Lease, error) {
 	if err := e.stand(); err != nil {
 		return nil, fmt.Errorf("campaign for %s: %w", e.name, err)
@@ -73,41 +73,32 @@ func (e *Election) stand() error {
 	return nil
 }
 
-func (e *Election) campaign(ctx context.Context, value string) (*Lease, error) {
-	opts := append(append([]AcquireOption(nil), e.opts...), Wait(Forever), Metadata(map[string]string{valueKey: value}))
-	pause := backOff{next: firstBackOff}
-	for {
-		l, err := e.c.Acquire(ctx, e.name, opts...)
-		switch {
-		case err == nil:
-			return l, nil
-		case e.c.outage(ctx, err):
-		case !errors.Is(err, ErrHeld) && !errors.Is(err, ErrCancelled) && !isLost(err) || errors.Is(err, ErrClosed):
-			return nil, err
-		}
-		// The place is gone: to the end of the queue.
-		if pause.wait(ctx, true) != nil {
-			return nil, endedBy(ctx, err)
-		}
-	}
+func (e *Election) campaign(ctx context.Context, value string) (l *Lease, err error) {
+	opts := append(slices.Clone(e.opts), Wait(Forever), Metadata(map[string]string{valueKey: value}))
+	loop := retry.Loop{Backoff: retry.DefaultBackoff()}
+	loop.Until(ctx, func() bool {
+		l, err = e.c.Acquire(ctx, e.name, opts...)
+		return !lostPlace(err, Forever) && !e.outlasts(err)
+	})
+	return l, endedBy(ctx, err)
 }
 
-// outage says that a call has failed only for want of an answer, and ctx leaves time for another.
-func (c *Client) outage(ctx context.Context, err error) bool {
-	var o *OutcomeError
-	return errors.As(err, &o) && ctx.Err() == nil && !c.once
+// outlasts reports whether a call has failed only because of an outage, which an election waits out.
+func (e *Election) outlasts(err error) bool {
+	_, noAnswer := errors.AsType[*OutcomeError](err)
+	return noAnswer && !e.c.config.calls.NoRetry
 }
 
-// endedBy adds to the error of the last call that ctx has ended since.
+// endedBy adds to the error of the last call that ctx has ended since, if it has.
 func endedBy(ctx context.Context, err error) error {
-	if o := (*OutcomeError)(nil); errors.As(err, &o) {
+	if o, ok := errors.AsType[*OutcomeError](err); ok && o.cause == nil {
 		o.cause = ctx.Err()
 	}
 	return err
 }
 
-// Resign ends the leadership of this Election, if it has one; the next candidate
-// then leads. As Lease.Release, it may be repeated after an error.
+// Resign releases the lease if this candidate leads, so that the next one does.
+// After an error, you may call it again.
 func (e *Election) Resign(ctx context.Context) error {
 	e.mu.Lock()
 	l := e.lease
@@ -118,28 +109,19 @@ func (e *Election) Resign(ctx context.Context) error {
 	return l.Release(ctx)
 }
 
-// Observe tells who leads, and then each change, in order. It may tell less than
-// all if leaders change while it has to read anew; the last one told is always
-// the newest known. It ends with ctx or a refusal, and goes on over outages and ErrCompacted.
+// Observe yields the current leader, and then each change, in order. It outlasts outages, but may then skip
+// leaders that came and went meanwhile. It ends with an error when ctx ends, or if the cluster refuses it.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		o := &observer{e: e, yield: yield}
-		pause := backOff{next: firstBackOff}
-		for {
-			again, err := o.follow(ctx)
-			if e.c.outage(ctx, err) {
-				if pause.wait(ctx, true) == nil {
-					continue
-				}
-				err = endedBy(ctx, err)
-			}
-			if err != nil {
-				yield(Leader{}, err)
-				return
-			}
-			if !again {
-				return
-			}
+		var err error
+		loop := retry.Loop{Backoff: retry.DefaultBackoff()}
+		loop.Until(ctx, func() bool {
+			err = o.followAcrossGaps(ctx)
+			return !e.outlasts(err)
+		})
+		if err != nil {
+			yield(Leader{}, endedBy(ctx, err))
 		}
 	}
 }
@@ -160,6 +142,16 @@ func (o *observer) tell() bool {
 	told := o.now
 	o.told = &told
 	return o.yield(told, nil)
+}
+
+// followAcrossGaps follows until the caller's loop is left, or a call fails.
+func (o *observer) followAcrossGaps(ctx context.Context) error {
+	for {
+		again, err := o.follow(ctx)
+		if !again {
+			return err
+		}
+	}
 }
 
 // follow reads who leads, and watches from there. again: some events are not kept
@@ -203,8 +195,9 @@ func (o *observer) see(e *Event) {
 // read is who leads, and as of which index.
 func (o *observer) read(ctx context.Context) (index uint64, err error) {
 	var l wire.Lease
-	q := readCall("get lease "+o.e.name, leasePath(o.e.name))
-	a, err := o.e.c.into(ctx, q, &l)
+	what := "get lease " + o.e.name
+	req := call.Get(call.LeasePath(o.e.name), nil)
+	answer, err := o.e.c.do(ctx, what, &req, &l)
 	var refusal *Error
 	switch {
 	case errors.Is(err, ErrNotFound) && errors.As(err, &refusal) && refusal.index > 0:
@@ -217,8 +210,8 @@ func (o *observer) read(ctx context.Context) (index uint64, err error) {
 	if l.Held {
 		o.now = Leader{Holder: l.Holder, Token: l.Token, Value: l.Metadata[valueKey]}
 	}
-	if a.index == 0 {
-		return 0, unreadable(q, a, errors.New("it has no "+wire.HeaderIndex))
+	if answer.Index == 0 {
+		return 0, callError(what, answer.Malformed(errors.New("it has no "+wire.HeaderIndex)))
 	}
-	return a.index, nil
+	return answer.Index, nil
 }

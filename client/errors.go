@@ -1,67 +1,76 @@
 package client
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"time"
 
+	"fencepost/client/internal/call"
+	"fencepost/client/internal/events"
+	"fencepost/client/internal/retry"
+	"fencepost/client/internal/transport"
 	"fencepost/httpapi/wire"
 )
 
-// What became of a call. Test with errors.Is.
+// The common reasons why the cluster refuses a call. Test for them with [errors.Is].
+// For details and other reasons, use [errors.As] with an *[Error].
 var (
-	ErrHeld       = errors.New("lease is held")                // somebody else holds it
-	ErrLost       = errors.New("lease is lost")                // the token no longer holds it
-	ErrCancelled  = errors.New("acquire is cancelled")         // by Cancel, or its client was away for too long
-	ErrSlots      = errors.New("slots differ")                 // the live lease has other slots
-	ErrStale      = errors.New("token is stale")               // the fence refused the write (P4)
-	ErrNotIssued  = errors.New("token was never issued")       // refused, and no watermark moved (P6)
-	ErrNotFound   = errors.New("not found")                    // no such lease, key or member
-	ErrWrongLease = errors.New("key belongs to another lease") // and only a token of that lease can change it (P16)
-	ErrMismatch   = errors.New("version differs")              // if-version or if-absent did not hold
-	ErrQuorum     = errors.New("quorum would be lost")         // a member stays, because the rest could not go on without it
-	ErrCompacted  = errors.New("events are not kept any more") // a watch has to start again from a list
-
-	ErrReleased = errors.New("lease was released") // by this program, with Lease.Release
-	ErrClosed   = errors.New("client is closed")   // so it keeps no lease any more
-
-	// ErrUnavailable: no attempt was answered, and surely none was applied.
-	ErrUnavailable = errors.New("unavailable")
-	// ErrUnknown: no attempt was answered, and one may have been applied.
-	ErrUnknown = errors.New("outcome unknown")
+	ErrHeld       = errors.New("lease is held")                // somebody else holds the lease
+	ErrLost       = errors.New("lease is lost")                // the token no longer holds the lease
+	ErrCancelled  = errors.New("acquire is cancelled")         // by Client.Cancel, or because its client was disconnected for too long
+	ErrSlots      = errors.New("slots differ")                 // the lease is held with a different number of slots
+	ErrStale      = errors.New("token is stale")               // the token is too old to write
+	ErrNotIssued  = errors.New("token was never issued")       // the token did not come from this cluster
+	ErrNotFound   = errors.New("not found")                    // there is no such lease, key or member
+	ErrWrongLease = errors.New("key belongs to another lease") // only a token of that lease can change the key
+	ErrMismatch   = errors.New("version differs")              // the condition of Write.If or Write.IfAbsent is not met
+	ErrQuorum     = errors.New("quorum would be lost")         // the cluster could not go on without this member
+	ErrCompacted  = errors.New("events are not kept any more") // list again, and watch from there
 )
 
-// Error is the cluster's refusal. Fields are zero where the code has no use for
-// them; what each code carries is in the API's description.
-type Error struct {
-	Status int // of HTTP
-	Code   wire.Code
-	Reason string // for lease_lost and stale_token: why
-	Title  string
-	Detail string // for people
-	Field  string // of the request, for invalid_request
+// The reasons why your own program has ended a lease.
+var (
+	ErrReleased = errors.New("lease was released") // by Lease.Release
+	ErrClosed   = errors.New("client is closed")   // by Client.Close
+)
 
-	Holder      string        // that has the lease
-	Token       uint64        // of the holder, or of the request that was refused
-	LastToken   uint64        // newest one issued for the lease
-	Watermark   uint64        // of the key
-	Version     uint64        // of the key; 0: no such key
-	Key         string        // for wrong_lease: that may not be written
-	Lease       string        // for wrong_lease: that the key, or else the token, belongs to
-	OpIndex     *int          // which operation of a transaction; nil: none in particular
-	ExpiresIn   time.Duration // of that holder
-	Grace       time.Duration // left of a grace, in which nobody is granted the lease
-	QueueLength uint64        // how many wait for it
-	Leader      string        // URL, if the node that answered knew it
-	Node        string        // that answered
-	Oldest      uint64        // for compacted: the first index that can be watched from
+// The outcomes of a call that got no answer. For details, use [errors.As] with an *[OutcomeError].
+var (
+	ErrUnavailable = errors.New("unavailable")     // nothing was changed
+	ErrUnknown     = errors.New("outcome unknown") // the change may have been applied
+)
+
+// An Error says that the cluster has refused a call. Code says why. The fields from Holder to Oldest are
+// set only for the codes that they apply to.
+type Error struct {
+	Status int    // the HTTP status
+	Code   Code   // empty if the answer came from a proxy or another server
+	Reason string // why a lease is lost or a token is stale, such as ReasonExpired
+	Title  string // a summary, for people
+	Detail string // an explanation, for people
+	Field  string // the part of the request that is invalid
+
+	Holder      string        // who holds the lease
+	Token       uint64        // for ErrHeld, the holder's token; otherwise the token that was refused
+	LastToken   uint64        // the newest token of the lease
+	Watermark   uint64        // the key refuses tokens below this
+	Version     uint64        // the key's current version; 0 if it has no value
+	Key         string        // for ErrWrongLease, the key that may not be written
+	Lease       string        // for ErrWrongLease, the lease that the key, or else the token, belongs to
+	OpIndex     *int          // which operation of a transaction was refused; nil if none in particular
+	ExpiresIn   time.Duration // when the holder's lease ends, unless it is renewed
+	Grace       time.Duration // how much longer an expired lease is kept from everybody; see Grace
+	QueueLength uint64        // how many wait for the lease
+	Leader      string        // the URL of the leader, if the answering node knew it
+	Node        string        // the name of the node that answered
+	Oldest      uint64        // for ErrCompacted, the first index that can still be watched
 
 	index uint64 // that the answer reflects; 0: not told
 }
 
+// Error returns the code and the explanation.
 func (e *Error) Error() string {
 	var b strings.Builder
 	if e.Code == "" {
@@ -83,7 +92,7 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Is makes the sentinels of this package match the codes that they stand for.
+// Is reports whether target is the variable that stands for the code, such as [ErrHeld] for [CodeLeaseHeld].
 func (e *Error) Is(target error) bool { return target != nil && target == sentinel(e.Code) }
 
 func sentinel(code wire.Code) error {
@@ -116,49 +125,30 @@ func sentinel(code wire.Code) error {
 	return nil
 }
 
-// maxShown is how much of a name or URL an error repeats. It has room for every name that
-// the cluster takes.
-const maxShown = 1 << 10
-
-// brief is the beginning of a text that is too long for an error.
-func brief(s string) string {
-	if len(s) <= maxShown {
-		return s
-	}
-	return fmt.Sprintf("%s... (%d bytes)", strings.ToValidUTF8(s[:maxShown], ""), len(s))
-}
-
-// OutcomeError says that a call was not answered before its context ended, or in
-// its only attempt. It is ErrUnknown if an attempt may have been applied, also one of an
-// earlier call with the same key (WithIdempotencyKey), else ErrUnavailable, and never both. It also is what ended the call, such as
-// context.DeadlineExceeded.
+// An OutcomeError says that a call ended without an answer that decides it. It matches either [ErrUnknown]
+// or [ErrUnavailable], never both. It also wraps what ended the call, such as [context.DeadlineExceeded].
 type OutcomeError struct {
-	Call     string // such as "acquire jobs/nightly"
+	Call string // describes the call, such as "acquire jobs/nightly"
+	// Unknown says that the change may have been applied: by this call, or by an earlier one with the
+	// same key from WithIdempotencyKey.
 	Unknown  bool
-	Attempts int
-	// Key is the Idempotency-Key of all attempts: repeat the call with
-	// WithIdempotencyKey to learn, or complete, its outcome. "" for reads.
+	Attempts int // how many were made
+	// Key is the idempotency key of all attempts, or empty for a read. Repeat the call with
+	// WithIdempotencyKey and this key to complete it, or to learn its result.
 	Key string
-	// Last is how the last attempt that reached a node failed, or, if there was none, the
-	// last attempt. It is not unwrapped: what one attempt
-	// met is not the outcome of the call.
-	Last  error
-	cause error
+	// Last is the error of the last attempt that reached a node, or else of the last attempt.
+	// errors.Is and errors.As don't see it, because one attempt does not tell the outcome of the call.
+	Last error
 
-	connected bool // an attempt reached a node
-	earlier   bool // Unknown, but only because of earlier calls with this key
+	outcome retry.Outcome
+	cause   error
 }
 
-// useKey sets the caller's own key, under which an earlier call may have been applied.
-func (e *OutcomeError) useKey(ctx context.Context) {
-	e.Key, _ = ctx.Value(keyInContext{}).(string)
-	e.Unknown, e.earlier = e.Key != "", e.Key != ""
-}
-
+// Error describes the call, its outcome and its last attempt.
 func (e *OutcomeError) Error() string {
 	what := "unavailable, and nothing was changed"
 	switch {
-	case e.earlier:
+	case e.outcome == retry.MaybeAppliedEarlier:
 		what = "no answer; this call changed nothing, but an earlier one with the same Idempotency-Key may have"
 	case e.Unknown:
 		what = "outcome unknown: it may have happened"
@@ -172,7 +162,7 @@ func (e *OutcomeError) Error() string {
 	return s
 }
 
-// Is matches ErrUnknown or ErrUnavailable.
+// Is matches [ErrUnknown] if Unknown is set, and otherwise [ErrUnavailable].
 func (e *OutcomeError) Is(target error) bool {
 	if e.Unknown {
 		return target == ErrUnknown
@@ -180,4 +170,86 @@ func (e *OutcomeError) Is(target error) bool {
 	return target == ErrUnavailable
 }
 
+// Unwrap returns the error of the context or lease that ended the call, or nil.
 func (e *OutcomeError) Unwrap() error { return e.cause }
+
+// callError turns an error of the internal packages into one of this package, and names the call.
+func callError(what string, err error) error {
+	if err == nil {
+		return nil
+	}
+	what = brief(what)
+	switch e := err.(type) {
+	case *call.Failure:
+		return newOutcomeError(what, e.Reason, e.Key)
+	case *retry.Error:
+		return newOutcomeError(what, e, "")
+	}
+	return fmt.Errorf("%s: %w", what, attemptError(err))
+}
+
+func newOutcomeError(what string, e *retry.Error, key string) *OutcomeError {
+	return &OutcomeError{
+		Call:     what,
+		Unknown:  e.Outcome != retry.NotApplied,
+		Attempts: e.Attempts,
+		Key:      key,
+		Last:     attemptError(e.Last),
+		outcome:  e.Outcome,
+		cause:    e.Cause,
+	}
+}
+
+// attemptError turns a node's refusal into an *Error. It returns other errors as they are.
+func attemptError(err error) error {
+	switch e := err.(type) {
+	case *call.Refusal:
+		return newError(e)
+	case *events.CompactedError:
+		return &Error{Status: http.StatusGone, Code: wire.CodeCompacted, Oldest: e.Oldest, Detail: e.Error()}
+	}
+	return err
+}
+
+func newError(r *call.Refusal) *Error {
+	return &Error{
+		Status:      r.Status,
+		Code:        r.Code,
+		Reason:      r.Reason,
+		Title:       r.Title,
+		Detail:      r.Detail,
+		Field:       r.Field,
+		Holder:      value(r.Holder),
+		Token:       r.Token,
+		LastToken:   value(r.LastToken),
+		Watermark:   value(r.Watermark),
+		Version:     value(r.Version),
+		Key:         r.Key,
+		Lease:       r.Lease,
+		OpIndex:     r.OpIndex,
+		ExpiresIn:   duration(value(r.ExpiresInMS)),
+		Grace:       duration(value(r.GraceMS)),
+		QueueLength: value(r.QueueLength),
+		Leader:      r.Leader,
+		Node:        r.Node,
+		Oldest:      r.Oldest,
+		index:       r.Index,
+	}
+}
+
+// invalid returns the error with which the cluster would refuse a bad argument.
+func invalid(field, format string, args ...any) error {
+	status, title := wire.CodeInvalidRequest.HTTP()
+	return &Error{Status: status, Code: wire.CodeInvalidRequest, Title: title, Field: field, Detail: fmt.Sprintf(format, args...)}
+}
+
+// brief shortens a name that is too long for an error.
+func brief(s string) string { return transport.Abbreviate(s) }
+
+// value returns what p points to, or zero.
+func value[T any](p *T) (v T) {
+	if p != nil {
+		v = *p
+	}
+	return v
+}

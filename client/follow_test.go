@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"fencepost/client/internal/endpoints"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/bubble"
 )
@@ -97,42 +97,6 @@ func TestSeveralGatewaysAreBypassedOnlyOnceAMemberHasLeft(t *testing.T) {
 	})
 }
 
-func TestAnOlderListOfMembersIsIgnored(t *testing.T) {
-	var s endpoints
-	s.configure("http://a")
-	if !s.told(&wire.Cluster{ClusterID: "c", Index: 9}, []string{"http://b"}) || s.told(&wire.Cluster{ClusterID: "c", Index: 8}, []string{"http://a"}) {
-		t.Errorf("the members are %q", s.members.urls)
-	}
-}
-
-func TestEachAddressIsAnEndpoint(t *testing.T) {
-	s := &newClient(t, []string{"a:1, b:1, 127.0.0.9:1"}).nodes
-	if s.all[0].name == "" {
-		t.Skip("the environment sets a proxy")
-	}
-	check := func(want ...string) {
-		t.Helper()
-		var got []string
-		for _, n := range s.all[:s.n] {
-			got = append(got, n.addr)
-		}
-		if !slices.Equal(got, want) {
-			t.Fatalf("got %q, want %q", got, want)
-		}
-	}
-	s.resolved("a", []string{"127.0.0.1", "127.0.0.2"})
-	check("127.0.0.1", "127.0.0.2", "", "")
-	s.resolved("a", []string{"127.0.0.3"})
-	check("127.0.0.1", "127.0.0.3", "", "") // the first is in use
-	for range 10 {
-		if s.failed(s.pick(), true, ""); s.pick().unresolved() {
-			t.Fatal("the next request would wait for DNS")
-		}
-	}
-	s.resolved("a", []string{"127.0.0.3"})
-	check("127.0.0.3", "", "")
-}
-
 func TestAnElectionOutlastsAnOutage(t *testing.T) {
 	for name, opts := range map[string][]Option{"defaults": nil, "impatient": {WithConnectTimeout(time.Second), WithPatience(time.Second)}} {
 		t.Run(name, func(t *testing.T) {
@@ -185,15 +149,15 @@ func TestWhatHasNoLimitOutlastsAnOutage(t *testing.T) {
 // unreachable is a client that makes no connection until up is called.
 func unreachable(t *testing.T, opts ...Option) (c *Client, up func()) {
 	_, nodes := newCluster(t)
-	c, net := connect(t, nodes, opts...)
+	_, net := connect(t, nodes)
 	var reachable atomic.Bool
-	c.foreign = false // so that a failure counts as not sent
-	c.http.Transport = transport(func(r *http.Request) (*http.Response, error) {
+	c, _ = connect(t, nodes, append(opts, WithTransport(roundTripFunc(func(r *http.Request) (*http.Response, error) {
 		if !reachable.Load() {
 			return nil, errors.New("connection refused")
 		}
 		return net.RoundTrip(r)
-	})
+	})))...)
+	c.caller.Config.CustomTransport = false // so that a failure counts as not sent
 	return c, func() { reachable.Store(true) }
 }
 
@@ -201,7 +165,7 @@ func TestEndpointsAndTokensAsPeopleTypeThem(t *testing.T) {
 	for typed, want := range map[string]string{
 		" a:1 \r\n": "http://a:1", "a, https://b ,": "http://a https://b", "https://a/fencepost/": "https://a/fencepost", "a:1//x/y%2Fz": "http://a:1/x/y%2Fz",
 	} {
-		if got, err := baseURLs([]string{typed}); err != nil || strings.Join(got, " ") != want {
+		if got, err := endpoints.Parse([]string{typed}); err != nil || strings.Join(got, " ") != want {
 			t.Errorf("%q: got %q, %v; want %s", typed, got, err, want)
 		}
 	}

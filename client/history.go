@@ -6,14 +6,15 @@ import (
 	"strconv"
 	"time"
 
+	"fencepost/client/internal/call"
 	"fencepost/httpapi/wire"
 )
 
-// Past selects a part of a history. The zero Past is the newest 100 holders and refusals.
+// Past selects a part of a history. The zero Past selects the newest 100 holders and refusals.
 type Past struct {
-	Since time.Time // leaves out what ended before
-	Limit int       // of holders, and of refusals; at most 1,000
-	Stale bool      // a node answers without catching up, also if there is no leader
+	Since time.Time // leaves out what ended before this time
+	Limit int       // the most holders, and the most refusals, to return; up to 1,000, and 0 means 100
+	Stale bool      // lets a node answer with what it has, even if the cluster has no leader
 }
 
 func (p Past) query() url.Values {
@@ -30,21 +31,14 @@ func (p Past) query() url.Values {
 	return v
 }
 
-// History reads who held a lease, and which of its writes were refused. Its Gaps say what may be missing.
-func (c *Client) History(ctx context.Context, name string, p Past) (*wire.History, error) {
-	h := new(wire.History)
-	if _, err := c.into(ctx, readCall("read the history of "+name, withQuery("/v1/history/"+escape(name), p.query())), h); err != nil {
-		return nil, err
-	}
-	return h, nil
+// History returns who held a lease, and which of its writes were refused. The result's Gaps say what may be missing.
+func (c *Client) History(ctx context.Context, name string, p Past) (*History, error) {
+	return get[History](ctx, c, "read the history of "+name, call.Get("/v1/history/"+call.Escape(name), p.query()))
 }
 
-// Refusals lists the newest refused writes whose key or lease begins with prefix.
-func (c *Client) Refusals(ctx context.Context, prefix string, p Past) (*wire.Refusals, error) {
-	r, v := new(wire.Refusals), p.query()
-	v.Set("prefix", prefix)
-	if _, err := c.into(ctx, readCall("list refused writes", withQuery("/v1/refusals", v)), r); err != nil {
-		return nil, err
-	}
-	return r, nil
+// Refusals returns the newest refused writes whose key or lease begins with prefix.
+func (c *Client) Refusals(ctx context.Context, prefix string, p Past) (*Refusals, error) {
+	query := p.query()
+	query.Set("prefix", prefix)
+	return get[Refusals](ctx, c, "list refused writes", call.Get("/v1/refusals", query))
 }

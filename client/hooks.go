@@ -5,18 +5,22 @@ import (
 	"runtime/debug"
 )
 
-// Hooks are functions of the program that are told what becomes of leases; nil
-// ones are left out. Those of one lease are called one after the other and in
-// order, beside everything else: a slow hook holds up no renewal and no signal. A
-// hook that panics, or ends its goroutine, costs its lease, which is given up as lost, and nothing else.
+// Hooks are functions that the client calls when something happens to a [Lease], such as for metrics. Any may be nil.
+//
+// The hooks of one lease run one at a time, in order, in a goroutine of their own. So a slow hook delays neither
+// renewals nor the report of a loss. If a hook panics, the client recovers, and reports that lease as lost.
 type Hooks struct {
+	// Acquired is called when the client has acquired a lease.
 	Acquired func(*Lease)
-	// Renewed and RenewFailed may be left out while an earlier hook of the lease
-	// has not returned. A failed renewal is tried again until the lease ends.
-	Renewed     func(*Lease)
+	// Renewed is called after a renewal. It is skipped while an earlier hook of the lease is still running.
+	Renewed func(*Lease)
+	// RenewFailed is called after a failed renewal, which the client retries until the lease ends.
+	// It is skipped like Renewed.
 	RenewFailed func(*Lease, error)
-	Lost        func(*Lease, error) // with the cause, which is ErrLost
-	Released    func(*Lease)        // by Release, before the cluster is told
+	// Lost is called when a lease is lost. The error matches ErrLost.
+	Lost func(*Lease, error)
+	// Released is called when Lease.Release begins.
+	Released func(*Lease)
 }
 
 // hookQueue has the hooks of a lease that are still to be called. Guarded by the
@@ -73,7 +77,7 @@ func (k *keeper) runHook(l *Lease, f func()) {
 		k.mu.Lock()
 		k.lose(l, &LostError{Name: l.Name(), Token: l.Token(), Reason: LostPanic, Last: fmt.Errorf("a hook panicked: %v", p)})
 		k.mu.Unlock()
-		k.c.logger().Error("a hook panicked, so its lease is given up", "lease", l.Name(), "token", l.Token(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+		k.caller.Log.Error("a hook panicked, so its lease is given up", "lease", l.Name(), "token", l.Token(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 	}()
 	f()
 	returned = true

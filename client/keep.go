@@ -1,9 +1,12 @@
 package client
 
 import (
-	"context"
+	"log/slog"
 	"sync"
 	"time"
+
+	"fencepost/client/internal/call"
+	"fencepost/client/internal/clock"
 )
 
 const (
@@ -22,41 +25,18 @@ const (
 // keeper keeps the leases of a client. One goroutine, which ends when there are
 // none, sleeps until the next deadline or renewal; renewals run beside it.
 type keeper struct {
-	c    *Client
-	wake chan struct{}   // room for one
-	life context.Context // of renewals; ends when there is nothing to keep any more
-	end  context.CancelFunc
+	caller *call.Caller
+	hooks  Hooks
+	wake   chan struct{} // room for one
 
 	mu      sync.Mutex // guards what follows and the state of each lease; never held over I/O or user code
 	leases  map[*Lease]struct{}
 	running bool
 	wakesAt time.Time // of the running goroutine, at the latest
-	closed  bool
 }
 
-func (k *keeper) init(c *Client) {
-	k.c, k.leases, k.wake = c, make(map[*Lease]struct{}), make(chan struct{}, 1)
-	k.life, k.end = context.WithCancel(c.life)
-}
-
-func (k *keeper) open() error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.closed {
-		return ErrClosed
-	}
-	return nil
-}
-
-// start runs f in a goroutine that Close waits for; false: it is closed.
-func (k *keeper) start(f func()) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.closed {
-		return false
-	}
-	k.c.errand.Go(f)
-	return true
+func newKeeper(caller *call.Caller, hooks Hooks) *keeper {
+	return &keeper{caller: caller, hooks: hooks, wake: make(chan struct{}, 1), leases: make(map[*Lease]struct{})}
 }
 
 // add begins to keep a lease; an error, and the lease has ended, if there is
@@ -66,9 +46,9 @@ func (k *keeper) add(l *Lease) error {
 	defer k.mu.Unlock()
 	reason := ""
 	switch {
-	case k.closed:
+	case k.caller.Tasks.Stopped():
 		reason = LostClosed
-	case k.c.clocks().reached(l.deadline):
+	case k.caller.Now().Reached(l.deadline):
 		reason = LostDeadline
 	}
 	if reason != "" {
@@ -77,13 +57,13 @@ func (k *keeper) add(l *Lease) error {
 		return l.ended
 	}
 	k.leases[l] = struct{}{}
-	k.hookOf(l, k.c.hooks.Acquired, false)
+	k.hookOf(l, k.hooks.Acquired, false)
 	if !k.running {
 		k.running = true
-		k.c.errand.Go(k.run)
+		k.caller.Tasks.Start(k.run) // close stops the tasks under the mutex, so this starts
 	}
 	// A step visits all leases, so one for each new lease would take quadratic time.
-	if now := k.c.clocks(); now.mono.Add(l.idleFor(now)).Before(k.wakesAt) {
+	if now := k.caller.Now(); now.Mono.Add(l.idleFor(now)).Before(k.wakesAt) {
 		k.nudge()
 	}
 	return nil
@@ -100,12 +80,12 @@ func (k *keeper) nudge() {
 func (k *keeper) check(l *Lease) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.expire(l, k.c.clocks())
+	k.expire(l, k.caller.Now())
 	return l.ended
 }
 
-func (k *keeper) expire(l *Lease, now instant) {
-	if l.ended == nil && now.reached(l.deadline) {
+func (k *keeper) expire(l *Lease, now clock.Instant) {
+	if l.ended == nil && now.Reached(l.deadline) {
 		k.lose(l, l.lossBy(LostDeadline))
 	}
 }
@@ -118,10 +98,10 @@ func (k *keeper) lose(l *Lease, cause error) {
 	}
 	k.drop(l, cause)
 	close(l.lost)
-	if log := k.c.log; log != nil { // from where hooks are called: a log can be slow, too
+	if log := k.caller.Log; log.Handler() != slog.DiscardHandler { // from where hooks are called: a log can be slow, too
 		k.hook(l, func() { log.Warn("lease lost", "lease", l.Name(), "token", l.Token(), "error", cause) }, false)
 	}
-	if f := k.c.hooks.Lost; f != nil {
+	if f := k.hooks.Lost; f != nil {
 		k.hook(l, func() { f(l, cause) }, false)
 	}
 }
@@ -129,7 +109,8 @@ func (k *keeper) lose(l *Lease, cause error) {
 func (k *keeper) drop(l *Lease, cause error) {
 	l.ended = cause
 	delete(k.leases, l)
-	l.closeRounds(0, len(l.open))
+	l.renewal.batch = nil
+	l.renewal.closeRounds(0, len(l.renewal.open))
 	l.cancel(cause)
 	if cause != ErrReleased {
 		l.writes.stop(cause)
@@ -140,7 +121,7 @@ func (k *keeper) drop(l *Lease, cause error) {
 }
 
 func (l *Lease) lossBy(reason string) *LostError {
-	return &LostError{Name: l.Name(), Token: l.Token(), Reason: reason, Last: l.last}
+	return &LostError{Name: l.Name(), Token: l.Token(), Reason: reason, Last: l.renewal.lastErr}
 }
 
 // release ends a lease by the will of the program. True: the cluster is known to
@@ -148,10 +129,10 @@ func (l *Lease) lossBy(reason string) *LostError {
 func (k *keeper) release(l *Lease) (gone bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.expire(l, k.c.clocks())
+	k.expire(l, k.caller.Now())
 	if l.ended == nil {
 		k.drop(l, ErrReleased)
-		k.hookOf(l, k.c.hooks.Released, false)
+		k.hookOf(l, k.hooks.Released, false)
 	}
 	return l.gone
 }
@@ -161,7 +142,7 @@ func (k *keeper) released(l *Lease) (expired bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	l.gone = true
-	return k.c.clocks().reached(l.deadline)
+	return k.caller.Now().Reached(l.deadline)
 }
 
 func (k *keeper) hookOf(l *Lease, f func(*Lease), skip bool) {
@@ -173,8 +154,7 @@ func (k *keeper) hookOf(l *Lease, f func(*Lease), skip bool) {
 func (k *keeper) close() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.closed = true
-	k.end()
+	k.caller.Tasks.Stop()
 	for l := range k.leases {
 		k.lose(l, l.lossBy(LostClosed))
 	}
@@ -190,7 +170,7 @@ func (k *keeper) run() {
 		if !more {
 			return
 		}
-		k.c.follow()
+		k.caller.Discovery.Refresh()
 		timer.Reset(next)
 		select {
 		case <-timer.C:
@@ -204,7 +184,7 @@ func (k *keeper) run() {
 func (k *keeper) step() (next time.Duration, more bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	now := k.c.clocks()
+	now := k.caller.Now()
 	for l := range k.leases {
 		k.expire(l, now)
 	}
@@ -212,20 +192,20 @@ func (k *keeper) step() (next time.Duration, more bool) {
 		k.running = false
 		return 0, false
 	}
-	k.begin(now)
+	k.startBatches(now)
 	next = maxLook
 	for l := range k.leases {
 		next = min(next, l.idleFor(now))
 	}
-	k.wakesAt = now.mono.Add(next)
+	k.wakesAt = now.Mono.Add(next)
 	return max(next, 0), true
 }
 
 // idleFor is how long the keeper has nothing to do for this lease.
-func (l *Lease) idleFor(now instant) time.Duration {
-	idle := min(now.until(l.deadline), max(l.ttl/lookParts, minMargin))
-	if l.awaited == nil {
-		idle = min(idle, l.due.Sub(now.mono))
+func (l *Lease) idleFor(now clock.Instant) time.Duration {
+	idle := min(now.Until(l.deadline), max(l.ttl/lookParts, minMargin))
+	if l.renewal.batch == nil {
+		idle = min(idle, l.renewal.due.Sub(now.Mono))
 	}
 	return idle
 }

@@ -6,15 +6,16 @@ import (
 	"fmt"
 	"time"
 
+	"fencepost/client/internal/call"
+	"fencepost/client/internal/clock"
 	"fencepost/httpapi/wire"
 )
 
-// A Lease is held, and kept by its client, until Release, its loss, or
-// Client.Close. What has ended stays ended: a lease never comes back to life, and
-// is never acquired anew under its handle. Safe for concurrent use.
+// A Lease is a lease that the client renews, until it is released or lost, or the client is closed.
+// Once it has ended, it stays ended: acquiring the same name again returns a new Lease. It is safe for concurrent use.
 type Lease struct {
 	c      *Client
-	told   wire.Acquired
+	grant  wire.Acquired
 	ttl    time.Duration
 	margin time.Duration
 	ctx    context.Context
@@ -24,86 +25,77 @@ type Lease struct {
 
 	// Guarded by the keeper's mutex.
 	ended    error // nil while it is kept
-	deadline instant
-	due      time.Time // of the next renewal
-	open     []*round  // whose answers could extend it, the oldest first
-	awaited  *round    // the newest, until it ends or is overdue
-	failures int       // attempts to renew in a row
-	last     error     // of them
+	deadline clock.Instant
+	renewal  renewalState
 	hooks    hookQueue
-	denied   bool // its permission is missing, so it is renewed apart from the others
 	gone     bool // the cluster has answered that the token holds nothing
 }
 
-// Name is the lease's.
-func (l *Lease) Name() string { return l.told.Name }
+// Name returns the name of the lease.
+func (l *Lease) Name() string { return l.grant.Name }
 
-// Token is the fencing token: greater than that of any earlier acquisition (P1).
-// Hand it to whatever the work touches.
-func (l *Lease) Token() uint64 { return l.told.Token }
+// Token returns the fencing token, which is greater than that of every earlier acquisition.
+// Pass it to the storage that your work changes, so that the storage can refuse former holders.
+func (l *Lease) Token() uint64 { return l.grant.Token }
 
-// OldestToken is the least token of the holders when this one was granted. A resource
-// that several holders write to remembers the greatest OldestToken that it was told, and
-// refuses a Token below that.
-func (l *Lease) OldestToken() uint64 { return l.told.OldestToken }
+// OldestToken returns the lowest token that held the lease when this one was granted. It is for leases with
+// several [Slots]. Storage that several holders write to should remember the greatest OldestToken that it has
+// seen, and refuse a Token below that.
+func (l *Lease) OldestToken() uint64 { return l.grant.OldestToken }
 
-// PreviousToken was issued for the name before; 0: none is on record. Only if it is
-// one's own last token was nobody there in between.
-func (l *Lease) PreviousToken() uint64 { return l.told.PreviousToken }
+// PreviousToken returns the token that was issued for this name before, or 0 if the cluster remembers none.
+// If it is your own last token, nobody else has held the lease in between.
+func (l *Lease) PreviousToken() uint64 { return l.grant.PreviousToken }
 
-// Holder is the label that the lease was acquired with.
-func (l *Lease) Holder() string { return l.told.Holder }
+// Holder returns the label that the lease was acquired with.
+func (l *Lease) Holder() string { return l.grant.Holder }
 
-// TTL is how long the lease outlives its last renewal.
+// TTL returns how long the lease lasts after its last renewal.
 func (l *Lease) TTL() time.Duration { return l.ttl }
 
-// Context ends with the lease. context.Cause then is a *LostError, which is
-// ErrLost, or ErrReleased. It has the values of the context of Acquire, but does
-// not end with it. Its Err looks at the clocks, so that a process that was
-// suspended sees the loss at once, and not when its goroutines got to it.
+// Context returns a context that ends with the lease. [context.Cause] then returns a *[LostError], or [ErrReleased].
+// It has the values of the context that was passed to Acquire, but does not end with that.
+// Its Err method checks the time, so a process that was suspended sees the loss at once.
 func (l *Lease) Context() context.Context { return leaseContext{l.ctx, l} }
 
-// Lost is closed when the lease is lost, which is before anybody else can be
-// granted it. It is not closed by Release; Context ends with both.
+// Lost returns a channel that is closed when the lease is lost, which is before anybody else can acquire it.
+// Release does not close it. To wait for either, use Context.
 func (l *Lease) Lost() <-chan struct{} { return l.lost }
 
-// Err is nil while the lease is held, else as the cause of its Context. It looks
-// at the clocks.
-func (l *Lease) Err() error { return l.c.keep.check(l) }
+// Err returns nil while the lease is held, and then a *[LostError], or [ErrReleased].
+// It checks the time, so it is right even if the process was just suspended.
+func (l *Lease) Err() error { return l.c.keeper.check(l) }
 
-// Deadline is when the lease is lost unless it is renewed before: what the cluster
-// granted, counted from before the request left (P7), less the margin. It moves on
-// with each renewal, and counts on the monotonic and on the wall clock.
+// Deadline returns when the lease will be lost, unless it is renewed first. Each renewal moves it.
+// It is the TTL after the last successful request was sent, less the margin of [WithMargin].
 func (l *Lease) Deadline() time.Time {
-	l.c.keep.mu.Lock()
-	defer l.c.keep.mu.Unlock()
-	return l.deadline.mono
+	l.c.keeper.mu.Lock()
+	defer l.c.keeper.mu.Unlock()
+	return l.deadline.Mono
 }
 
-// Guard is what a write under this lease carries: its token, its name, and what
-// the cluster shall check. The deadline is looked at before each time that the
-// write is sent; one that slips out in spite of that is fenced (P4).
+// Guard returns a [Write] with the lease's token and name, for [Client.Put], [Client.Delete] and [Client.Fence].
+// The client sends no such write after the lease has ended. The cluster checks one that is already under way, as level says.
+// If its refusal shows that the lease is gone, the lease is lost at once, and the error also matches [ErrLost].
 func (l *Lease) Guard(level Guard) Write {
 	return Write{Token: l.Token(), Lease: l.Name(), Guard: level, lease: l}
 }
 
-// Txn is Client.Txn under this lease, as if by Guard.
-func (l *Lease) Txn(ctx context.Context, level Guard, ops ...wire.TxnOp) (*wire.Txn, error) {
-	return l.c.txn(ctx, wire.TxnRequest{Token: l.Token(), Lease: l.Name(), Guard: string(level), Ops: ops}, l)
+// Txn runs [Client.Txn] with the token of this lease. It protects the transaction as [Lease.Guard] does a write.
+func (l *Lease) Txn(ctx context.Context, level Guard, ops ...TxnOp) (*TxnDone, error) {
+	return l.c.txn(ctx, TxnRequest{Token: l.Token(), Lease: l.Name(), Guard: string(level), Ops: ops}, l)
 }
 
 // releaseBound is how long a Release takes at most that was called with the
 // context of the lease itself.
-const releaseBound = 5 * time.Second
+const releaseBound = call.CleanupTimeout
 
-// Release gives the lease back; the work under it must have stopped. From the call
-// on it is not renewed any more, its Context has ended, and no new write is sent under
-// it. Release first waits for those under way, for at most five seconds: the cluster
-// refuses every write with a released token.
+// Release releases the lease. Stop the work under it first. The client stops renewing, ends the lease's Context,
+// and sends no new write under it. It waits up to five seconds for writes that are under way, because the cluster
+// refuses writes with a released token.
 //
-// Nil means that the cluster has confirmed that the token holds nothing. After an error,
-// which is ErrUnavailable, ErrUnknown or an *Error, Release may be called again; at worst
-// the lease ends by its TTL. Releasing a lease that was lost is not an error.
+// Release returns nil once the cluster has confirmed that the token no longer holds the lease. Releasing a
+// lost lease is not an error. After an error, you may call Release again; at worst, the lease ends by its TTL.
 func (l *Lease) Release(ctx context.Context) error {
 	_, err := l.release(ctx)
 	return err
@@ -112,7 +104,7 @@ func (l *Lease) Release(ctx context.Context) error {
 // release is Release. early says that the cluster had ended the lease before, and before
 // its time was up.
 func (l *Lease) release(ctx context.Context) (early bool, err error) {
-	if l.c.keep.release(l) {
+	if l.c.keeper.release(l) {
 		return false, nil
 	}
 	own := ctx.Value(leaseInContext{}) == l
@@ -129,7 +121,7 @@ func (l *Lease) release(ctx context.Context) (early bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	expired := l.c.keep.released(l)
+	expired := l.c.keeper.released(l)
 	return !released && !expired, nil
 }
 
@@ -158,25 +150,23 @@ func (c leaseContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// Reasons of a LostError beside those that the cluster gives ("expired"
-// and so on).
+// The reasons of a [LostError] that come from the client. The others, such as [ReasonExpired], come from the cluster.
 const (
 	LostDeadline = "deadline" // it could not be renewed in time
 	LostClosed   = "closed"   // the client was closed
 	LostPanic    = "panic"    // a hook panicked
 )
 
-// A LostError says that a lease was lost, and why. It is ErrLost; after
-// Client.Close also ErrClosed.
+// A LostError says that a lease was lost, and why. It matches [ErrLost], and after [Client.Close] also [ErrClosed].
 type LostError struct {
-	Name   string
+	Name   string // of the lease
 	Token  uint64
-	Reason string
-	// Last is how the last attempt to renew it failed, if one did. It is not
-	// unwrapped.
+	Reason string // LostDeadline, LostClosed, LostPanic, or one of the cluster's, such as ReasonExpired
+	// Last is the error of the last renewal, if that failed. errors.Is and errors.As don't see it.
 	Last error
 }
 
+// Error names the lease, and says why it was lost.
 func (e *LostError) Error() string {
 	why := lossTexts[e.Reason]
 	if why == "" {
@@ -190,17 +180,20 @@ func (e *LostError) Error() string {
 }
 
 var lossTexts = map[string]string{
-	LostDeadline:          "it could not be renewed in time",
-	LostClosed:            "the client was closed",
-	LostPanic:             "a function of the program's hooks panicked",
-	wire.ReasonExpired:    "it was not renewed in time",
-	wire.ReasonReleased:   "it was released",
-	wire.ReasonSuperseded: "somebody else has it now",
-	wire.ReasonRestored:   "the cluster was restored from a backup",
-	wire.ReasonEnded:      "it ended some time ago",
+	LostDeadline:           "it could not be renewed in time",
+	LostClosed:             "the client was closed",
+	LostPanic:              "a function of the program's hooks panicked",
+	wire.ReasonExpired:     "it was not renewed in time",
+	wire.ReasonReleased:    "it was released",
+	wire.ReasonSuperseded:  "somebody else has it now",
+	wire.ReasonRestored:    "the cluster was restored from a backup",
+	wire.ReasonNewerIssued: "somebody else has acquired it",
+	wire.ReasonNotHeld:     "it has expired",
+	wire.ReasonNotOnRecord: "it was released, or ended some time ago",
+	wire.ReasonEnded:       "it ended some time ago",
 }
 
-// Is matches ErrLost, and ErrClosed if that is the reason.
+// Is matches [ErrLost], and [ErrClosed] if that is the reason.
 func (e *LostError) Is(target error) bool {
 	return target == ErrLost || (target == ErrClosed && e.Reason == LostClosed)
 }

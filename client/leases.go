@@ -1,168 +1,127 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
-	"reflect"
 	"strconv"
-	"strings"
 	"time"
 
+	"fencepost/client/internal/call"
+	"fencepost/client/internal/clock"
 	"fencepost/httpapi/wire"
 )
 
-// A Grant is a lease that was acquired.
+// A Grant is a lease that you renew yourself. It has the fields of [Acquired], such as Name and Token.
 type Grant struct {
-	wire.Acquired
-	// Until is when the holder must have stopped or renewed: counted from before
-	// the answered attempt was sent, by this process's monotonic clock (P7). Give
-	// up a margin earlier; a paused process wakes up after it.
+	Acquired
+	// Until is when you must have renewed the lease, or stopped working. It counts from when the request was
+	// sent, on this process's monotonic clock. Stop a little earlier, and remember that a process can be paused.
 	Until time.Time
 }
 
-// Renewed is a lease that goes on.
+// Renewed is a lease that [Client.Renew] has extended. It has the fields of [RenewedLease].
 type Renewed struct {
 	wire.Renewed
-	Until time.Time // as Grant.Until
+	Until time.Time // as in Grant
 }
 
-// Grant asks for the lease and does not keep it: whoever calls it renews in time,
-// or not. [Client.Acquire] is for programs that hold a lease while they work. Held
-// by somebody else, also after [Wait], it is ErrHeld. A caller whose ctx ends
-// while it waits leaves the queue within seconds; Cancel with the key of the call
-// (WithIdempotencyKey, or the OutcomeError's) does so at once.
+// Grant acquires a lease, but does not renew it: call [Client.Renew] in time, and [Client.Release] at the end.
+// Most programs should use [Client.Do] or [Client.Acquire] instead.
+//
+// It returns [ErrHeld] if somebody else holds the lease, and still does after the [Wait]. If ctx ends during
+// the wait, the cluster drops the waiter within seconds. [Client.Cancel] drops it at once.
 func (c *Client) Grant(ctx context.Context, name string, opts ...AcquireOption) (*Grant, error) {
-	asked, err := c.asked(name, opts)
+	asked, err := newAcquisition(name, c.config.holder, opts)
 	if err != nil {
 		return nil, err
 	}
-	g, _, err := c.grant(ctx, name, asked)
+	var g *Grant
+	err = asked.untilGranted(ctx, func() (err error) {
+		g, _, err = c.grant(ctx, name, &asked)
+		return err
+	})
 	return g, err
 }
 
-// grant stands in the queue until the wait is over: a place that was lost is one at
-// the end. Under a key of the caller's own it is not, since the caller may have
-// cancelled it. A cluster that did not answer for minutes may have ended a wait that is
-// longer than it knows of.
-func (c *Client) grant(ctx context.Context, name string, asked acquisition) (*Grant, *answer, error) {
-	key, _ := ctx.Value(keyInContext{}).(string)
-	began, wait, pause := time.Now(), asked.wait, backOff{next: firstBackOff}
-	var slow stretch // outlasts a lost place, or a slow waiter would lose each new one, too
-	for {
-		g, a, err := c.grantOnce(ctx, name, asked, &slow)
-		ended := errors.Is(err, ErrCancelled) || errors.Is(err, ErrHeld) && wait > longestWait
-		if key != "" || !ended {
-			return g, a, err
-		}
-		left := wait - time.Since(began)
-		if left <= 0 || pause.wait(ctx, true) != nil {
-			return nil, nil, err
-		}
-		asked.waitFor(left)
-	}
-}
-
-func (c *Client) grantOnce(ctx context.Context, name string, asked acquisition, slow *stretch) (*Grant, *answer, error) {
-	q, err := asked.call(name)
-	if err != nil {
-		return nil, nil, err
-	}
+// grant makes one acquire, and returns when its answered attempt was sent.
+func (c *Client) grant(ctx context.Context, name string, asked *acquisition) (*Grant, clock.Instant, error) {
+	req := asked.request(name)
 	g := new(Grant)
-	q.stretch = *slow
-	a, err := c.into(ctx, q, &g.Acquired)
-	*slow = q.stretch
+	answer, err := c.post(ctx, "acquire "+name, &req, asked.AcquireRequest, &g.Acquired)
+	asked.stretch = req.Stretch
 	if err != nil {
-		return nil, nil, err
+		return nil, answer.Sent, err
 	}
-	g.Until = until(a, g.ExpiresInMS+g.WaitedMS)
-	return g, a, nil
+	g.Until = answer.Sent.Mono.Add(duration(g.ExpiresInMS + g.WaitedMS))
+	return g, answer.Sent, nil
 }
 
-// Renew extends a lease by its TTL, or a new one; it never shortens. ErrLost:
-// the token no longer holds it. Only an answer within the attempt timeout counts, for callers
-// that count the TTL from the return, as a Kubernetes election does. [Client.RenewMany] takes slow ones, too.
+// Renew extends a lease from [Client.Grant] by ttl, or by its current TTL if ttl is 0. It never shortens
+// the lease. It returns [ErrLost] if the token no longer holds the lease.
+//
+// Renew accepts only an answer that arrives within the attempt timeout. That protects callers that count
+// the TTL from when Renew returns, as Kubernetes' leader election does. [Client.RenewMany] also accepts slower answers.
 func (c *Client) Renew(ctx context.Context, name string, token uint64, ttl time.Duration) (*Renewed, error) {
 	if ttl < 0 {
-		return nil, fmt.Errorf("renew %s: %w", brief(name), invalid("ttl_ms", "a TTL must not be negative, as %s is", ttl))
+		return nil, callError("renew "+name, invalid("ttl_ms", "a TTL must not be negative, as %s is", ttl))
 	}
-	q, err := jsonCall("renew "+name, leasePath(name)+"/renew", wire.RenewRequest{Token: token, TTLMS: milliseconds(ttl)})
-	if err != nil {
-		return nil, err
-	}
-	q.prompt = true
+	req := call.Post(call.LeasePath(name) + "/renew")
+	req.NoLateAnswer = true
 	r := new(Renewed)
-	a, err := c.into(ctx, q, &r.Renewed)
+	answer, err := c.post(ctx, "renew "+name, &req, wire.RenewRequest{Token: token, TTLMS: milliseconds(ttl)}, &r.Renewed)
 	if err != nil {
 		return nil, err
 	}
-	r.Until = until(a, r.ExpiresInMS)
+	r.Until = answer.Sent.Mono.Add(duration(r.ExpiresInMS))
 	return r, nil
 }
 
-// RenewMany renews up to 1000 leases in one request. A result with a Code is a
-// refusal of that lease alone. Expiry counts from the returned instant.
-func (c *Client) RenewMany(ctx context.Context, leases []wire.Renewal) (results []wire.RenewResult, sent time.Time, err error) {
-	q, err := jsonCall(fmt.Sprintf("renew %d leases", len(leases)), "/v1/renew", wire.RenewManyRequest{Leases: leases})
-	if err != nil {
-		return nil, time.Time{}, err
-	}
+// RenewMany renews up to 1,000 leases in one request. The results are in the same order as the leases.
+// A result that has a Code is a refusal of that lease alone. Each result's ExpiresInMS counts from sent.
+func (c *Client) RenewMany(ctx context.Context, leases []Renewal) (results []RenewResult, sent time.Time, err error) {
+	req := call.Post("/v1/renew")
 	var r wire.RenewedMany
-	a, err := c.into(ctx, q, &r)
+	answer, err := c.post(ctx, fmt.Sprintf("renew %d leases", len(leases)), &req, wire.RenewManyRequest{Leases: leases}, &r)
 	if err != nil {
 		return nil, time.Time{}, err
 	}
-	return r.Results, a.sent.mono, nil
+	return r.Results, answer.Sent.Mono, nil
 }
 
-// Cancel ends what the acquire with this Idempotency-Key has: its place in the
-// queue, or its lease. One that has not arrived yet will end with ErrCancelled.
-// False: it had nothing any more. The key must not be used for another acquire,
-// nor its lease believed in.
+// Cancel undoes the acquire that has this idempotency key: it gives up the place in the queue, or the lease.
+// The key is the one from [WithIdempotencyKey], or from an [OutcomeError]. If the acquire has not reached the
+// cluster yet, it will fail with [ErrCancelled].
+//
+// cancelled is false if there was nothing to give up. Afterwards, use neither the key nor its lease.
 func (c *Client) Cancel(ctx context.Context, name, key string) (cancelled bool, err error) {
-	return c.cancel(ctx, name, key, wire.CancelRequest{})
-}
-
-func (c *Client) cancel(ctx context.Context, name, key string, body wire.CancelRequest) (cancelled bool, err error) {
-	q, err := jsonCall("cancel "+name, leasePath(name)+"/cancel", body)
-	if err != nil {
-		return false, err
-	}
+	req := call.Post(call.LeasePath(name) + "/cancel")
 	var r wire.Cancelled
-	_, err = c.into(WithIdempotencyKey(ctx, key), q, &r)
+	_, err = c.post(WithIdempotencyKey(ctx, key), "cancel "+name, &req, wire.CancelRequest{}, &r)
 	return r.Cancelled, err
 }
 
-// Release gives a lease back. False: the token held nothing any more, which is
-// no error.
+// Release releases a lease by its name and token. released is false if the token no longer held the lease,
+// which is not an error. For a [Lease], use [Lease.Release].
 func (c *Client) Release(ctx context.Context, name string, token uint64) (released bool, err error) {
-	q, err := shortCall(wire.StreamOpRelease, "release "+name, name, wire.ReleaseRequest{Token: token})
-	if err != nil {
-		return false, err
-	}
+	req := call.Request{Short: call.Short{Op: wire.StreamOpRelease, Name: name}}
 	var r wire.Released
-	_, err = c.into(ctx, q, &r)
+	_, err = c.post(ctx, "release "+name, &req, wire.ReleaseRequest{Token: token}, &r)
 	return r.Released, err
 }
 
-// GetLease tells about a lease on record, by a linearizable read; ErrNotFound.
-func (c *Client) GetLease(ctx context.Context, name string) (*wire.Lease, error) {
-	l := new(wire.Lease)
-	if _, err := c.into(ctx, &call{op: wire.StreamOpGetLease, what: "get lease " + name, name: name, read: true}, l); err != nil {
-		return nil, err
-	}
-	return l, nil
+// GetLease returns who holds a lease, and who waits for it. The read is linearizable: it sees every change that
+// had completed when it began. It returns [ErrNotFound] unless the lease is held, or has ended recently.
+func (c *Client) GetLease(ctx context.Context, name string) (*LeaseStatus, error) {
+	req := call.Request{Short: call.Short{Op: wire.StreamOpGetLease, Name: name}, ReadOnly: true}
+	return get[LeaseStatus](ctx, c, "get lease "+name, req)
 }
 
-// Page selects a part of a list.
+// A Page selects a part of a list of keys or leases.
 type Page struct {
-	Prefix string
-	After  string // the Next of the page before; "": from the start
-	Limit  int    // at most so many; 0: the cluster's default, 100
+	Prefix string // only names that begin with this
+	After  string // the "next" value of the previous page; empty for the first page
+	Limit  int    // the most entries to return; 0 means 100
 }
 
 func (p Page) query() url.Values {
@@ -179,26 +138,9 @@ func (p Page) query() url.Values {
 	return v
 }
 
-// ListLeases returns one page of the leases on record, in name order. Next is ""
-// on the last page.
-func (c *Client) ListLeases(ctx context.Context, p Page) (*wire.Leases, error) {
-	l := new(wire.Leases)
-	if _, err := c.into(ctx, readCall("list leases", withQuery("/v1/leases", p.query())), l); err != nil {
-		return nil, err
-	}
-	return l, nil
-}
-
-func leasePath(name string) string { return "/v1/leases/" + escape(name) }
-
-// escape encodes a name for a path; "/" separates its segments and stays.
-func escape(name string) string { return (&url.URL{Path: "/" + name}).EscapedPath()[1:] }
-
-func withQuery(path string, v url.Values) string {
-	if len(v) == 0 {
-		return path
-	}
-	return path + "?" + v.Encode()
+// ListLeases returns one page of the leases that are held or have ended recently, sorted by name.
+func (c *Client) ListLeases(ctx context.Context, p Page) (*LeaseList, error) {
+	return get[LeaseList](ctx, c, "list leases", call.Get("/v1/leases", p.query()))
 }
 
 // milliseconds rounds up: a TTL below one millisecond is a mistake that the
@@ -210,54 +152,4 @@ func milliseconds(d time.Duration) uint64 {
 	return uint64((d + time.Millisecond - 1) / time.Millisecond)
 }
 
-func until(a *answer, ms uint64) time.Time {
-	return a.sent.mono.Add(time.Duration(ms) * time.Millisecond)
-}
-
-func readCall(what, path string) *call {
-	return &call{what: what, method: http.MethodGet, path: path, read: true, header: http.Header{"Accept": {"application/json"}}}
-}
-
-func jsonCall(what, path string, body any) (*call, error) {
-	b, err := encode(body)
-	if err != nil {
-		return nil, fmt.Errorf("%s: encode the request: %w", what, err)
-	}
-	return &call{what: what, method: http.MethodPost, path: path, body: b, header: http.Header{"Content-Type": {"application/json"}}}, nil
-}
-
-// encode leaves <, > and & as they are, so that a name takes the bytes it has.
-func encode(body any) ([]byte, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	err := e.Encode(body)
-	return bytes.TrimSpace(b.Bytes()), err
-}
-
-// into does the call and decodes its answer.
-func (c *Client) into(ctx context.Context, q *call, v any) (a *answer, err error) {
-	defer func() { c.lanes.put(q.lane, err) }()
-	a, err = c.do(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	if err := decode(q, a, v); err != nil {
-		return a, err
-	}
-	if foreign(a, v) {
-		return a, unreadable(q, a, errors.New("it has none of the expected fields"))
-	}
-	return a, nil
-}
-
-// foreign says that an answer which has filled no field of v is not a node's, like the {} of a proxy.
-// A node's can leave all of them zero, too, as {"released":false} does.
-func foreign(a *answer, v any) bool {
-	doc := reflect.ValueOf(v).Elem()
-	if !doc.IsZero() {
-		return false
-	}
-	name, _, _ := strings.Cut(doc.Type().Field(0).Tag.Get("json"), ",")
-	return !bytes.Contains(a.body, []byte(`"`+name+`"`))
-}
+func duration(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

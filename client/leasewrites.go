@@ -1,10 +1,14 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
+
+	"fencepost/client/internal/call"
 )
 
 // writesBound is how long Release waits for the writes under its lease.
@@ -18,13 +22,28 @@ type writes struct {
 	stop  context.CancelCauseFunc
 }
 
+// doUnder is do for a write that ends with its lease. l may be nil.
+func (c *Client) doUnder(ctx context.Context, l *Lease, what string, req *call.Request, document any) error {
+	if l != nil {
+		bound, done, err := l.beginWrite(ctx)
+		if err != nil {
+			return callError(what, fmt.Errorf("not sent: %w", err))
+		}
+		defer done()
+		ctx = bound
+		req.Check = l.mayWrite
+	}
+	_, err := c.do(ctx, what, req, document)
+	return err
+}
+
 // beginWrite binds a write to the lease, until done is called; an error if the lease
 // has ended.
 func (l *Lease) beginWrite(ctx context.Context) (bound context.Context, done func(), err error) {
-	k := &l.c.keep
+	k := l.c.keeper
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.expire(l, k.c.clocks())
+	k.expire(l, k.caller.Now())
 	if l.ended != nil {
 		return nil, nil, l.ended
 	}
@@ -41,6 +60,23 @@ func (l *Lease) mayWrite() error {
 		return err
 	}
 	return context.Cause(l.writes.life)
+}
+
+// loseIfStale ends the lease if a write with its token was refused because the lease is gone. It returns the
+// write's error, with the loss added. A token below a key's watermark may still hold its lease.
+func (l *Lease) loseIfStale(err error) error {
+	refusal, ok := errors.AsType[*Error](err)
+	if !ok || refusal.Code != CodeStaleToken || refusal.Reason == ReasonBelowWatermark {
+		return err
+	}
+	k := l.c.keeper
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.lose(l, l.lossBy(cmp.Or(refusal.Reason, ReasonEnded)))
+	if !isLost(l.ended) { // it is being released
+		return err
+	}
+	return fmt.Errorf("%w; %w", err, l.ended)
 }
 
 // finishWrites waits for the writes under way, but not beyond the lease's time, and

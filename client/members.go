@@ -6,51 +6,55 @@ import (
 	"net/http"
 	"net/url"
 
+	"fencepost/client/internal/call"
 	"fencepost/httpapi/wire"
 )
 
-// Transfer hands leadership to the member with this name, or to whichever is furthest
-// if it is "", and returns the name of the node that leads then. ErrNotFound: no
-// member has this name; an Error with the Code "not_eligible": it cannot lead now.
-// Repeated after ErrUnknown without a name, it may hand leadership over once more.
-func (c *Client) Transfer(ctx context.Context, to string) (leader string, err error) {
-	q, err := jsonCall("transfer leadership", "/v1/cluster/transfer", wire.TransferRequest{To: to})
+// Cluster returns the status of the cluster and its nodes. The client also learns the members from it, as described at [New].
+func (c *Client) Cluster(ctx context.Context) (*ClusterStatus, error) {
+	req := call.Get("/v1/cluster", nil)
+	status := new(ClusterStatus)
+	answer, err := c.do(ctx, "get cluster", &req, status)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
+	tasks := c.caller.Tasks
+	tasks.Start(func() { c.caller.Discovery.VerifyMembers(tasks.Context(), answer.URL, status) })
+	return status, nil
+}
+
+// Transfer makes the member with this name the leader, or the most up-to-date member if to is empty.
+// It returns the name of the new leader.
+//
+// It returns [ErrNotFound] if no member has this name, and an *[Error] with [CodeNotEligible] if that member
+// can't lead now. If you repeat a Transfer without a name after [ErrUnknown], the leader may change once more.
+func (c *Client) Transfer(ctx context.Context, to string) (leader string, err error) {
+	req := call.Post("/v1/cluster/transfer")
 	var r wire.Transferred
-	_, err = c.into(ctx, q, &r)
+	_, err = c.post(ctx, "transfer leadership", &req, wire.TransferRequest{To: to}, &r)
 	return r.Leader, err
 }
 
-// RemoveMember ends the membership of a node. ErrQuorum: the rest could not go on
-// without it, which force overrides for all but the last voter; ErrNotFound: no member has this name.
+// RemoveMember removes a node from the cluster. It returns [ErrNotFound] if no member has this name, and
+// [ErrQuorum] if the remaining healthy voters would not be a majority. force skips that check, except for the last voter.
 func (c *Client) RemoveMember(ctx context.Context, name string, force bool) error {
 	query := url.Values{}
 	if force {
 		query.Set("force", "true")
 	}
-	q := &call{what: "remove member " + name, method: http.MethodDelete, path: withQuery("/v1/cluster/members/"+escape(name), query)}
-	q.ambiguous404 = true
-	var r wire.MemberRemoved
-	_, err := c.into(ctx, q, &r)
-	var o *OutcomeError
-	if errors.As(err, &o) && o.Unknown {
-		// An attempt may have removed it, and now there is no such member.
-		if e, ok := o.Last.(*Error); ok && e.Code == wire.CodeNotFound {
-			return nil
-		}
+	path := call.WithQuery("/v1/cluster/members/"+call.Escape(name), query)
+	req := call.Request{Method: http.MethodDelete, Path: path, Ambiguous404: true}
+	_, err := c.do(ctx, "remove member "+name, &req, new(wire.MemberRemoved))
+	if o, ok := errors.AsType[*OutcomeError](err); ok && o.Unknown && errors.Is(o.Last, ErrNotFound) {
+		return nil // an earlier attempt may have removed it, and now there is no such member
 	}
 	return err
 }
 
-// Join makes a node a member, or corrects its record. Nodes do so by themselves, if
-// one of their peers is a member; this is for one whose peers are not.
-func (c *Client) Join(ctx context.Context, node wire.JoinRequest) error {
-	q, err := jsonCall("join "+node.Name, "/v1/cluster/members", node)
-	if err != nil {
-		return err
-	}
-	_, err = c.into(ctx, q, new(wire.Joined))
+// Join adds a node to the cluster, or corrects its addresses. A node normally joins by itself, through one
+// of its configured peers. Use Join if none of those is a member.
+func (c *Client) Join(ctx context.Context, node JoinRequest) error {
+	req := call.Post("/v1/cluster/members")
+	_, err := c.post(ctx, "join "+node.Name, &req, node, new(wire.Joined))
 	return err
 }

@@ -63,10 +63,10 @@ func TestAnotherModuleBuildsWithoutRaft(t *testing.T) {
 	run("build", "-o", filepath.Join(dir, "program"), ".")
 	var ours []string
 	for _, p := range strings.Fields(run("list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", ".")) {
-		switch p {
-		case "fencepost/client", "fencepost/httpapi/wire", "example.com/user":
+		switch {
+		case p == "fencepost/client", p == "fencepost/httpapi/wire", p == "example.com/user":
 			ours = append(ours, p)
-		default:
+		case !strings.HasPrefix(p, "fencepost/client/internal/"):
 			t.Errorf("the build needs %s", p)
 		}
 	}

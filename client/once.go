@@ -24,11 +24,11 @@ type Once struct {
 	// midnight, and weeks on Monday. Machines may start a scheduled run up to 20 seconds
 	// apart, or a quarter of the period if that is less, at any time of the period.
 	Per time.Duration
-	// Zone is whose midnight that is; nil: UTC. Give the zone of the scheduler, so that a day
-	// has 23 or 25 hours when it has for the scheduler.
+	// Zone is the time zone of midnight; nil means UTC. Pass your scheduler's zone, so that both agree
+	// on days that have 23 or 25 hours.
 	Zone *time.Location
 
-	// For names a run, such as by its scheduled time, in up to 128 bytes. The last 200 values
+	// For identifies a run in up to 128 bytes, such as its scheduled time. The last 200 values
 	// are remembered, and may come in any order. An older value runs again, unless it begins
 	// with a date (2006-01-02): then it is an error. RFC 3339 times are equal across zones.
 	For string
@@ -36,7 +36,7 @@ type Once struct {
 	// AtMostOnce records a run before it starts, so that it is not repeated if it fails.
 	AtMostOnce bool
 
-	// Now is this machine's clock; nil: time.Now.
+	// Now is this machine's clock; nil means time.Now.
 	Now func() time.Time
 }
 
@@ -56,16 +56,16 @@ func (o Once) check() error {
 	return nil
 }
 
-// DoOnce is [Client.Do] for a job that several machines start, and that is to run once in each
-// period, or once for each value. It returns the run that counts, and whether it called f. If
-// another run counts already, that is no error.
+// DoOnce is like [Client.Do], for a job that several machines start, but that should run only once in each
+// period, or once for each value. It returns the successful run, and whether it called f. If the job has already
+// run, that is not an error.
 //
-// While f runs elsewhere, DoOnce waits, and calls f if that run fails. Without the option [Wait],
-// it waits for [OnceTurn.Patience], and then returns ErrHeld. f is called only after a trial write
+// While f runs on another machine, DoOnce waits, and calls f if that run fails. Without the option [Wait],
+// it waits for [OnceTurn.Patience], and then returns [ErrHeld]. f is called only after a trial write
 // has shown that the run can be recorded.
 //
-// A run counts if f returns nil before its context ends. So work is repeated if f fails, if the
-// process dies or loses the lease before the record is written, and perhaps after
+// A run is successful if f returns nil before its context ends. So work is repeated if f fails, if the
+// process dies or loses the lease before the run is recorded, and perhaps after
 // [ErrNotRecorded]. With [Once.AtMostOnce], such work is left undone instead.
 func (c *Client) DoOnce(ctx context.Context, name string, once Once, f func(context.Context, *Lease, OnceRun) error, opts ...AcquireOption) (run OnceRun, ran bool, err error) {
 	t, err := c.NewOnceTurn(name, once)
@@ -113,7 +113,8 @@ type OnceTurn struct {
 	write   Write // set once the run has begun
 }
 
-// NewOnceTurn reads the clock, so the period does not depend on how long the lease takes to get.
+// NewOnceTurn starts this machine's attempt at a run of the job. It reads the clock now, so the period does not
+// depend on how long you wait for the lease.
 func (c *Client) NewOnceTurn(name string, once Once) (*OnceTurn, error) {
 	if err := once.check(); err != nil {
 		return nil, fmt.Errorf("run %s once: %w", brief(name), err)
@@ -124,12 +125,12 @@ func (c *Client) NewOnceTurn(name string, once Once) (*OnceTurn, error) {
 	return &OnceTurn{c: c, name: name, key: name + "/once", once: once, asked: once.Now().UTC()}, nil
 }
 
-// Patience is how long it is worth waiting for another machine's run: one period, or for a
-// value one day. That limits how many waiters pile up behind a job that hangs.
+// Patience returns how long it is worth waiting for another machine's run: one period, or one day with [Once.For].
+// That limits how many waiters pile up behind a job that hangs.
 func (t *OnceTurn) Patience() time.Duration { return cmp.Or(t.once.Per, 24*time.Hour) }
 
-// Check says whether the job is due; if not, run is the one that counts. It needs no lease,
-// and only "not due" is final.
+// Check reports whether the job is due. If not, run is the one that has already happened. Check needs no lease,
+// so another machine may still get ahead of you: only "not due" is final.
 func (t *OnceTurn) Check(ctx context.Context) (run OnceRun, due bool, err error) {
 	if err := t.read(ctx); err != nil {
 		return run, false, err
@@ -173,10 +174,10 @@ func (t *OnceTurn) read(ctx context.Context) error {
 	return nil
 }
 
-// Begin is Check under the job's lease, with all its slots. If the job is due, Begin has written
-// to the key, and the caller starts the job.
+// Begin repeats Check under the job's lease, of which l must have all slots. If the job is due, Begin
+// notes the attempt in the job's key, and you start the job.
 func (t *OnceTurn) Begin(ctx context.Context, l *Lease) (run OnceRun, due bool, err error) {
-	if l.Name() != t.name || l.told.Take < l.told.Slots {
+	if l.Name() != t.name || l.grant.Take < l.grant.Slots {
 		return run, false, fmt.Errorf("run %s once: %w", t.name, invalid("", "the job must hold its lease alone, with all slots"))
 	}
 	if run, due, err = t.Check(ctx); err != nil || !due {
@@ -200,14 +201,14 @@ func (t *OnceTurn) Begin(ctx context.Context, l *Lease) (run OnceRun, due bool, 
 	}
 	// Not bound to the lease: the cluster takes the record until somebody else has the lease.
 	t.run, t.write = run, Write{Token: l.Token(), Lease: t.name}
-	if l.told.Slots > 1 {
+	if l.grant.Slots > 1 {
 		t.write.Guard = Held // the only guard of a lease with slots
 	}
 	return run, true, nil
 }
 
-// Record records that the job has succeeded. Call it before releasing the lease. Its error is
-// [ErrNotRecorded], and also the reason.
+// Record records that the job has succeeded. Call it before you release the lease.
+// Its error matches [ErrNotRecorded], and also wraps the reason.
 func (t *OnceTurn) Record(ctx context.Context) (OnceRun, error) {
 	if t.write.Token == 0 {
 		return t.run, fmt.Errorf("%w: it has not begun", ErrNotRecorded)

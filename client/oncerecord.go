@@ -22,9 +22,9 @@ const (
 
 // A OnceRun is one run of a job under [Once].
 type OnceRun struct {
-	Period  time.Time `json:"period,omitzero"` // with Once.Per: when the period began that it counts for
+	Period  time.Time `json:"period,omitzero"` // with Once.Per, the start of its period
 	Value   string    `json:"value,omitempty"` // Once.For
-	Started time.Time `json:"started"`         // when its machine asked for it, by that machine's clock
+	Started time.Time `json:"started"`         // when its machine called DoOnce, by that machine's clock
 	Holder  string    `json:"holder"`
 	Token   uint64    `json:"token"`
 	// State is "done" after success, "started" with Once.AtMostOnce, and else "trying".

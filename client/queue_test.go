@@ -8,12 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/client/internal/call"
 	"fencepost/scripts/testkit/bubble"
 )
 
 // A proxy sees no request that is silent for long, and the cluster never sees the waiter disconnected.
 func TestP12_AWaitIsRenewedWithoutAGap(t *testing.T) {
-	for _, wait := range []time.Duration{pollTime, pollTime + time.Millisecond, 47 * time.Second, 10 * time.Minute} {
+	for _, wait := range []time.Duration{call.PollTime, call.PollTime + time.Millisecond, 47 * time.Second, 10 * time.Minute} {
 		t.Run(wait.String(), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				_, nodes := newCluster(t)
@@ -44,8 +45,8 @@ func TestP12_AWaitIsRenewedWithoutAGap(t *testing.T) {
 
 // Whenever the grant comes, and however late its answer, the waiter gets that one lease, and stops in time.
 func TestP7_AGrantWhileTheWaitIsRenewed(t *testing.T) {
-	const resent = pollTime - pollOverlap
-	for _, at := range []time.Duration{resent - time.Second, resent, resent + time.Second, pollTime - time.Second, pollTime} {
+	const resent = call.PollTime - call.PollOverlap
+	for _, at := range []time.Duration{resent - time.Second, resent, resent + time.Second, call.PollTime - time.Second, call.PollTime} {
 		for _, delay := range []time.Duration{0, 1500 * time.Millisecond} {
 			t.Run(fmt.Sprint(at, "+", delay), func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {

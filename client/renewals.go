@@ -2,19 +2,24 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/bits"
-	mathrand "math/rand/v2"
-	"net/http"
 	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
 
+	"fencepost/client/internal/call"
+	"fencepost/client/internal/clock"
+	"fencepost/client/internal/endpoints"
+	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
 )
+
+// Leases that are due together form a batch. A batch is one call of the retry loop, and each of its attempts
+// is a round: one request for the leases that the batch has not renewed yet. When a round is overdue, the
+// next one starts. The overdue one stays open for as long as its answer could extend one of its leases.
 
 const (
 	// What one request renews at most: a node takes 1 MiB of JSON.
@@ -26,187 +31,247 @@ const (
 	minAttempt   = 20 * time.Millisecond
 	pauseParts   = 12 // a pause between attempts is at most a twelfth of the TTL
 	// maxOpenRounds bounds the open attempts of one lease: each is closed after so many times its
-	// limit. By default that is 32 s, and a node answers within 30.
+	// timeout. By default that is 32 s, and a node answers within 30.
 	maxOpenRounds = 16
 )
 
-// granted notes what the cluster has granted to a request that was sent then.
-func (l *Lease) granted(sent instant, left time.Duration) {
-	if end := sent.add(left - l.margin); l.deadline.mono.IsZero() || end.mono.After(l.deadline.mono) {
-		l.deadline = end
-	}
-	l.due = sent.mono.Add(max(left-l.ttl+l.ttl/renewParts, l.ttl/pauseParts))
-	l.failures, l.last, l.denied = 0, nil, false
+// renewalState is the part of a Lease that concerns its renewals. The keeper's mutex guards it.
+type renewalState struct {
+	due      time.Time // of the next batch
+	batch    *batch    // that is renewing the lease; nil: none
+	open     []*round  // whose answers could extend it, the oldest first
+	awaited  *round    // the newest, until it ends or is overdue
+	failures int       // attempts in a row
+	lastErr  error     // of those
+	denied   bool      // its permission is missing, so it is renewed apart from the others
 }
 
-// band is which leases are renewed together: those with TTLs of the same order, so
-// that one with a short TTL does not set the pace of all. A node refuses a whole
-// request for one lease without permission, so those have bands of their own.
-func (l *Lease) band() int {
-	if l.denied {
-		return -bits.Len64(uint64(l.ttl))
-	}
-	return bits.Len64(uint64(l.ttl))
+// A batch is some leases that are renewed together.
+type batch struct {
+	leases   []*Lease
+	band     int
+	bytes    int           // of the request, at most
+	timeout  time.Duration // after which a round is overdue
+	maxPause time.Duration // between rounds
 }
 
-// round is one attempt to renew some leases. When it is overdue, the next one starts,
-// but it stays open for as long as its answer could extend one of its leases.
+// A round is one attempt of a batch.
 type round struct {
-	leases []*Lease
-	bytes  int           // of the request, at most
-	limit  time.Duration // after which it is overdue
-
-	// Guarded by the keeper's mutex.
-	wanted int // by so many leases, which have it among their open rounds
-	cancel context.CancelFunc
+	leases  []*Lease
+	timeout time.Duration
+	cancel  context.CancelFunc
+	wanted  int // by so many leases, which have it among their open rounds; guarded by the keeper's mutex
 }
 
 // roundResult has the results of a round's leases, in order. Those that were not answered are empty.
 type roundResult struct {
 	results []wire.RenewResult
-	sent    instant
+	sent    clock.Instant
 	err     error
 }
 
-// closeRounds gives up the open rounds from i to before j. The caller has the keeper's mutex.
-func (l *Lease) closeRounds(i, j int) {
-	for _, r := range l.open[i:j] {
+// granted notes what the cluster has granted to a request that was sent then.
+func (l *Lease) granted(sent clock.Instant, left time.Duration) {
+	end := sent.Add(left - l.margin)
+	if l.deadline.Mono.IsZero() || end.Mono.After(l.deadline.Mono) {
+		l.deadline = end
+	}
+	l.renewal.due = sent.Mono.Add(max(left-l.ttl+l.ttl/renewParts, l.ttl/pauseParts))
+	l.renewal.failures = 0
+	l.renewal.lastErr = nil
+	l.renewal.denied = false
+}
+
+// band says which leases are renewed together: those with TTLs of the same order, so
+// that one with a short TTL does not set the pace of all. A node refuses a whole
+// request for one lease without permission, so those have bands of their own.
+func (l *Lease) band() int {
+	if l.renewal.denied {
+		return -bits.Len64(uint64(l.ttl))
+	}
+	return bits.Len64(uint64(l.ttl))
+}
+
+// closeRounds gives up the open rounds from i to before j.
+func (s *renewalState) closeRounds(i, j int) {
+	for _, r := range s.open[i:j] {
 		r.wanted--
 		if r.wanted == 0 {
 			r.cancel()
 		}
 	}
-	l.open = slices.Delete(l.open, i, j)
+	s.open = slices.Delete(s.open, i, j)
 }
 
-// begin starts the rounds that are due. The caller has the mutex.
-func (k *keeper) begin(now instant) {
+// startBatches starts to renew the leases that are due, and others of their bands that nearly are. The caller has the mutex.
+func (k *keeper) startBatches(now clock.Instant) {
 	due := make(map[int]bool)
 	for l := range k.leases {
-		if l.awaited == nil && !l.due.After(now.mono) {
+		if l.renewal.batch == nil && !l.renewal.due.After(now.Mono) {
 			due[l.band()] = true
 		}
 	}
-	rounds := make(map[int]*round)
+	filling := make(map[int]*batch) // by band
 	for l := range k.leases {
-		if l.awaited != nil || !due[l.band()] || l.due.Sub(now.mono) > l.ttl/pullParts {
+		if l.renewal.batch != nil || !due[l.band()] || l.renewal.due.Sub(now.Mono) > l.ttl/pullParts {
 			continue
 		}
-		r := rounds[l.band()]
+		b := filling[l.band()]
 		size := 2*len(l.Name()) + 64 // no character of a name takes more than twice its bytes in JSON
-		if r == nil || len(r.leases) == maxBatch || r.bytes+size > maxBatchBytes {
-			if r != nil {
-				k.launch(r)
-			}
-			r = &round{limit: k.c.attempt}
-			rounds[l.band()] = r
+		if b == nil || len(b.leases) == maxBatch || b.bytes+size > maxBatchBytes {
+			b = &batch{band: l.band(), timeout: k.caller.Config.AttemptTimeout, maxPause: retry.MaxPause}
+			filling[l.band()] = b
+			k.caller.Tasks.Start(func() { k.renew(b) }) // it waits for the mutex, so the batch is complete by then
 		}
-		l.awaited = r
-		l.open = append(l.open, r)
-		r.wanted++
-		r.leases = append(r.leases, l)
-		r.bytes += size
-		r.limit = min(r.limit, max(l.ttl/attemptParts, minAttempt))
-	}
-	for _, r := range rounds {
-		k.launch(r)
+		l.renewal.batch = b
+		b.leases = append(b.leases, l)
+		b.bytes += size
+		b.timeout = min(b.timeout, max(l.ttl/attemptParts, minAttempt))
+		b.maxPause = min(b.maxPause, l.ttl/pauseParts)
 	}
 }
 
-// launch sends a round in the background. The caller has the mutex.
-func (k *keeper) launch(r *round) {
-	ctx, cancel := context.WithCancel(k.life)
-	r.cancel = cancel
-	k.c.errand.Go(func() {
-		defer cancel()
-		k.renew(ctx, r)
+// renew makes rounds until each lease of the batch is renewed, or has ended. It has no limit but their deadlines.
+func (k *keeper) renew(b *batch) {
+	k.mu.Lock()
+	loop := retry.Loop{Backoff: retry.Backoff{First: retry.FirstPause, Max: b.maxPause}, Urgent: true}
+	k.mu.Unlock()
+	loop.Until(k.caller.Tasks.Context(), func() bool {
+		failures := k.makeRound(b)
+		if failures == 1 { // the late answer to an earlier round may have come in between
+			loop.ResetBackoff()
+		}
+		loop.Spare = k.caller.Nodes.Spare()
+		return failures == 0
 	})
 }
 
-// renew is one round: a request, and what it says about each lease.
-func (k *keeper) renew(ctx context.Context, r *round) {
-	n := k.c.pick()
-	ended := make(chan roundResult, 1)
-	k.c.errand.Go(func() { ended <- k.ask(ctx, r, n) })
-	var got roundResult
+// makeRound sends a round, and returns when that has ended or is overdue. It returns the most failures
+// in a row that one of the round's leases now has, which is 0 if the batch is done.
+func (k *keeper) makeRound(b *batch) (failures int) {
+	ctx, r := k.openRound(b)
+	if r == nil {
+		return 0
+	}
+	node := k.caller.Pick()
+	ended := make(chan int, 1)
+	k.caller.Tasks.Continue(func() {
+		defer r.cancel()
+		got := k.send(ctx, r, node)
+		failures := k.noteResult(r, got)
+		k.logFailure(r, failures, got.err)
+		ended <- failures
+	})
 	select {
-	case got = <-ended:
-	case <-time.After(r.limit):
-		k.c.left(n, true)
-		overdue := noAnswerWithin(n, r.limit)
-		k.logFailure(r, k.noteOverdue(r, overdue), overdue)
-		got = <-ended
+	case failures = <-ended:
+		return failures
+	case <-time.After(r.timeout):
 	}
-	k.logFailure(r, k.note(r, got), got.err)
+	overdue := call.Overdue(node, r.timeout)
+	failures = k.noteOverdue(r, overdue)
+	if failures == 0 { // it has ended just now, or is about to, since no lease wants it any more
+		return <-ended
+	}
+	k.caller.Nodes.MarkSilent(node)
+	k.logFailure(r, failures, overdue)
+	return failures
 }
 
+// openRound returns a round for the leases that are still in the batch, or nil if there are none.
+func (k *keeper) openRound(b *batch) (context.Context, *round) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	r := &round{timeout: b.timeout}
+	for _, l := range b.leases {
+		switch {
+		case l.renewal.batch != b:
+		case l.band() != b.band: // it was found to lack its permission, or to have it again
+			l.renewal.batch = nil
+			k.nudge()
+		default:
+			l.renewal.awaited = r
+			l.renewal.open = append(l.renewal.open, r)
+			r.leases = append(r.leases, l)
+		}
+	}
+	if len(r.leases) == 0 {
+		return nil, nil
+	}
+	r.wanted = len(r.leases)
+	ctx, cancel := context.WithCancel(k.caller.Tasks.Context())
+	r.cancel = cancel
+	return ctx, r
+}
+
+// logFailure logs in a goroutine, because a slow log must not delay the next round.
 func (k *keeper) logFailure(r *round, failures int, err error) {
-	if failures > 0 {
-		k.c.logger().Info("renewal failed", "leases", len(r.leases), "attempts", failures, "error", err)
+	if failures == 0 {
+		return
 	}
+	k.caller.Tasks.Continue(func() {
+		k.caller.Log.Info("renewal failed", "leases", len(r.leases), "attempts", failures, "error", err)
+	})
 }
 
-// noteOverdue has the next round start beside this one. It returns the same as note.
-func (k *keeper) noteOverdue(r *round, err error) (worst int) {
+// noteOverdue counts a round as failed, so that the next one can start beside it. It returns the same as noteResult.
+func (k *keeper) noteOverdue(r *round, err error) (failures int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, l := range r.leases {
-		if l.awaited == r && l.ended == nil {
-			l.awaited = nil
-			worst = max(worst, k.failed(l, err))
+		if l.renewal.awaited == r && l.ended == nil {
+			l.renewal.awaited = nil
+			k.countFailure(l, err)
+			failures = max(failures, l.renewal.failures)
 		}
 	}
-	if worst > 0 {
-		k.again(r, worst)
-	}
-	k.nudge()
-	return worst
+	return failures
 }
 
-// failed counts a failed attempt, and returns how many there were in a row.
-func (k *keeper) failed(l *Lease, err error) int {
-	l.failures++
-	l.last = err
-	if f := k.c.hooks.RenewFailed; f != nil {
+func (k *keeper) countFailure(l *Lease, err error) {
+	l.renewal.failures++
+	l.renewal.lastErr = err
+	if f := k.hooks.RenewFailed; f != nil {
 		k.hook(l, func() { f(l, err) }, true)
 	}
-	return l.failures
 }
 
-// note is what becomes of the leases of a round; the most failures in a row that
-// one of them now has.
-func (k *keeper) note(r *round, got roundResult) (worst int) {
+// noteResult applies the result of a round to its leases. It returns the most failures in a row that one
+// of them now has.
+func (k *keeper) noteResult(r *round, got roundResult) (failures int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	now := k.c.clocks()
+	now := k.caller.Now()
 	for i, l := range r.leases {
 		k.expire(l, now) // also if it was renewed: what is lost stays lost
-		at := slices.Index(l.open, r)
-		if at < 0 {
+		state := &l.renewal
+		position := slices.Index(state.open, r)
+		if position < 0 {
 			continue // the lease has ended, or a newer round has renewed it
 		}
-		awaited := l.awaited == r
+		awaited := state.awaited == r
 		if awaited {
-			l.awaited = nil
+			state.awaited = nil
 		}
-		l.closeRounds(at, at+1)
-		switch err := k.settle(l, got.results[i], got.sent, got.err); {
+		state.closeRounds(position, position+1)
+		err := k.settle(l, got.results[i], got.sent, got.err)
+		switch {
 		case l.ended != nil:
 		case err == nil:
-			l.closeRounds(0, at) // older ones can't extend it any more
+			state.closeRounds(0, position) // older ones can't extend it any more
+			if state.awaited == nil {      // else the newer round decides when it leaves the batch
+				state.batch = nil
+			}
 		case awaited: // else it was counted when it became overdue
-			worst = max(worst, k.failed(l, err))
+			k.countFailure(l, err)
+			failures = max(failures, state.failures)
 		}
 	}
-	if worst > 0 {
-		k.again(r, worst)
-	}
 	k.nudge()
-	return worst
+	return failures
 }
 
 // settle applies the answer to one lease, or says why it has to be asked again.
-func (k *keeper) settle(l *Lease, res wire.RenewResult, sent instant, err error) error {
+func (k *keeper) settle(l *Lease, res wire.RenewResult, sent clock.Instant, err error) error {
 	var e *Error
 	switch {
 	case errors.As(err, &e) && e.Code == wire.CodeLeaseLost && e.Token == l.Token():
@@ -224,38 +289,20 @@ func (k *keeper) settle(l *Lease, res wire.RenewResult, sent instant, err error)
 	case res.Code != "":
 		return fmt.Errorf("refused: %s", res.Code)
 	}
-	l.granted(sent, time.Duration(res.ExpiresInMS)*time.Millisecond)
-	k.expire(l, k.c.clocks())
+	l.granted(sent, duration(res.ExpiresInMS))
+	k.expire(l, k.caller.Now())
 	if l.ended == nil {
-		k.hookOf(l, k.c.hooks.Renewed, true)
+		k.hookOf(l, k.hooks.Renewed, true)
 	}
 	return nil
 }
 
-// again sets when the leases that were not renewed are asked for again: at once
-// while there are nodes that were not asked, then after a pause, the same for all
-// of them.
-func (k *keeper) again(r *round, failures int) {
-	now, pause := time.Now(), time.Duration(0)
-	if more := failures - k.c.nodes.spare(); more > 0 {
-		longest := min(firstBackOff<<min(more, 5), maxBackOff)
-		pause = longest/2 + mathrand.N(longest/2+1)
-	}
-	for _, l := range r.leases {
-		if l.failures > 0 {
-			l.due = now.Add(min(pause, l.ttl/pauseParts))
-		}
-	}
-}
-
-// ask sends the round's request once.
-func (k *keeper) ask(ctx context.Context, r *round, n *endpoint) (got roundResult) {
+// send sends the round's request. It has no idempotency key, because a renewal only counts from its own sending.
+func (k *keeper) send(ctx context.Context, r *round, node *endpoints.Endpoint) (got roundResult) {
 	got.results = make([]wire.RenewResult, len(r.leases))
 	defer func() {
-		if p := recover(); p != nil {
-			// Of a transport of the program's own: no answer, like any other. The
-			// deadlines do not depend on it.
-			k.c.logger().Error("a renewal panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+		if p := recover(); p != nil { // of the application's transport: a failure like any other
+			k.caller.Log.Error("a renewal panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			got.err = fmt.Errorf("the renewal panicked: %v", p)
 		}
 	}()
@@ -263,40 +310,36 @@ func (k *keeper) ask(ctx context.Context, r *round, n *endpoint) (got roundResul
 	for i, l := range r.leases {
 		renewals[i] = wire.Renewal{Name: l.Name(), Token: l.Token()}
 	}
-	q, err := jsonCall("renew", "/v1/renew", wire.RenewManyRequest{Leases: renewals})
-	if err != nil {
-		got.err = err
-		return got
-	}
-	// Without a key: a renewal only ever counts from its own sending.
-	a, _, _, err := k.c.try(ctx, maxOpenRounds*r.limit, n, q, q.body, "")
-	if e, ok := errors.AsType[*Error](err); ok && e.Code == wire.CodeForbidden && len(r.leases) > 1 {
-		k.findDenied(ctx, r, n)
-	}
-	if err != nil {
-		got.err = err
+	req := call.Post("/v1/renew")
+	req.Body, got.err = call.Encode(wire.RenewManyRequest{Leases: renewals})
+	if got.err != nil {
 		return got
 	}
 	var renewed wire.RenewedMany
-	if err := json.Unmarshal(a.body, &renewed); err != nil {
-		got.err = fmt.Errorf("answer is not the API's: %w", err)
+	answer, err := k.caller.Once(ctx, node, &req, maxOpenRounds*r.timeout, &renewed)
+	if err != nil {
+		got.err = attemptError(err)
+		if e, ok := got.err.(*Error); ok && e.Code == wire.CodeForbidden && len(r.leases) > 1 {
+			k.findDenied(ctx, r, node)
+		}
 		return got
 	}
 	copy(got.results, renewed.Results)
-	got.sent = a.sent
+	got.sent = answer.Sent
 	return got
 }
 
 // findDenied asks a node that has refused a round which of its leases lack the permission.
-func (k *keeper) findDenied(ctx context.Context, r *round, n *endpoint) {
-	var caller wire.Caller
-	q := &call{what: "whoami", method: http.MethodGet, path: "/v1/whoami", read: true}
-	if a, _, _, err := k.c.try(ctx, maxOpenRounds*r.limit, n, q, nil, ""); err != nil || json.Unmarshal(a.body, &caller) != nil {
+func (k *keeper) findDenied(ctx context.Context, r *round, node *endpoints.Endpoint) {
+	req := call.Get("/v1/whoami", nil)
+	var allowed wire.Caller
+	_, err := k.caller.Once(ctx, node, &req, maxOpenRounds*r.timeout, &allowed)
+	if err != nil {
 		return // it is asked again after the next refusal
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, l := range r.leases {
-		l.denied = !slices.ContainsFunc(caller.Acquire, func(prefix string) bool { return strings.HasPrefix(l.Name(), prefix) })
+		l.renewal.denied = !slices.ContainsFunc(allowed.Acquire, func(prefix string) bool { return strings.HasPrefix(l.Name(), prefix) })
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/client/internal/idempotency"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/wire"
@@ -40,7 +41,7 @@ func TestP11_ABusyClientTakesOneRecordForEachCallInFlight(t *testing.T) {
 		for i := range workers {
 			wg.Go(func() {
 				name, ctx := fmt.Sprint("job", i), []context.Context{t.Context(), long}[i%2]
-				for range askClockEvery / 4 {
+				for range idempotency.AskClockEvery / 4 {
 					g, err := c.Grant(ctx, name, Wait([]time.Duration{0, Forever}[i/2]))
 					if err != nil {
 						t.Error(err)
@@ -77,10 +78,9 @@ func TestP11_AKeyThatWasShownStaysUsable(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				_, nodes := newCluster(t)
-				c, net := connect(t, nodes, WithoutRetry())
+				_, net := connect(t, nodes)
+				c, _ := connect(t, nodes, WithoutRetry(), WithTransport(losesFirstPut{net, new(atomic.Bool), lose}))
 				w := mustAcquire(t, c, "a").Guard(Held)
-				var lost atomic.Bool
-				c.http.Transport = losesFirstPut{net, &lost, lose}
 				_, err := c.Put(t.Context(), "k", []byte("first"), w)
 				o, ok := errors.AsType[*OutcomeError](err)
 				if !ok || !o.Unknown {
@@ -126,7 +126,9 @@ func TestP11_ACloneMakesItsOwnCalls(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			clone.lanes.idle = slices.Clone(original.lanes.idle)
+			lane := original.caller.Keys.TakeLane()
+			original.caller.Keys.ReturnLane(lane)
+			clone.caller.Keys.ReturnLane(lane)
 			var version uint64
 			for _, c := range append(slices.Repeat([]*Client{original}, ahead), clone) {
 				put, err := c.Put(t.Context(), "k", nil, Write{Token: g.Token})
@@ -136,18 +138,6 @@ func TestP11_ACloneMakesItsOwnCalls(t *testing.T) {
 				version = put.Version
 			}
 		})
-	}
-}
-
-func TestIdleLanesAreBounded(t *testing.T) {
-	var pool lanes
-	var used wire.Lane
-	used.NextKey(0)
-	for range maxIdleLanes + 1 {
-		pool.put(used, nil)
-	}
-	if len(pool.idle) != maxIdleLanes {
-		t.Errorf("%d lanes are kept, want %d", len(pool.idle), maxIdleLanes)
 	}
 }
 
@@ -167,7 +157,7 @@ func TestP11_OnlyKeysWithAnEndExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	c.clock.Store(&clusterClock{1, time.Now()})
+	c.caller.Keys.SetClock(1, time.Now())
 	_, err = c.Acquire(t.Context(), "a")
 	var e *Error
 	if !errors.As(err, &e) || e.Code != wire.CodeKeyExpired || asked.Load() != 2 {
@@ -184,13 +174,13 @@ func TestP11_AWrongClockCostsNoCall(t *testing.T) {
 				_, nodes := newCluster(t)
 				c, net := connect(t, nodes)
 				l := mustAcquire(t, c, "a")
-				sleep(keyUsable + DefaultPatience + time.Second)
-				c.clock.Store(&clusterClock{ms, time.Now()})
+				sleep(idempotency.UsableAfter + DefaultPatience + time.Second)
+				c.caller.Keys.SetClock(ms, time.Now())
 				if _, err := c.Put(t.Context(), "k", nil, l.Guard(Held)); err != nil {
 					t.Fatal(err)
 				}
-				if n := len(net.requests("/v1/kv/k")); n != 2 || c.clock.Load() != nil {
-					t.Errorf("%d attempts, want one that is refused and one that is not; then the clock is %v", n, c.clock.Load())
+				if n := len(net.requests("/v1/kv/k")); n != 2 || c.caller.Keys.KnowsClock() {
+					t.Errorf("%d attempts, want one that is refused and one that is not; the clock is known: %t", n, c.caller.Keys.KnowsClock())
 				}
 			})
 		})
@@ -199,10 +189,14 @@ func TestP11_AWrongClockCostsNoCall(t *testing.T) {
 
 // A key that expires would be useless for a call that may wait for longer than that.
 func TestP11_KeysOfLongWaitsDoNotExpire(t *testing.T) {
-	c := newClient(t, []string{"http://n1"})
-	c.clock.Store(&clusterClock{ms: 1 << 40, at: time.Now()})
+	n := newNode(t, ok(granted))
+	c := newClient(t, []string{n.URL})
+	c.caller.Keys.SetClock(1<<40, time.Now())
 	for wait, expires := range map[time.Duration]bool{0: true, time.Minute: true, time.Hour: false, Forever: false} {
-		if key := c.newKey(t.Context(), &call{wait: wait}); strings.HasSuffix(key, wire.KeyUntilMark+"0") == expires {
+		must(c.Grant(t.Context(), "a", Wait(wait)))
+		acquires := slices.DeleteFunc(n.requests(), func(r *http.Request) bool { return r.Method != http.MethodPost })
+		key := acquires[len(acquires)-1].Header.Get(wire.HeaderIdempotencyKey)
+		if strings.HasSuffix(key, wire.KeyUntilMark+"0") == expires {
 			t.Errorf("wait %s: the key is %s, but expires should be %t", wait, key, expires)
 		}
 	}

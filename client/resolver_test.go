@@ -24,7 +24,7 @@ func TestCallsByNameBeforeAndAfterClose(t *testing.T) {
 			})
 		}
 		calls.Wait()
-		if c.nodes.address(c.nodes.pick()) == "" {
+		if c.caller.Nodes.Address(c.caller.Nodes.Pick()) == "" {
 			t.Errorf("closed: %t: the endpoint has no address", closed)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"fencepost/client/internal/call"
 	"fencepost/httpapi"
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/wire"
@@ -66,7 +67,7 @@ func TestAStandbyThatIsRevokedAfterManyAttemptsIsRefused(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, net, revoke := newGuarded(t)
 		must(c.Grant(t.Context(), "a/1", TTL(time.Hour)))
-		time.AfterFunc(2*pollTime+5*time.Second, revoke)
+		time.AfterFunc(2*call.PollTime+5*time.Second, revoke)
 		_, err := c.Acquire(t.Context(), "a/1", Wait(Forever))
 		if e, ok := errors.AsType[*Error](err); !ok || e.Code != wire.CodeForbidden || errors.Is(err, ErrUnknown) {
 			t.Errorf("got %v, want a refusal", err)

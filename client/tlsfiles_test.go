@@ -48,7 +48,7 @@ func (r *tlsRig) client(url string, opts ...Option) *Client {
 func (r *tlsRig) want(c *Client, step, shown string) {
 	r.t.Helper()
 	for range 2 { // the first may have begun before the change
-		c.files.reread(r.t.Context(), nil, 0, time.Minute)
+		c.caller.Credentials.Reread(r.t.Context(), 0, time.Minute)
 	}
 	var err error
 	var untrusted *tls.CertificateVerificationError

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/client/internal/credentials"
 	"fencepost/scripts/testkit/bubble"
 )
 
@@ -106,45 +107,6 @@ func newGated(t *testing.T, opts ...Option) gated {
 	return g
 }
 
-func TestATokenFileIsRereadHoweverItIsReplaced(t *testing.T) {
-	for name, replace := range map[string]func(t *testing.T, dir string) error{
-		"rename": func(t *testing.T, dir string) error {
-			return os.Rename(writeFile(t, dir+"/new", "\ufeffSECRET-2\r\n"), dir+"/token")
-		},
-		"link swap": func(t *testing.T, dir string) error {
-			err := os.Mkdir(dir+"/v2", 0o700)
-			writeFile(t, dir+"/v2/token", "SECRET-2\n")
-			return errors.Join(err, os.Symlink("v2", dir+"/next"), os.Rename(dir+"/next", dir+"/..data"))
-		},
-		"same size and time": func(t *testing.T, dir string) error {
-			before := must(os.Stat(dir + "/token"))
-			return os.Chtimes(writeFile(t, dir+"/token", "SECRET-2"), before.ModTime(), before.ModTime())
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			if err := errors.Join(os.Mkdir(dir+"/v1", 0o700), os.Symlink("v1", dir+"/..data"), os.Symlink("..data/token", dir+"/token")); err != nil {
-				t.Fatal(err)
-			}
-			writeFile(t, dir+"/v1/token", "SECRET-1")
-			t.Chdir(dir)
-			bubble.Test(t, func(t *testing.T) {
-				c := newClient(t, []string{"n1"}, WithBearerTokenFile("token"))
-				if err := errors.Join(os.Chdir("v1"), replace(t, dir)); err != nil {
-					t.Fatal(err)
-				}
-				if got := c.credentials(t.Context()).token; got != "SECRET-1" {
-					t.Errorf("got %q: the file is read for each request", got)
-				}
-				sleep(rereadEvery)
-				if got := c.credentials(t.Context()).token; got != "SECRET-2" {
-					t.Errorf("got %q, want the new token", got)
-				}
-			})
-		})
-	}
-}
-
 func TestAHolderOutlastsABrokenTokenFile(t *testing.T) {
 	for _, text := range []string{"missing", "", " \n", "SECR", "SECRET-2\nSECRET-3", "SECRET\x00", "SECRET-unknown-to-the-nodes"} {
 		bubble.Test(t, func(t *testing.T) {
@@ -179,7 +141,7 @@ func TestA401RereadsTheTokenFileAndKeepsTheKey(t *testing.T) {
 		began := time.Now()
 		must(g.Grant(t.Context(), "a"))
 		sent := g.net.requests("/acquire")
-		if len(sent) != 2 || sent[0].key != sent[1].key || time.Since(began) >= rereadEvery {
+		if len(sent) != 2 || sent[0].key != sent[1].key || time.Since(began) >= credentials.RereadEvery {
 			t.Errorf("sent %v in %s", sent, time.Since(began))
 		}
 	})

@@ -3,27 +3,22 @@ package client
 import (
 	"context"
 
-	"fencepost/httpapi/wire"
+	"fencepost/client/internal/call"
 )
 
-// The documents of Unblock.
-type (
-	UnblockRequest = wire.UnblockRequest
-	Unblocked      = wire.Unblocked
-)
-
-// Unblock frees one name, or all, that leases from before a restore or recovery still block.
-// It is for admins. The former holders must have stopped: what checks no tokens could
-// otherwise get a second holder. It never ends a lease that was granted since. While a member is
-// older than 0.3.0, the answer counts only what the last attempt has freed.
+// Unblock frees one lease name, or all, after a restore or recovery. It needs admin permission.
+//
+// After a restore, a lease from before blocks its name until its TTL has run out, because its holder may
+// still be working. Call Unblock only if those holders have stopped: storage that checks no tokens could
+// otherwise get two writers. Unblock never ends a lease that was granted after the restore.
+//
+// While any member is older than version 0.3.0, the result counts only what the last attempt has freed.
 func (c *Client) Unblock(ctx context.Context, which UnblockRequest) (*Unblocked, error) {
-	q, err := jsonCall("unblock", "/v1/unblock", which)
-	if err != nil {
-		return nil, err
-	}
-	q.ambiguous404 = true
+	req := call.Post("/v1/unblock")
+	req.Ambiguous404 = true
 	r := new(Unblocked)
-	if _, err := c.into(ctx, q, r); err != nil {
+	_, err := c.post(ctx, "unblock", &req, which, r)
+	if err != nil {
 		return nil, err
 	}
 	return r, nil

@@ -17,8 +17,8 @@ import (
 	"fencepost/scripts/testkit/bubble"
 )
 
-// stream answers with these lines, and then ends.
-func stream(lines string) http.HandlerFunc {
+// sendEvents answers with these lines, and then ends.
+func sendEvents(lines string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", wire.ContentTypeEvents)
 		io.WriteString(w, lines)
@@ -60,7 +60,7 @@ func newLog(t *testing.T, entries [][]string, cutAfter int) *log {
 		for _, e := range entries[min(done, len(entries)):] {
 			all += strings.Join(e, "")
 		}
-		stream(all[:min(len(all), cutAfter)])(w, r)
+		sendEvents(all[:min(len(all), cutAfter)])(w, r)
 	}))
 	t.Cleanup(l.Close)
 	return l
@@ -98,7 +98,7 @@ func TestP13_CutsNeitherLoseNorRepeatEvents(t *testing.T) {
 }
 
 func TestWatchSendsWhatIsAskedFor(t *testing.T) {
-	n := newNode(t, stream("id: 41\n\n"), stream(strings.Join(entry(42, "x"), "")))
+	n := newNode(t, sendEvents("id: 41\n\n"), sendEvents(strings.Join(entry(42, "x"), "")))
 	c := newClient(t, []string{n.URL}, WithBearerToken("s3cret"))
 	for e, err := range c.Watch(within(t, 10*time.Second), Watch{Prefix: "a/b&c", Kinds: []string{"lease", "kv"}, Renewals: true}) {
 		if err != nil || e.Index != 42 || string(e.Raw) != `{"index":42,"kind":"granted","name":"x"}` {
@@ -123,7 +123,7 @@ const gone = `{"title":"gone","status":410,"code":"compacted","oldest":90,"detai
 // What one node does not keep another may; only when none does the watch ends.
 func TestP13_CompactedIsSaidWhenNoNodeKeepsIt(t *testing.T) {
 	a := newNode(t, refuse(410, gone))
-	b := newNode(t, stream("id: 6\n\n"+strings.Join(entry(7, "x"), "")+"event: compacted\ndata: {\"code\":\"compacted\",\"reached\":7,\"oldest\":95}\n\n"), refuse(410, gone))
+	b := newNode(t, sendEvents("id: 6\n\n"+strings.Join(entry(7, "x"), "")+"event: compacted\ndata: {\"code\":\"compacted\",\"reached\":7,\"oldest\":95}\n\n"), refuse(410, gone))
 	c := newClient(t, []string{a.URL, b.URL})
 	var got []string
 	var end error
@@ -145,7 +145,7 @@ func TestP13_CompactedIsSaidWhenNoNodeKeepsIt(t *testing.T) {
 
 func TestWatchGoesOnOverWhatPasses(t *testing.T) {
 	busy := refuse(429, `{"title":"busy","status":429,"code":"too_many_requests"}`)
-	n := newNode(t, noLeader, busy, cut, stream(strings.Join(entry(5, "x"), "")))
+	n := newNode(t, noLeader, busy, cut, sendEvents(strings.Join(entry(5, "x"), "")))
 	c := newClient(t, []string{n.URL})
 	for e, err := range c.Watch(within(t, 10*time.Second), Watch{From: 5}) {
 		if err != nil || e.Name != "x" {

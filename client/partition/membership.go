@@ -64,7 +64,7 @@ func (w *worker) participate(ctx context.Context) error {
 }
 
 // watchMembers signals whenever the members may have changed.
-func (w *worker) watchMembers(ctx context.Context, changed chan<- struct{}) error {
+func (w *worker) watchMembers(ctx context.Context, changed chan<- struct{}) (fatal error) {
 	signal := func() {
 		select {
 		case changed <- struct{}{}:
@@ -72,21 +72,22 @@ func (w *worker) watchMembers(ctx context.Context, changed chan<- struct{}) erro
 		}
 	}
 	name := w.group.membersLease()
-	for pause := requestBackoff(); ; {
+	loop := requestLoop()
+	loop.Until(ctx, func() bool {
 		for e, err := range w.group.client.Watch(ctx, client.Watch{Prefix: name, Kinds: []string{wire.WatchLease}, Begun: signal}) {
 			switch {
 			case permanent(err):
-				return err
+				fatal = err
+				return true
 			case err != nil:
 				w.warn(ctx, "watching the members failed", err)
 			case e.Kind == wire.EventRestored, e.Name == name && e.Kind != wire.EventQueued && e.Kind != wire.EventDequeued:
 				signal()
 			}
 		}
-		if !pause.wait(ctx) {
-			return nil
-		}
-	}
+		return false
+	})
+	return fatal
 }
 
 // followMembers keeps the worker's share in step with the members.

@@ -1,13 +1,12 @@
 package partition
 
 import (
-	"context"
 	"errors"
-	"math/rand/v2"
 	"net/http"
 	"time"
 
 	"fencepost/client"
+	"fencepost/client/internal/retry"
 )
 
 // permanent says that no retry can fix an error. Of the cluster's refusals, those are the ones
@@ -23,17 +22,9 @@ func permanent(err error) bool {
 	return errors.Is(err, ErrLayout) || errors.Is(err, client.ErrClosed)
 }
 
-// backoff doubles its pause up to a limit, with jitter.
-type backoff struct{ next, most time.Duration }
-
-// requestBackoff is for requests that failed after the client's own retries.
-func requestBackoff() backoff { return backoff{100 * time.Millisecond, 2 * time.Second} }
-
-// wait is false if ctx has ended.
-func (b *backoff) wait(ctx context.Context) bool {
-	d := b.next/2 + rand.N(b.next/2+1)
-	b.next = min(2*b.next, b.most)
-	return !closedWithin(ctx.Done(), d)
+// requestLoop repeats requests that have failed after the client's own retries.
+func requestLoop() retry.Loop {
+	return retry.Loop{Backoff: retry.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second}}
 }
 
 // closedWithin waits for a channel to be closed, but no longer than d.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/client/internal/retry"
 )
 
 const (
@@ -29,26 +30,38 @@ type task struct {
 
 // run returns when wanted has ended, the function has returned, and the lease is released.
 func (t task) run(wanted context.Context) {
-	fresh := backoff{time.Second, maxFailurePause}
-	for pause := fresh; ; {
+	loop := retry.Loop{Backoff: retry.Backoff{First: time.Second, Max: maxFailurePause}}
+	loop.Until(wanted, func() bool {
 		l := t.acquire(wanted)
 		if l == nil {
-			return
+			return true
 		}
 		began := time.Now()
 		t.hold(wanted, l)
 		if time.Since(began) >= maxFailurePause {
-			pause = fresh
+			loop.ResetBackoff()
 		}
-		if !pause.wait(wanted) {
-			return
-		}
-	}
+		return false
+	})
 }
 
 // acquire is nil once wanted has ended.
-func (t task) acquire(wanted context.Context) *client.Lease {
-	for pause := requestBackoff(); wanted.Err() == nil && t.acquires.enter(wanted); {
+func (t task) acquire(wanted context.Context) (l *client.Lease) {
+	loop := requestLoop()
+	loop.Until(wanted, func() bool {
+		var err error
+		l, err = t.waitForLease(wanted)
+		if err != nil {
+			t.warn(wanted, "acquiring a partition failed", err, "partition", t.index)
+		}
+		return err == nil
+	})
+	return l
+}
+
+// waitForLease waits in the partition's queue. It returns neither a lease nor an error once wanted has ended.
+func (t task) waitForLease(wanted context.Context) (*client.Lease, error) {
+	for wanted.Err() == nil && t.acquires.enter(wanted) {
 		l, err := t.group.client.Acquire(wanted, t.group.partitionLease(t.index), t.acquireOptions(client.Wait(t.acquireWait()))...)
 		t.acquires.leave()
 		switch {
@@ -57,15 +70,14 @@ func (t task) acquire(wanted context.Context) *client.Lease {
 			t.release(l)
 			<-wanted.Done()
 		case err == nil:
-			return l
+			return l, nil
 		case permanent(err):
 			t.membership.end(err)
 		case !errors.Is(err, client.ErrHeld):
-			t.warn(wanted, "acquiring a partition failed", err, "partition", t.index)
-			pause.wait(wanted)
+			return nil, err
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // hold has the function work under the lease, and releases it. A function that overstays loses

@@ -54,16 +54,22 @@ func newWorker(g group, s settings, work Func) *worker {
 }
 
 // run joins the group again and again, until ctx ends or an error is permanent.
-func (w *worker) run(ctx context.Context) error {
+func (w *worker) run(ctx context.Context) (fatal error) {
 	defer w.running.Wait()
-	for pause := requestBackoff(); ctx.Err() == nil; pause.wait(ctx) {
+	loop := requestLoop()
+	loop.Until(ctx, func() bool {
+		if ctx.Err() != nil {
+			return true
+		}
 		err := w.participate(ctx)
 		if permanent(err) && ctx.Err() == nil {
-			return err
+			fatal = err
+			return true
 		}
 		w.warn(ctx, "not a member of the group, joining again", err)
-	}
-	return nil
+		return false
+	})
+	return fatal
 }
 
 // warn logs a failure, unless the end of ctx has caused it.

@@ -76,7 +76,8 @@ backups of the same cluster with such names are deleted. Other files are left al
 
 At the end, the command tells the cluster that the backup is saved, for its metrics.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := env.client()
+			// The download has no deadline, so --timeout must not be cut short by the client's own limits.
+			c, err := env.client(client.WithPatience(max(env.timeout, client.DefaultPatience)), client.WithConnectTimeout(client.Forever))
 			if err != nil {
 				return err
 			}

@@ -49,7 +49,21 @@ var layers = map[string][]string{
 	"httpapi/internal/apidocs":         {"httpapi", "cluster", "fsm", "scripts"},
 	"cmd/fencepost/internal/reference": {"cmd", "scripts"},
 
-	"client":  {"httpapi/wire"},
+	"client/internal/background":  {},
+	"client/internal/clock":       {},
+	"client/internal/retry":       {},
+	"client/internal/credentials": {},
+	"client/internal/events":      {"httpapi/wire"},
+	"client/internal/idempotency": {"httpapi/wire"},
+	"client/internal/transport":   {"client/internal/credentials"},
+	"client/internal/stream":      {"client/internal/credentials", "client/internal/retry", "httpapi/wire"},
+	"client/internal/endpoints":   {"client/internal/stream", "client/internal/transport", "client/internal/retry", "client/internal/background", "httpapi/wire"},
+	"client":                      {"client", "httpapi/wire"},
+	"client/internal/call": {
+		"client/internal/endpoints", "client/internal/stream", "client/internal/transport", "client/internal/idempotency",
+		"client/internal/credentials", "client/internal/retry", "client/internal/clock", "client/internal/background", "httpapi/wire",
+	},
+
 	"guard":   {},
 	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
 	"scripts": {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
@@ -133,7 +147,8 @@ func mayImport(from, name, module string) bool {
 	}
 	if !ok {
 		first, _, _ := strings.Cut(name, "/")
-		return !standardLibraryOnly[from] || !strings.Contains(first, ".")
+		top, _, _ := strings.Cut(from, "/")
+		return !standardLibraryOnly[top] || !strings.Contains(first, ".")
 	}
 	to := layerOf(ours + "/")
 	return to == from || slices.ContainsFunc(layers[from], func(l string) bool { return to == l || strings.HasPrefix(to, l+"/") })

@@ -1,0 +1,203 @@
+package call
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+
+	"fencepost/client/internal/clock"
+	"fencepost/client/internal/endpoints"
+	"fencepost/client/internal/idempotency"
+	"fencepost/client/internal/retry"
+	"fencepost/httpapi/wire"
+)
+
+// An Answer is a node's 200.
+type Answer struct {
+	Body  []byte
+	Index uint64        // of the log, that it reflects; 0: not told
+	Sent  clock.Instant // just before the answered attempt was sent
+	URL   string        // of the node
+	Key   string        // the call's idempotency key; "" for a read
+}
+
+// A Failure says that a call has ended without an answer that decides it.
+type Failure struct {
+	Reason *retry.Error
+	Key    string // the call's idempotency key; "" for a read
+}
+
+func (f *Failure) Error() string { return f.Reason.Error() }
+func (f *Failure) Unwrap() error { return f.Reason }
+
+// withKey turns the error of a loop that has given up into a *Failure.
+func withKey(err error, key string) error {
+	if gaveUp, ok := err.(*retry.Error); ok {
+		return &Failure{gaveUp, key}
+	}
+	return err
+}
+
+// Malformed returns the Failure for an answer that is not the API's. It may come from anything between the
+// client and the node, so the outcome of a change is unknown.
+func (a *Answer) Malformed(err error) error {
+	reason := &retry.Error{Attempts: 1, Last: fmt.Errorf("answer is not the API's: %w", err)}
+	if a.Key != "" {
+		reason.Outcome = retry.MaybeApplied
+	}
+	return &Failure{reason, a.Key}
+}
+
+// decode reads the answer into a pointer to a struct.
+func (a *Answer) decode(document any) error {
+	if err := json.Unmarshal(a.Body, document); err != nil {
+		return a.Malformed(err)
+	}
+	value := reflect.ValueOf(document).Elem()
+	if !value.IsZero() {
+		return nil
+	}
+	// A proxy's {} fills no field. Nor does a node's {"released":false}, but that names one.
+	field, _, _ := strings.Cut(value.Type().Field(0).Tag.Get("json"), ",")
+	if !bytes.Contains(a.Body, []byte(`"`+field+`"`)) {
+		return a.Malformed(errors.New("it has none of the expected fields"))
+	}
+	return nil
+}
+
+// A result is how an attempt has ended. answer is set if the verdict is Answered.
+type result struct {
+	retry.Result
+	answer Answer
+}
+
+func failed(verdict retry.Verdict, sent bool, err error) result {
+	return result{Result: retry.Result{Verdict: verdict, Sent: sent, Err: err}}
+}
+
+// A call is the state of one Do.
+type call struct {
+	*Caller
+	req    Request
+	loop   retry.Loop
+	key    string
+	lane   wire.Lane // of key, unless that is the application's
+	hedge  hedge
+	queued bool // it has waited for so long that it surely has a place in the queue
+}
+
+// Do sends a request until it is decided, and decodes the answer into document.
+// The error is a *Refusal, a *Failure, or says why nothing was sent.
+func (c *Caller) Do(ctx context.Context, req *Request, document any) (Answer, error) {
+	call := &call{Caller: c, req: *req, loop: c.NewLoop(req.Wait)}
+	answer, err := call.run(ctx)
+	req.Stretch = call.req.Stretch
+	if err == nil {
+		err = answer.decode(document)
+	}
+	// A Failure shows its key, for a retry or a cancel. The lane's next key would void that one.
+	if _, keyShown := err.(*Failure); !keyShown {
+		c.Keys.ReturnLane(call.lane)
+	}
+	return answer, err
+}
+
+func (c *call) run(ctx context.Context) (Answer, error) {
+	c.loop.ReadOnly = c.req.ReadOnly
+	c.loop.Check = c.req.Check
+	switch {
+	case c.req.ReadOnly:
+	case c.req.Key != "":
+		c.key = c.req.Key
+		c.loop.Outcome = retry.MaybeAppliedEarlier
+	default:
+		c.useLane(ctx, c.Keys.TakeLane())
+	}
+
+	defer c.hedge.close()
+	var last result
+	err := c.Retry(ctx, &c.loop, func(node *endpoints.Endpoint) retry.Result {
+		last = c.attempt(ctx, node)
+		return c.review(ctx, last.Result)
+	})
+	if c.loop.Attempts == 0 && c.req.Check != nil {
+		if reason := c.req.Check(); reason != nil {
+			return Answer{}, fmt.Errorf("not sent: %w", reason)
+		}
+	}
+	last.answer.Key = c.key
+	return last.answer, withKey(err, c.key)
+}
+
+// attempt chooses the kind of the next attempt, and makes it.
+func (c *call) attempt(ctx context.Context, node *endpoints.Endpoint) result {
+	// A retry does not use the stream, which may be what has failed.
+	if c.loop.Attempts == 1 && !c.Config.CustomTransport && c.req.fitsStream() {
+		r, taken := c.sendOnStream(ctx, node)
+		if taken {
+			return r
+		}
+	}
+	if c.req.Wait > 0 {
+		return c.longPoll(ctx, node)
+	}
+	a := c.newAttempt(node)
+	// An acquire is not hedged, because an older node may cancel a delivered grant when a repeat of its
+	// request is abandoned. Its timeouts are stretched instead.
+	if c.req.isAcquire() || c.req.NoLateAnswer || c.Config.NoRetry {
+		return c.sendPlain(ctx, a)
+	}
+	return c.sendHedged(ctx, a)
+}
+
+// review applies what only the whole call knows to the result of an attempt.
+func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
+	if r.Verdict == retry.Unknown && r.Next != retry.AtOnce && c.req.isAcquire() {
+		c.req.Stretch.After(r.Err)
+	}
+	refusal, ok := r.Err.(*Refusal)
+	if !ok || r.Verdict != retry.Rejected {
+		return r
+	}
+	switch {
+	case c.queued && refusal.busy(): // the waiter's previous request may still count against a limit
+		r.Verdict = retry.Unavailable
+	case refusal.Code == wire.CodeKeyExpired && c.loop.Outcome == retry.NotApplied:
+		replace := c.Keys.Expired(c.lane, c.key)
+		if replace {
+			c.useLane(ctx, wire.Lane{})
+			r.Next = retry.AtOnce
+		}
+	}
+	return r
+}
+
+// useLane makes the next key of a lane the key of the call.
+func (c *call) useLane(ctx context.Context, lane wire.Lane) {
+	// Both are capped, because Forever plus anything would overflow.
+	retryFor := min(c.Config.Patience, idempotency.Lifetime) + min(c.req.Wait, idempotency.Lifetime)
+	if deadline, ok := ctx.Deadline(); ok {
+		retryFor = time.Until(deadline)
+	}
+	c.lane = lane
+	key, askClock := c.Keys.Next(&c.lane, retryFor)
+	c.key = key
+	if askClock {
+		c.Tasks.Start(c.Caller.readClusterClock)
+	}
+}
+
+func (c *Caller) readClusterClock() {
+	ctx, cancel := context.WithTimeout(c.Tasks.Context(), c.Config.AttemptTimeout)
+	defer cancel()
+	sent := time.Now()
+	cluster, err := c.Nodes.Pick().Cluster(ctx)
+	if err == nil {
+		c.Keys.SetClock(cluster.ClockMS, sent)
+	}
+}

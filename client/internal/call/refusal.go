@@ -1,0 +1,100 @@
+package call
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"fencepost/client/internal/endpoints"
+	"fencepost/client/internal/retry"
+	"fencepost/httpapi/wire"
+)
+
+// A Refusal is any answer but a success. It has no Code if it is not a node's.
+type Refusal struct {
+	wire.Problem
+	Node   string // that answered
+	Leader string // its URL, if that node knew it
+	Index  uint64 // of the log, that the answer reflects; 0: not told
+}
+
+func (r *Refusal) Error() string {
+	return fmt.Sprintf("HTTP status %d %s: %s", r.Status, r.Code, cmp.Or(r.Detail, r.Title))
+}
+
+// verdict returns what a refusal says about its call. This is the table of promise P10.
+func (r *Refusal) verdict() retry.Verdict {
+	switch r.Status {
+	case http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed, http.StatusUnprocessableEntity:
+		if r.Code != "" {
+			return retry.Refused
+		}
+	case http.StatusUnauthorized, http.StatusForbidden:
+		if r.withdrawn() {
+			return retry.Refused
+		}
+	case http.StatusServiceUnavailable:
+		if status, _ := r.Code.HTTP(); status == r.Status { // a proxy's 503 has none of our codes
+			return retry.Unavailable
+		}
+	}
+	if r.Status < http.StatusMultipleChoices || r.Status >= http.StatusInternalServerError {
+		return retry.Unknown
+	}
+	return retry.Rejected
+}
+
+// withdrawn reports whether a node has taken a revoked waiter out of its queue. That settles all earlier attempts.
+func (r *Refusal) withdrawn() bool {
+	denied := r.Status == http.StatusUnauthorized || r.Status == http.StatusForbidden
+	return denied && r.Reason == wire.ReasonCancelled
+}
+
+func (r *Refusal) busy() bool { return r.Status == http.StatusTooManyRequests }
+
+// judge turns a refusal into the result of an attempt, whether it came on a stream or as a plain response.
+// It moves on from the node, unless the refusal is the cluster's decision. leader is where to go next, or "".
+func (c *Caller) judge(node *endpoints.Endpoint, req *Request, refusal *Refusal, leader string) result {
+	verdict := refusal.verdict()
+	if req.Ambiguous404 && refusal.Status == http.StatusNotFound {
+		verdict = retry.Rejected
+	}
+	if verdict == retry.Refused {
+		c.Nodes.MarkAnswered(node, leader)
+	} else {
+		c.Nodes.MarkFailed(node, leader)
+	}
+	return failed(verdict, true, refusal)
+}
+
+// readRefusal reads a response other than 200. If that is not a node's, the detail says who may have sent it.
+func readRefusal(node *endpoints.Endpoint, resp *http.Response, body []byte) *Refusal {
+	r := &Refusal{Node: resp.Header.Get(wire.HeaderNode), Leader: resp.Header.Get(wire.HeaderLeader), Index: Index(resp)}
+	if strings.HasPrefix(resp.Header.Get("Content-Type"), wire.ContentTypeProblem) {
+		err := json.Unmarshal(body, &r.Problem)
+		if err != nil {
+			r.Problem = wire.Problem{}
+		}
+	}
+	r.Status = resp.StatusCode
+	if r.Code != "" || r.Node != "" || resp.Request == nil {
+		return r
+	}
+	status := cmp.Or(http.StatusText(r.Status), "an answer")
+	proxy := node.HTTP.Proxy(resp.Request)
+	if proxy != "" && resp.TLS == nil { // a response within TLS can't be that of https_proxy
+		r.Detail = fmt.Sprintf("%s from %s, not from fencepost; to bypass the proxy, add %s to no_proxy", status, proxy, resp.Request.URL.Hostname())
+	} else {
+		r.Detail = fmt.Sprintf("%s from a proxy or other server at %s, not from fencepost", status, resp.Request.URL.Host)
+	}
+	return r
+}
+
+// Index returns the index of the log that a response reflects, or 0 if it does not tell.
+func Index(resp *http.Response) uint64 {
+	index, _ := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
+	return index
+}

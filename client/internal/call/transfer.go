@@ -1,0 +1,198 @@
+package call
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"fencepost/client/internal/endpoints"
+	"fencepost/client/internal/retry"
+	"fencepost/httpapi/wire"
+)
+
+// maxDocumentBytes bounds a refusal or a summary that ends a transfer.
+const maxDocumentBytes = 1 << 20
+
+// Open makes one attempt at a GET whose response has no limit in size or time. Only its header must arrive
+// within timeout. The response is nil unless the verdict is Answered; then the caller must close its body.
+func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string, header http.Header, timeout time.Duration) (*http.Response, retry.Result) {
+	open, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(timeout, cancel)
+	defer timer.Stop()
+	a := &attempt{node: node}
+	req, err := node.HTTP.NewRequest(a.trace(open), http.MethodGet, node.URL+path, nil)
+	if err != nil {
+		cancel()
+		return nil, retry.Result{Verdict: retry.Rejected, Err: err}
+	}
+	maps.Copy(req.Header, header)
+
+	resp, err := node.HTTP.Send(req)
+	var refusal *Refusal
+	if err == nil && resp.StatusCode != http.StatusOK {
+		refusal, err = readTransferRefusal(node, resp)
+	}
+	inTime := timer.Stop()
+	if err == nil && refusal == nil && inTime {
+		c.Nodes.MarkAnswered(node, "")
+		resp.Body = &cancelOnClose{resp.Body, cancel}
+		return resp, retry.Result{Verdict: retry.Answered}
+	}
+
+	defer cancel()
+	if refusal != nil {
+		// Any node serves these, and each may have other events or limits. So they are asked in turn, not the leader first.
+		r := c.judge(node, &Request{}, refusal, "")
+		if refusal.busy() {
+			r.Verdict = retry.Unavailable
+		}
+		return nil, r.Result
+	}
+	if err == nil {
+		resp.Body.Close()
+	}
+	if !inTime {
+		err = Overdue(node, timeout)
+		if proxy := node.HTTP.Proxy(req); proxy != "" {
+			err = fmt.Errorf("through %s: %w", proxy, err)
+		}
+	}
+	return nil, c.noResponse(ctx, a, open.Err(), err).Result
+}
+
+// cancelOnClose is a body whose request ends with it.
+type cancelOnClose struct {
+	io.ReadCloser
+	cancel context.CancelFunc
+}
+
+func (b *cancelOnClose) Close() error {
+	defer b.cancel()
+	return b.ReadCloser.Close()
+}
+
+// readTransferRefusal reads and closes the body of a response other than 200.
+func readTransferRefusal(node *endpoints.Endpoint, resp *http.Response) (*Refusal, error) {
+	defer resp.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxDocumentBytes))
+	if err != nil { // without its code, a refusal can't be judged
+		return nil, fmt.Errorf("read answer of %s: %w", node.URL, err)
+	}
+	return readRefusal(node, resp, body), nil
+}
+
+// Download repeats Open until a node begins to send. The caller must close the body.
+func (c *Caller) Download(ctx context.Context, path string) (*http.Response, error) {
+	loop := c.NewLoop(0)
+	loop.ReadOnly = true
+	var stretch retry.Stretch
+	var resp *http.Response
+	err := c.Retry(ctx, &loop, func(node *endpoints.Endpoint) (r retry.Result) {
+		resp, r = c.Open(ctx, node, path, nil, stretch.Of(c.Config.AttemptTimeout))
+		stretch.After(r.Err)
+		return r
+	})
+	return resp, err
+}
+
+// An Upload is a backup to restore.
+type Upload struct {
+	Path string
+	Key  string // the application's own idempotency key, if any
+	Size int64
+	Open func() (io.ReadCloser, error) // is called for each attempt
+}
+
+// Restore sends a backup until the call is decided. Its errors are those of Do.
+func (c *Caller) Restore(ctx context.Context, upload Upload) (*wire.Restored, error) {
+	loop := c.NewLoop(0)
+	if upload.Key == "" {
+		upload.Key = rand.Text()
+	} else {
+		loop.Outcome = retry.MaybeAppliedEarlier
+	}
+	var restored *wire.Restored
+	err := c.Retry(ctx, &loop, func(node *endpoints.Endpoint) (r retry.Result) {
+		first := loop.Attempts == 1
+		restored, r = c.upload(ctx, node, upload)
+		if first { // an upload can take longer than the patience, and still deserves a retry
+			loop.Limits.Patience = min(loop.Limits.Patience, Forever/2) + loop.Elapsed()
+		}
+		return r
+	})
+	return restored, withKey(err, upload.Key)
+}
+
+// upload makes one attempt. That has no timeout, but ends if the node is dead for as long as the patience.
+func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Upload) (*wire.Restored, retry.Result) {
+	file, err := upload.Open()
+	if err != nil {
+		return nil, retry.Result{Verdict: retry.Rejected, Err: err}
+	}
+	defer file.Close()
+	open, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	a := &attempt{node: node}
+	body := &countingReader{r: file}
+	req, err := node.HTTP.NewRequest(a.trace(open), http.MethodPost, node.URL+upload.Path, io.NopCloser(body))
+	if err != nil {
+		return nil, retry.Result{Verdict: retry.Rejected, Err: err}
+	}
+	req.ContentLength = upload.Size
+	req.Header.Set("Content-Type", wire.ContentTypeBackup)
+	req.Header.Set(wire.HeaderIdempotencyKey, upload.Key)
+
+	probeTimeout := max(minProbeTimeout, c.Config.Patience/maxMissedProbes)
+	stop := c.probe(open, node, probeTimeout, probeTimeout, func() { cancel(errors.New("the node no longer answers")) })
+	defer stop()
+	resp, err := node.HTTP.Send(req)
+	if err == nil && resp.StatusCode == http.StatusOK {
+		return c.readRestored(node, resp)
+	}
+	if err == nil {
+		var refusal *Refusal
+		refusal, err = readTransferRefusal(node, resp)
+		if err == nil {
+			return nil, c.judge(node, &Request{}, refusal, refusal.Leader).Result
+		}
+	}
+	r := c.noResponse(ctx, a, open.Err(), err).Result
+	cancel(nil)
+	if body.count.Load() < upload.Size { // nobody restores half a backup
+		r.Verdict = retry.Unavailable
+	}
+	return nil, r
+}
+
+func (c *Caller) readRestored(node *endpoints.Endpoint, resp *http.Response) (*wire.Restored, retry.Result) {
+	defer resp.Body.Close()
+	restored := new(wire.Restored)
+	err := json.NewDecoder(io.LimitReader(resp.Body, maxDocumentBytes)).Decode(restored)
+	if err == nil && !restored.Restored {
+		err = errors.New("it does not confirm the restore")
+	}
+	if err != nil {
+		return nil, failed(retry.Unknown, true, fmt.Errorf("answer is not the API's: %w", err)).Result
+	}
+	c.Nodes.MarkAnswered(node, resp.Header.Get(wire.HeaderLeader))
+	return restored, retry.Result{Verdict: retry.Answered}
+}
+
+// countingReader counts what was read from it. The transport may go on reading when the exchange is over.
+type countingReader struct {
+	r     io.Reader
+	count atomic.Int64
+}
+
+func (c *countingReader) Read(p []byte) (int, error) {
+	n, err := c.r.Read(p)
+	c.count.Add(int64(n))
+	return n, err
+}

@@ -1,0 +1,181 @@
+// Package transport sends single HTTP requests. It owns the connections, and knows about proxies.
+// It neither chooses a node nor retries.
+package transport
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+	"time"
+	"unicode"
+
+	"fencepost/client/internal/credentials"
+)
+
+const (
+	// maxAnswerBytes bounds what is read of one answer. A page of values is the largest that a node sends.
+	maxAnswerBytes = 1 << 30
+	// maxShownBytes is how much of a name or URL an error repeats. It has room for every valid name.
+	maxShownBytes = 1 << 10
+)
+
+// Config says how to connect.
+type Config struct {
+	Credentials *credentials.Source
+	TLS         *tls.Config       // may be nil
+	Custom      http.RoundTripper // the application's own transport; may be nil
+}
+
+// A Lookup returns the IP addresses to try for a DNS name.
+type Lookup func(ctx context.Context, name string) ([]string, error)
+
+// A Pool sends requests over its own set of connections. It is safe for concurrent use.
+type Pool struct {
+	config Config
+	client http.Client
+	proxy  func(*http.Request) (*url.URL, error) // nil: it uses no proxy
+}
+
+// New returns a pool that connects to any host, through the environment's proxy if there is one.
+func New(config Config, lookup Lookup) *Pool {
+	return newPool(config, lookup, http.ProxyFromEnvironment)
+}
+
+// Direct returns a new pool that uses no proxy, and connects only to the addresses that lookup returns.
+// Requests keep the name in their URL, for TLS and the Host header.
+func (p *Pool) Direct(lookup Lookup) *Pool { return newPool(p.config, lookup, nil) }
+
+func newPool(config Config, lookup Lookup, proxy func(*http.Request) (*url.URL, error)) *Pool {
+	p := &Pool{config: config}
+	// Nodes don't redirect our requests. So a redirect comes from something else, which must not get the token.
+	p.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	if config.Custom != nil {
+		p.client.Transport = config.Custom
+		return p
+	}
+	p.proxy = proxy
+	p.client.Transport = config.Credentials.Transport(&http.Transport{
+		Proxy:               proxy,
+		DialContext:         lookup.dial,
+		TLSClientConfig:     config.TLS,
+		TLSHandshakeTimeout: 2 * time.Second,
+		MaxIdleConnsPerHost: 64,
+		IdleConnTimeout:     90 * time.Second,
+		DisableCompression:  true,
+	})
+	return p
+}
+
+// dial connects to an IP address, or to the first address of a name that accepts.
+func (lookup Lookup) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	ips := []string{host}
+	if isName(host) {
+		ips, err = lookup(ctx, host)
+	}
+	dialer := net.Dialer{Timeout: time.Second, KeepAlive: 15 * time.Second}
+	for _, ip := range ips {
+		conn, dialErr := dialer.DialContext(ctx, network, net.JoinHostPort(ip, port))
+		if dialErr == nil {
+			return conn, nil
+		}
+		err = cmp.Or(err, dialErr)
+	}
+	return nil, err
+}
+
+func isName(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return host != "" && err != nil
+}
+
+// NameToResolve returns the DNS name in a base URL, if it is up to the client to choose among its addresses.
+// It returns "" for an IP address, and if a proxy or the application's transport resolves the name.
+func (p *Pool) NameToResolve(base string) string {
+	u, err := url.Parse(base)
+	if err != nil || p.config.Custom != nil || p.Proxy(&http.Request{URL: u}) != "" {
+		return ""
+	}
+	name := u.Hostname()
+	international := strings.ContainsFunc(name, func(r rune) bool { return r > unicode.MaxASCII })
+	if !isName(name) || international { // only net/http can encode an international name
+		return ""
+	}
+	return name
+}
+
+// Proxy describes the proxy that a request goes through, without its credentials. It returns "" if there is none.
+func (p *Pool) Proxy(req *http.Request) string {
+	if p.proxy == nil {
+		return ""
+	}
+	u, err := p.proxy(req)
+	if err != nil || u == nil {
+		return ""
+	}
+	return fmt.Sprintf("proxy %s (from %s_proxy)", u.Host, req.URL.Scheme)
+}
+
+// NewRequest returns a request that carries the bearer token.
+func (p *Pool) NewRequest(ctx context.Context, method, url string, body io.Reader) (*http.Request, error) {
+	req, err := http.NewRequestWithContext(ctx, method, url, body)
+	if err != nil {
+		return nil, err
+	}
+	p.config.Credentials.Authorize(req)
+	return req, nil
+}
+
+// Send returns the response to a request as soon as its header has arrived. Errors name the proxy.
+func (p *Pool) Send(req *http.Request) (*http.Response, error) {
+	resp, err := p.client.Do(req)
+	p.config.Credentials.Observe(req, resp)
+	if failure, ok := errors.AsType[*url.Error](err); ok {
+		failure.URL = Abbreviate(failure.URL)
+		if proxy := p.Proxy(req); proxy != "" {
+			err = fmt.Errorf("through %s: %w", proxy, err)
+		}
+	}
+	return resp, err
+}
+
+// Exchange sends a request, and reads the whole body of its response.
+func (p *Pool) Exchange(req *http.Request) (*http.Response, []byte, error) {
+	resp, err := p.Send(req)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
+	if err != nil {
+		return nil, nil, fmt.Errorf("read answer of %s: %w", req.URL.Host, err)
+	}
+	return resp, body, nil
+}
+
+// RoundTrip sends a request and leaves its response untouched, as a protocol upgrade needs.
+func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
+	return p.client.Transport.RoundTrip(req)
+}
+
+// CloseIdle closes the connections that carry no request.
+func (p *Pool) CloseIdle() { p.client.CloseIdleConnections() }
+
+// Abbreviate returns the beginning of a name or URL that is too long for an error message.
+func Abbreviate(s string) string {
+	if len(s) <= maxShownBytes {
+		return s
+	}
+	return fmt.Sprintf("%s... (%d bytes)", strings.ToValidUTF8(s[:maxShownBytes], ""), len(s))
+}
