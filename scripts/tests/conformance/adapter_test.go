@@ -290,6 +290,14 @@ func (c *call) want(outcome string) line {
 	return l
 }
 
+// wantBeforeWork is want for a hold or once whose work must not start.
+func (c *call) wantBeforeWork(outcome string) {
+	if c.next(0).Event == "held" {
+		c.t.Fatalf("%s: the work has started, want %s", c.what, outcome)
+	}
+	c.want(outcome)
+}
+
 // blame returns the test that an unwanted result fails. A stall can only make a client give up,
 // and only when its lease, its patience or an attempt has had the time to run out.
 func (c *call) blame(l line) testing.TB {

@@ -33,19 +33,26 @@ func subjects() []subject {
 	}
 	return []subject{
 		{"go", func(t *testing.T) string { return buildGoAdapter(t) }},
-		{"python", script("python3", "-B client/python/conformance/adapter.py sync")},
-		{"asyncio", script("python3", "-B client/python/conformance/adapter.py async")},
+		{"python", python("sync")},
+		{"asyncio", python("async")},
 		{"typescript", func(t *testing.T) string {
 			return "exec node '" + typescript.Build(t, root) + "/dist/conformance/adapter.js'"
 		}},
 	}
 }
 
-// script is the prepare function of an adapter that needs only an interpreter.
-func script(interpreter, arguments string) func(*testing.T) string {
+// python is the prepare function of the Python adapter. It compiles the modules once, into a directory
+// of the test, because the cases start the adapter about a hundred times.
+func python(mode string) func(*testing.T) string {
 	return func(t *testing.T) string {
-		testtools.Need(t, interpreter)
-		return "exec " + interpreter + " " + arguments
+		testtools.Need(t, "python3")
+		command := "exec env -u PYTHONDONTWRITEBYTECODE python3 -X pycache_prefix='" + t.TempDir() + "' client/python/conformance/adapter.py " + mode
+		compile := exec.Command("sh", "-c", command)
+		compile.Dir = root
+		if out, err := compile.CombinedOutput(); err != nil {
+			t.Fatalf("starting the Python adapter: %v\n%s", err, out)
+		}
+		return command
 	}
 }
 
@@ -111,6 +118,7 @@ func cases() []testCase {
 		{"C9 wait behind nginx", waitBehindNginx},
 		{"C9 wait outlasts an outage", waitOutlastsAnOutage},
 		{"C9 the place is gone", placeIsGone},
+		{"C9 the grant is gone", grantIsGone},
 		{"C10 all nodes are replaced", allNodesAreReplaced},
 		{"C11 guarded keys", guardedKeys},
 		{"C11 transactions", transactions},

@@ -106,9 +106,7 @@ func invalidNames(s *scene) {
 	a := s.connect()
 	lease, from := a.hold(s.name("job"), time.Hour), s.index()
 	for _, end := range []string{"a/../b", "a/./b", "a//b", "a/", "a\tb", "a\nb", "a "} {
-		if got := a.ask(s.name(end), time.Hour, 0).next(0); !got.is("refused invalid_request") {
-			s.Errorf("acquiring %q: got %s%s, want refused invalid_request", end, got.Event, got)
-		}
+		a.ask(s.name(end), time.Hour, 0).wantBeforeWork("refused invalid_request")
 		lease.put(s.name(end), "v").want("refused invalid_request")
 	}
 	equal(s, "the events", s.story(from), "")

@@ -44,8 +44,9 @@ func lateGrant(s *scene) {
 		if got := lease.received(); len(got) > 0 && got[0].Event == "held" {
 			s.Fatal("work has started under a lease that somebody else holds")
 		}
+		lease.running() // it waits again
 		lease.about("cancel")
-		lease.result()
+		lease.want("cancelled")
 		return slices.ContainsFunc(late.Hits(), func(x *exchange) bool { return x.Status() == http.StatusOK })
 	})
 }
@@ -235,9 +236,9 @@ func endedUnnoticed(s *scene) {
 
 	lease = a.hold(name, time.Hour)
 	s.release(name, lease.token())
-	lease.put(s.name("k"), "late").result()
-	lease.about("finish")
-	lease.want("lost")
+	lease.put(s.name("k"), "late").want("lost")
+	lease.about("check").want("lost")
+	lease.want("lost") // without being asked
 }
 
 func releasedAfterTheWork(s *scene) {

@@ -98,9 +98,7 @@ func atMostOnce(s *scene) {
 func onceThatCannotBeRecorded(s *scene) {
 	a, name, when := s.connect(), s.name("job"), fields{"for": "monday"}
 	full := s.proxy.Inject(func(x *exchange) bool { return faultproxy.Changes(x) && to(name+"/once")(x) || txns(x) }, faultproxy.Refuse("forbidden"))
-	if got := a.once(name, when).next(0); !got.is("refused forbidden") {
-		s.Fatalf("got %s%s, want refused forbidden before the job starts", got.Event, got)
-	}
+	a.once(name, when).wantBeforeWork("refused forbidden")
 	full.Landed(s)
 	full.Remove()
 

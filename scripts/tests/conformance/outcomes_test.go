@@ -35,12 +35,12 @@ func (s *scene) try(trials ...trial) (results []line) {
 			got := calls[i].result()
 			landed := len(faults[i].Hits()) > 0
 			switch {
-			case landed && (got.is(t.want) || t.want == "lost" && got.is("refused stale_token")):
+			case landed && got.is(t.want):
 				results = append(results, got)
 			case landed && !got.is(t.unsure):
 				s.Errorf("%s: got %s, want %s", t.what, got, t.want)
 			case round < tries:
-				printRepeat(os.Stdout, s, fmt.Sprintf("the trial %q, after a timeout: %s", t.what, got))
+				printRepeat(os.Stdout, s, fmt.Sprintf("the trial %q ended %s; the fault landed: %t", t.what, got.Outcome, landed))
 				again = append(again, t)
 			default:
 				s.timed().Errorf("%s: got %s, want %s; the fault landed: %t", t.what, got, t.want, landed)
@@ -155,7 +155,7 @@ func answersOfAProxy(s *scene) {
 
 // Only a node's document settles a write that may have been applied.
 func proxyRefusalsAfterALostAnswer(s *scene) {
-	lease := s.connect(impatient()).hold(s.name("job"), time.Hour)
+	lease := s.connect().hold(s.name("job"), time.Hour)
 	var trials []trial
 	for what, do := range map[string]faultproxy.Action{
 		"404": faultproxy.ErrorPage(http.StatusNotFound),

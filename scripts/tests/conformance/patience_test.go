@@ -3,9 +3,9 @@
 package conformance
 
 import (
-	"strings"
 	"net/http"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"fencepost/client"

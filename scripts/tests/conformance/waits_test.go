@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
@@ -170,6 +171,15 @@ func placeIsGone(s *scene) {
 	tickets := s.queue(name, 1)
 	equal(s, "the ticket is new", tickets[0] > before[0], true)
 	s.servedInTurn([]*call{waiter}, tickets, func() { s.release(name, token) })
+}
+
+// The lease was granted and has expired while the client was cut off.
+func grantIsGone(s *scene) {
+	gone := s.proxy.Inject(faultproxy.First(acquires), faultproxy.Refuse(wire.CodeLeaseLost))
+	s.connect().ask(s.name("job"), time.Hour, forever).token()
+	first, sent := gone.Landed(s), s.proxy.Seen(acquires)
+	// On a slow machine, the client may miss the refusal.
+	equal(s.timed(), "the key is new", sent[len(sent)-1].Key() != first.Key(), true)
 }
 
 // One wait begins before the outage, and one in it.
