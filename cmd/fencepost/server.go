@@ -86,34 +86,6 @@ SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT sto
 	return c
 }
 
-const (
-	devHTTPPort = 7001 // of the first node; the others follow
-	devMaxNodes = 5
-)
-
-func newDevCommand(env *environment) *cobra.Command {
-	cfg := server.DevConfig{Nodes: 3, Port: devHTTPPort, WatchHistory: cluster.DefaultConfig().WatchHistory, Version: describeBuild().Version}
-	c := &cobra.Command{
-		Use:   "dev",
-		Short: "Run a whole cluster in one process on this machine, for trying things out",
-		Long: `Run a whole cluster in one process on this machine, for trying things out. The nodes serve
-HTTP on ports 7001, 7002 and so on, and Raft on ports 100 above. Without --data-dir the
-data goes away when the process ends.`,
-		Args: arguments(0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
-			defer stop()
-			return server.RunDev(ctx, cfg, env.stdout, env.stderr)
-		},
-	}
-	options.Number(c.Flags(), &cfg.Nodes, "nodes", 1, devMaxNodes, "how many nodes")
-	options.Number(c.Flags(), &cfg.Port, "port", 1, 1<<16-1-server.DevRaftPort-devMaxNodes, "HTTP port of the first node")
-	options.Number(c.Flags(), &cfg.WatchHistory, "watch-history", 1, options.MaxCount, "events that are kept to resume a watch, and as many renewals")
-	c.Flags().StringVar(&cfg.DataDir, "data-dir", "", "directory that keeps the data")
-	logFlags(c.Flags(), &cfg.Log, "error")
-	return c
-}
-
 func logFlags(f *pflag.FlagSet, log *server.Log, level string) {
 	f.StringVar(&log.Level, "log-level", level, "trace, debug, info, warn or error")
 	f.BoolVar(&log.JSON, "log-json", false, "log in JSON")

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -96,7 +95,7 @@ const demoServers = 3
 func (c *cast) startServers(ctx context.Context) error {
 	var addresses []string // for HTTP and Raft in turn
 	for i := range 2 * demoServers {
-		address, err := reserveAddress()
+		address, err := server.ReserveAddress()
 		if err != nil {
 			return fmt.Errorf("find free ports: %w", err)
 		}
@@ -168,24 +167,4 @@ func (c *cast) lastWords() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// reserveAddress has the kernel choose a port, and leaves a closed connection on it. For as long
-// as that is in TIME_WAIT, the kernel gives the port only to a listener that names it.
-func reserveAddress() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	defer l.Close()
-	dialed, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		return "", err
-	}
-	defer dialed.Close()
-	accepted, err := l.Accept()
-	if err != nil {
-		return "", err
-	}
-	return l.Addr().String(), accepted.Close() // the end that closes first keeps the port
 }

@@ -3,7 +3,6 @@ package demo
 import (
 	"bytes"
 	"encoding/json"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -30,22 +29,4 @@ func TestDemoJudgesBrokenPromises(t *testing.T) {
 	if err := json.Unmarshal(report.Bytes(), &got); err != nil || got.Kept || len(got.Promises) != 2 || got.TookMS != 1000 {
 		t.Errorf("got %+v, %v", got, err)
 	}
-}
-
-// Without the reservation, the kernel would repeat a port about nine times among so many.
-func TestAReservedPortGoesOnlyToWhoNamesIt(t *testing.T) {
-	seen := map[string]bool{}
-	var address string
-	for range 500 {
-		var err error
-		if address, err = reserveAddress(); err != nil || seen[address] {
-			t.Fatalf("%s after %d others: %v", address, len(seen), err)
-		}
-		seen[address] = true
-	}
-	l, err := net.Listen("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.Close()
 }

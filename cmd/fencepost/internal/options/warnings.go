@@ -75,7 +75,7 @@ func (r *flagReview) globalFlags() {
 	for _, flag := range []string{"tls-ca", "tls-cert", "tls-key"} {
 		r.note(flag, misleading && r.command != "server", unused, r.command)
 	}
-	r.note("output", r.text("output") == "json" && r.isOneOf("server", "dev", "lock", "guard"), unused, r.command)
+	r.note("output", r.text("output") == "json" && r.isOneOf("server", "lock", "guard"), unused, r.command)
 }
 
 // values looks at the settings from all sources.

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -34,15 +35,19 @@ const (
 // DevConfig is the settings of a cluster in one process.
 type DevConfig struct {
 	Nodes, WatchHistory int
-	Port                int    // for HTTP, of the first node; the others follow
+	Port                int    // for HTTP, of the first node; the others follow. 0: free ports
 	DataDir             string // "": a temporary one
 	Version             string
 	Log                 Log
+	JSON                bool // stdout gets one line with the endpoints, and no text for people
+	ExitWithParent      bool // the end of stdin stops the cluster
+	Control             bool // likewise, and stdin has requests for package control. It needs JSON and one node
 }
 
 // RunDev is Run for such a cluster. It tells stdout how to use it. It has no files to reload, so
 // SIGHUP stops it.
-func RunDev(ctx context.Context, c DevConfig, stdout, stderr io.Writer) error {
+func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout, stderr io.Writer) error {
+	defer surviveBrokenPipes()() // or the data would stay behind
 	ctx, release := stopOnHangup(ctx)
 	defer release()
 	if c.DataDir == "" {
@@ -53,10 +58,11 @@ func RunDev(ctx context.Context, c DevConfig, stdout, stderr io.Writer) error {
 		defer os.RemoveAll(tmp)
 		c.DataDir = tmp
 	}
-	var peers []string
-	for i := range c.Nodes {
-		peers = append(peers, fmt.Sprintf("http://127.0.0.1:%d", c.Port+i))
+	nodes, err := c.nodeConfigs()
+	if err != nil {
+		return err
 	}
+	peers := nodes[0].Peers
 	writer := logwriter.New(stderr, c.Log.JSON)
 	defer writer.Flush()
 	exclude := missesNode
@@ -67,7 +73,8 @@ func RunDev(ctx context.Context, c DevConfig, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	interrupted := ctx
+	interrupted, interrupt := context.WithCancel(ctx)
+	defer interrupt()
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	context.AfterFunc(interrupted, func() {
@@ -76,26 +83,28 @@ func RunDev(ctx context.Context, c DevConfig, stdout, stderr io.Writer) error {
 	})
 	raft := processMetrics(log)
 	collectSeldom()
-	errs := make([]error, c.Nodes)
+	input := newDevInput(c, stdin)
+	errs := make([]error, c.Nodes+1) // the last is that of the input
 	var wg sync.WaitGroup
-	for i := range c.Nodes {
-		cfg := cluster.DefaultConfig()
-		cfg.Name = fmt.Sprintf("n%d", i+1)
-		cfg.DataDir = filepath.Join(c.DataDir, cfg.Name)
-		cfg.HTTPAddr = fmt.Sprintf("127.0.0.1:%d", c.Port+i)
-		cfg.RaftAddr = fmt.Sprintf("127.0.0.1:%d", c.Port+DevRaftPort+i)
-		cfg.Peers, cfg.Expect = peers, c.Nodes
-		cfg.WatchHistory, cfg.DiskBound = c.WatchHistory, TrialDiskBound
-		cfg.Logger, cfg.Version = log.Named(cfg.Name), c.Version
+	for i, cfg := range nodes {
+		cfg.Logger = log.Named(cfg.Name)
 		wg.Go(func() {
-			if errs[i] = serveNode(ctx, cfg.HTTPAddr, cfg, httpapi.Options{}, raft, writer.Flush); errs[i] != nil {
+			if errs[i] = serveNode(ctx, cfg.HTTPAddr, cfg, httpapi.Options{}, raft, writer.Flush, input.wrap); errs[i] != nil {
 				stop() // one node that cannot run ends them all, with the reason
 			}
 		})
 	}
-	if AwaitReady(ctx, peers) {
-		printDevHelp(stdout, peers, c.DataDir)
+	announced := make(chan struct{})
+	if c.ExitWithParent || c.Control {
+		wg.Go(func() {
+			errs[c.Nodes] = input.read(ctx, writerAfter{announced, stdout})
+			interrupt()
+		})
 	}
+	if AwaitReady(ctx, peers) {
+		c.announce(stdout, peers)
+	}
+	close(announced)
 	wg.Wait()
 	err = cmp.Or(errs...) // the others most likely say the same
 	if errors.Is(err, syscall.EADDRINUSE) {
@@ -103,8 +112,51 @@ func RunDev(ctx context.Context, c DevConfig, stdout, stderr io.Writer) error {
 	} else if err != nil {
 		return err
 	}
-	fmt.Fprintln(stdout, "\nstopped") // behind the ^C of the terminal
+	if !c.JSON {
+		fmt.Fprintln(stdout, "\nstopped") // behind the ^C of the terminal
+	}
 	return nil
+}
+
+// nodeConfigs returns the settings of all nodes, without their loggers.
+func (c DevConfig) nodeConfigs() ([]cluster.Config, error) {
+	raftPort := 0
+	if c.Port != 0 {
+		raftPort = c.Port + DevRaftPort
+	}
+	httpAddrs, err := devAddresses(c.Nodes, c.Port)
+	if err != nil {
+		return nil, err
+	}
+	raftAddrs, err := devAddresses(c.Nodes, raftPort)
+	if err != nil {
+		return nil, err
+	}
+	var peers []string
+	for _, address := range httpAddrs {
+		peers = append(peers, "http://"+address)
+	}
+	var nodes []cluster.Config
+	for i := range c.Nodes {
+		cfg := cluster.DefaultConfig()
+		cfg.Name = fmt.Sprintf("n%d", i+1)
+		cfg.DataDir = filepath.Join(c.DataDir, cfg.Name)
+		cfg.HTTPAddr, cfg.RaftAddr = httpAddrs[i], raftAddrs[i]
+		cfg.Peers, cfg.Expect = peers, c.Nodes
+		cfg.WatchHistory, cfg.DiskBound = c.WatchHistory, TrialDiskBound
+		cfg.Version = c.Version
+		nodes = append(nodes, cfg)
+	}
+	return nodes, nil
+}
+
+// announce says that the cluster is ready. It keeps running if nobody reads that.
+func (c DevConfig) announce(stdout io.Writer, peers []string) {
+	if c.JSON {
+		_ = json.NewEncoder(stdout).Encode(map[string][]string{"endpoints": peers})
+		return
+	}
+	printDevHelp(stdout, peers, c.DataDir)
 }
 
 // missesNode says whether a message of Raft only reports a timeout, a closed connection or

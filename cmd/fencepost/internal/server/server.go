@@ -84,8 +84,10 @@ func Run(ctx context.Context, c Config, stderr io.Writer) error {
 		}
 		defer stop()
 	}
-	return serveNode(ctx, listen, c.Node, httpapi.Options{Limits: c.Limits, Access: permissions}, processMetrics(log), writer.Flush)
+	return serveNode(ctx, listen, c.Node, httpapi.Options{Limits: c.Limits, Access: permissions}, processMetrics(log), writer.Flush, unwrapped)
 }
+
+func unwrapped(node *cluster.Node) httpapi.Node { return node }
 
 func (o Log) newLogger(to io.Writer, name string, exclude func(hclog.Level, string, ...any) bool) (hclog.Logger, error) {
 	l := hclog.LevelFromString(o.Level)
@@ -95,8 +97,8 @@ func (o Log) newLogger(to io.Writer, name string, exclude func(hclog.Level, stri
 	return hclog.New(&hclog.LoggerOptions{Name: name, Level: l, JSONFormat: o.JSON, Output: to, Exclude: exclude}), nil
 }
 
-// serveNode runs one node until ctx ends.
-func serveNode(ctx context.Context, listen string, cfg cluster.Config, opts httpapi.Options, raftMetrics prometheus.Gatherer, flushLog func()) error {
+// serveNode runs one node until ctx ends. Its API serves what wrap returns.
+func serveNode(ctx context.Context, listen string, cfg cluster.Config, opts httpapi.Options, raftMetrics prometheus.Gatherer, flushLog func(), wrap func(*cluster.Node) httpapi.Node) error {
 	if !cluster.AwaitHTTPAddr(ctx, cfg.Logger, listen) {
 		return nil
 	}
@@ -120,7 +122,7 @@ func serveNode(ctx context.Context, listen string, cfg cluster.Config, opts http
 		}
 		return err
 	}
-	server, handler, accepting := serverOf(l, node, cfg, opts, raftMetrics)
+	server, handler, accepting := serverOf(l, node, wrap(node), cfg, opts, raftMetrics)
 	defer handler.Close()
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(accepting) }()
@@ -142,11 +144,11 @@ func serveNode(ctx context.Context, listen string, cfg cluster.Config, opts http
 }
 
 // serverOf is the API of a node, and what serves it.
-func serverOf(l net.Listener, node *cluster.Node, cfg cluster.Config, opts httpapi.Options, raftMetrics prometheus.Gatherer) (*http.Server, *httpapi.Handler, net.Listener) {
+func serverOf(l net.Listener, node *cluster.Node, served httpapi.Node, cfg cluster.Config, opts httpapi.Options, raftMetrics prometheus.Gatherer) (*http.Server, *httpapi.Handler, net.Listener) {
 	opts.Logger, opts.Version, opts.TLS, opts.Address = cfg.Logger.Named("http"), cfg.Version, cfg.HTTPTLS, cfg.HTTPAddr
 	opts.Peers = node
 	opts.Gatherer = prometheus.Gatherers{node.Metrics(), raftMetrics}
-	handler := httpapi.New(node, opts)
+	handler := httpapi.New(served, opts)
 	server := httpapi.NewServer(handler)
 	l = httpapi.Yielding(l)
 	if cfg.HTTPTLS != nil {

@@ -30,6 +30,14 @@ func stopOnHangup(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, syscall.SIGHUP)
 }
 
+// surviveBrokenPipes makes a write to stdout or stderr fail when its reader has gone, instead of
+// killing the process, until stop is called.
+func surviveBrokenPipes() (stop func()) {
+	pipe := make(chan os.Signal, 1)
+	signal.Notify(pipe, syscall.SIGPIPE)
+	return func() { signal.Stop(pipe) }
+}
+
 // A reloader reads a node's files of one use again.
 type reloader struct {
 	use    string // as in the metric fencepost_file_rejected

@@ -1,0 +1,111 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"fencepost/cluster"
+	"fencepost/fsm"
+	"fencepost/fsm/fsmpb"
+)
+
+const retryPause = 20 * time.Millisecond
+
+// A Node is the only node of its cluster, as its HTTP API sees it. Whatever concerns no replacement
+// goes to the real node unchanged.
+type Node struct {
+	*cluster.Node
+
+	mu         sync.Mutex         // guards the maps
+	replaced   map[grant]uint64   // the TTLs of holders that are not to learn of their loss, in milliseconds
+	successors map[label][]uint64 // the tokens that each one replaces
+}
+
+type grant struct {
+	name  string
+	token uint64
+}
+
+type label struct{ name, holder string }
+
+// Wrap puts a node under the control of a test.
+func Wrap(node *cluster.Node) *Node {
+	return &Node{Node: node, replaced: map[grant]uint64{}, successors: map[label][]uint64{}}
+}
+
+// revoke releases a lease in its holders' name.
+func (n *Node) revoke(ctx context.Context, q request) (answer, error) {
+	_, holders, err := n.holders(ctx, q)
+	if err != nil {
+		return answer{}, err
+	}
+	tokens := tokensOf(holders)
+	return answer{Tokens: tokens}, n.release(ctx, q.Name, tokens)
+}
+
+// holders returns a lease, and those of its holders that a request means. There is at least one.
+func (n *Node) holders(ctx context.Context, q request) (lease *fsm.Lease, holders []*fsm.Holder, err error) {
+	err = n.read(ctx, func(s *fsm.State) {
+		holders = nil
+		lease, _ = s.Lease(q.Name)
+		if lease == nil {
+			return
+		}
+		for _, h := range lease.Holders {
+			if h.ExpiresInMS(s.ClockMS()) > 0 && (q.Token == 0 || q.Token == h.Token) {
+				holders = append(holders, h)
+			}
+		}
+	})
+	switch {
+	case err != nil || len(holders) > 0:
+		return lease, holders, err
+	case q.Token != 0:
+		return nil, nil, fmt.Errorf("token %d does not hold lease %q", q.Token, q.Name)
+	}
+	return nil, nil, fmt.Errorf("nobody holds lease %q: check its name, and wait until the code under test has acquired it", q.Name)
+}
+
+func tokensOf(holders []*fsm.Holder) (tokens []uint64) {
+	for _, h := range holders {
+		tokens = append(tokens, h.Token)
+	}
+	return tokens
+}
+
+func (n *Node) release(ctx context.Context, name string, tokens []uint64) error {
+	for _, token := range tokens {
+		err := retry(ctx, func() error {
+			_, err := n.Node.Release(ctx, time.Now(), &fsmpb.Release{Name: name, Token: token, Forced: true})
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("release token %d: %w", token, err)
+		}
+	}
+	return nil
+}
+
+func (n *Node) read(ctx context.Context, see func(*fsm.State)) error {
+	return retry(ctx, func() error {
+		_, err := n.Read(ctx, false, see)
+		return err
+	})
+}
+
+// retry repeats an idempotent call until ctx ends. After a stall, a node refuses calls for a moment.
+func retry(ctx context.Context, call func() error) error {
+	for {
+		err := call()
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(retryPause):
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"fencepost/cluster"
+	"fencepost/fsm"
+	"fencepost/fsm/fsmpb"
+)
+
+const (
+	// maxReplaced bounds how many replaced holders are remembered.
+	maxReplaced = 100_000
+	// replacedExpiry is the time left that a replaced holder is told, so that no stall of its own ends its lease.
+	replacedExpiry = 24 * time.Hour
+)
+
+// replace begins a replacement. The holders keep the lease until the successor asks for it: see Acquire.
+//
+// The successor takes every slot that the other holders leave. So it has to queue until the former
+// holders are gone, and none of their tokens is its oldest token.
+func (n *Node) replace(ctx context.Context, q request) (answer, error) {
+	lease, holders, err := n.holders(ctx, q)
+	if err != nil {
+		return answer{}, err
+	}
+	tokens := tokensOf(holders)
+	next := &successor{Holder: fmt.Sprintf("successor of token %d", tokens[0]), Slots: lease.Slots, Take: lease.Slots - lease.Used()}
+
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.replaced)+len(holders) > maxReplaced {
+		return answer{}, fmt.Errorf("at most %d holders can be replaced: start another node", maxReplaced)
+	}
+	for _, h := range holders {
+		n.replaced[grant{q.Name, h.Token}] = h.TTLMS
+		next.Take += h.Take
+	}
+	n.successors[label{q.Name, next.Holder}] = tokens
+	return answer{Tokens: tokens, Successor: next}, nil
+}
+
+// Acquire hands the lease over if a successor asks for it. The former holders are released only
+// once the successor is first in the queue, so nobody else gets the lease in between.
+func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
+	next := label{c.Name, c.Holder}
+	n.mu.Lock()
+	former, isSuccessor := n.successors[next]
+	n.mu.Unlock()
+	if !isSuccessor {
+		return n.Node.Acquire(ctx, received, c)
+	}
+
+	wait, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	handOver := func() {
+		cluster.Queued(ctx)
+		if err := n.handOver(ctx, next, former); err != nil {
+			abort(err)
+		}
+	}
+	reply, err := n.Node.Acquire(cluster.WhenQueued(wait, handOver), received, c)
+	if err == nil && reply.Outcome.Code == fsmpb.Code_CODE_OK {
+		err = n.release(ctx, c.Name, former) // it has not queued if other holders made room
+	}
+	return reply, err
+}
+
+// handOver cancels the waiters that are ahead of the successor, and releases the former holders.
+// Clients whose wait is cancelled queue again.
+func (n *Node) handOver(ctx context.Context, next label, former []uint64) error {
+	ahead, err := n.waitersAhead(ctx, next)
+	if err != nil {
+		return err
+	}
+	for _, w := range ahead {
+		err := retry(ctx, func() error {
+			_, err := n.Cancel(ctx, time.Now(), &fsmpb.Cancel{Name: next.name, Request: w.Acquire.Request})
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("cancel the wait of %s: %w", w.Acquire.Holder, err)
+		}
+	}
+	return n.release(ctx, next.name, former)
+}
+
+func (n *Node) waitersAhead(ctx context.Context, next label) ([]*fsm.Waiter, error) {
+	var queue []*fsm.Waiter
+	if err := n.read(ctx, func(s *fsm.State) { queue = s.Waiters(next.name, math.MaxInt) }); err != nil {
+		return nil, err
+	}
+	for i, w := range queue {
+		if w.Acquire.Holder == next.holder {
+			return queue[:i], nil
+		}
+	}
+	return nil, nil // it has the lease already
+}
+
+// Renew tells replaced holders that their leases go on.
+func (n *Node) Renew(ctx context.Context, renewals []*fsmpb.Renewal) (cluster.Reply[[]*fsmpb.Outcome], error) {
+	reply, err := n.Node.Renew(ctx, renewals)
+	if err != nil {
+		return reply, err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for i, r := range renewals {
+		if ttl, ok := n.replaced[grant{r.Name, r.Token}]; ok {
+			reply.Outcome[i] = &fsmpb.Outcome{Name: r.Name, Token: r.Token, TtlMs: ttl, ExpiresInMs: uint64(replacedExpiry.Milliseconds())}
+		}
+	}
+	return reply, nil
+}
