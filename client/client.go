@@ -15,6 +15,7 @@ import (
 	"fencepost/client/internal/clock"
 	"fencepost/client/internal/credentials"
 	"fencepost/client/internal/endpoints"
+	"fencepost/client/internal/fixture"
 	"fencepost/client/internal/transport"
 )
 
@@ -48,6 +49,7 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 	}
 	c.caller = caller
 	c.keeper = newKeeper(caller, c.config.hooks)
+	fixture.Join(endpoints, fixtureKeeper{c.keeper})
 	return c, nil
 }
 

@@ -1,0 +1,133 @@
+// Package fenceposttest starts a real fencepost node for a test. The test can take a lease away, and
+// can replace a holder without telling it, to prove that its own storage refuses the late write:
+//
+//	server := fenceposttest.Start(t)
+//	former, _ := server.Client().Acquire(ctx, "job")
+//	successor := server.Replace("job")
+//	// Write with successor.Token(), and then with former.Token(), which must be refused.
+//
+// It needs the program fencepost, at FENCEPOST_BIN or on the PATH.
+package fenceposttest
+
+import (
+	"context"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"fencepost/client"
+	"fencepost/client/internal/fixture"
+)
+
+const (
+	day          = 24 * time.Hour // the TTL of a successor, and what the node tells a replaced holder
+	handoverWait = time.Minute
+)
+
+// A Server is a fresh node on free ports, which stops when its test ends. A method that fails calls
+// t.Fatal, so call them from the test's goroutine.
+type Server struct {
+	t       testing.TB
+	process *process
+	clients *fixture.Node
+	client  *client.Client
+}
+
+// Start starts a server. Until the test ends, FENCEPOST_ENDPOINTS names it, and the other FENCEPOST_
+// settings are unset. So child processes reach it, and so does code that reads these variables.
+// Since it uses t.Setenv, a parallel test needs [StartParallel].
+func Start(t testing.TB) *Server {
+	t.Helper()
+	for _, pair := range os.Environ() {
+		if isSetting(pair) {
+			name, _, _ := strings.Cut(pair, "=")
+			t.Setenv(name, "") // restores it in the end
+			os.Unsetenv(name)
+		}
+	}
+	s := StartParallel(t)
+	t.Setenv("FENCEPOST_ENDPOINTS", s.Endpoint())
+	return s
+}
+
+// StartParallel starts a server, and leaves the environment as it is, which may name a real cluster.
+// Pass [Server.Client] or [Server.Endpoint] to the code under test, and [Server.Environ] to child processes.
+func StartParallel(t testing.TB) *Server {
+	t.Helper()
+	p, err := startProcess()
+	if err != nil {
+		t.Fatalf("fenceposttest: %v", err)
+	}
+	t.Cleanup(p.stop)
+	s := &Server{t: t, process: p, clients: fixture.Register(p.endpoint)}
+	t.Cleanup(s.clients.Close)
+	if s.client, err = client.New([]string{p.endpoint}); err != nil {
+		t.Fatalf("fenceposttest: %v", err)
+	}
+	t.Cleanup(func() { s.client.Close() })
+	return s
+}
+
+// Endpoint returns the URL of the node.
+func (s *Server) Endpoint() string { return s.process.endpoint }
+
+// Client returns a client of the node, which is closed when the test ends.
+func (s *Server) Client() *client.Client { return s.client }
+
+// Environ returns the environment for a child process that is to reach this node, and no other.
+func (s *Server) Environ() []string {
+	return append(environWithoutSettings(), "FENCEPOST_ENDPOINTS="+s.Endpoint())
+}
+
+// Revoke takes a lease away from all its holders. A holder in this process knows when Revoke returns.
+// Others find out at their next renewal or write. It fails the test if nobody holds the lease.
+func (s *Server) Revoke(name string) {
+	s.t.Helper()
+	s.RevokeToken(name, 0)
+}
+
+// RevokeToken is [Server.Revoke] for one holder of a shared lease.
+func (s *Server) RevokeToken(name string, token uint64) {
+	s.t.Helper()
+	a := s.ask(request{Op: "revoke", Name: name, Token: token})
+	for _, keeper := range s.clients.Keepers() {
+		for _, former := range a.Tokens {
+			keeper.Revoke(name, former)
+		}
+	}
+}
+
+// Replace replaces all holders of a lease without telling them, as a pause would. It returns the successor's
+// lease, which is held until it is released or the test ends. It fails the test if nobody holds the lease.
+func (s *Server) Replace(name string) *client.Lease {
+	s.t.Helper()
+	return s.ReplaceToken(name, 0)
+}
+
+// ReplaceToken is [Server.Replace] for one holder of a shared lease.
+func (s *Server) ReplaceToken(name string, token uint64) *client.Lease {
+	s.t.Helper()
+	a := s.ask(request{Op: "replace", Name: name, Token: token})
+	for _, keeper := range s.clients.Keepers() {
+		for _, former := range a.Tokens {
+			keeper.Extend(name, former, day) // as its next renewal would, unless the process stalls first
+		}
+	}
+	successor, err := s.client.Acquire(context.Background(), name, client.TTL(day), client.Wait(handoverWait),
+		client.Holder(a.Successor.Holder), client.Slots(a.Successor.Slots), client.Take(a.Successor.Take))
+	if err != nil {
+		s.t.Fatalf("fenceposttest: replace: %v", err)
+	}
+	s.t.Cleanup(func() { _ = successor.Release(context.Background()) }) // the test may have revoked it
+	return successor
+}
+
+func (s *Server) ask(q request) answer {
+	s.t.Helper()
+	a, err := s.process.ask(q)
+	if err != nil {
+		s.t.Fatalf("fenceposttest: %s: %v", q.Op, err)
+	}
+	return a
+}
