@@ -209,6 +209,10 @@ func (tr *transfers) callElection(ctx context.Context, mb *member, term uint64, 
 func (tr *transfers) handOver(mb *member) {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*tr.cfg.Election)
 	defer cancel()
+	if len(mb.configuration().Servers) == 1 { // nobody can take over, so only wait for what is in flight
+		await.Until(ctx, 4*tr.cfg.Election, func() bool { return tr.atRaft() == 0 })
+		return
+	}
 	tried := map[string]int{}
 	for mb.raft.State() == raft.Leader {
 		asking, done := context.WithTimeout(ctx, tr.cfg.Election) // of nodes that are down as well

@@ -405,3 +405,20 @@ func TestANodeThatStopsLeavesNoQuestionBehind(t *testing.T) {
 		}
 	})
 }
+
+func TestTheOnlyMemberStopsWithoutLookingForASuccessor(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		l := s.leader()
+		for _, follower := range s.followers(l) {
+			if err := l.life.member.Load().raft.RemoveServer(raft.ServerID(follower.id), 0, 0).Error(); err != nil {
+				t.Fatal(err)
+			}
+			follower.stop()
+		}
+		began := time.Now()
+		l.stop()
+		if took := time.Since(began); took >= l.cfg.Election {
+			t.Errorf("stopping took %s of simulated time", took)
+		}
+	})
+}
