@@ -25,7 +25,7 @@ for package in $packages; do
   ./cmd/fencepost | ./cluster | ./cluster/storage | ./scripts/tests/sim | ./scripts/cmd/killleaders | ./scripts/testkit/nodes) costly+=("$dir") ;;
   ./cmd/fencepost/internal/server | ./cmd/fencepost/internal/bench | ./httpapi | ./httpapi/internal/terraform) costly+=("$dir") ;;
   ./scripts/tests/endtoend) costly=("$dir" "${costly[@]}") ;; # it takes longest, so it starts first
-  ./client | ./client/partition) costly+=("$dir") ;;
+  ./client | ./client/partition | ./client/fenceposttest) costly+=("$dir") ;;
   ./cmd/*/debuglog | ./cmd/*/display | ./cmd/*/exit | ./cmd/*/options | ./cmd/*/status) sequential+=("$dir") ;;
   *) cheap+=("$dir") ;;
   esac
