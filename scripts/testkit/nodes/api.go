@@ -98,7 +98,7 @@ func (a API) AwaitQueue(name string, length uint64) {
 func (a API) AwaitKey(n *Node, key, value string) {
 	a.t.Helper()
 	poll.Eventually(a.t, n.Name+" has "+key, func() bool {
-		got, err := n.Get(a.t.Context(), "/v1/kv/"+key+"?consistency=stale")
+		got, err := n.get(a.t.Context(), "/v1/kv/"+key+"?consistency=stale", replyTimeout)
 		return err == nil && string(got) == value
 	})
 }

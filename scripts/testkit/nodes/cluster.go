@@ -183,15 +183,18 @@ func waitReady(ctx context.Context, nodes []*Node) error {
 // WaitLeader waits until a node says that it leads, in a term above the given one.
 // If several do, it returns the one with the highest term.
 func (c *Cluster) WaitLeader(ctx context.Context, above uint64) (leader *Node, term uint64, err error) {
+	timeout := requestTimeout
 	for {
-		var mu sync.Mutex // guards leader and term
+		var mu sync.Mutex // guards leader, term and answered
+		answered := false
 		err := Each(c.Nodes, func(n *Node) error {
 			if !n.Running() {
 				return nil
 			}
-			s, err := n.Status(ctx)
+			s, err := n.status(ctx, timeout)
 			mu.Lock()
 			defer mu.Unlock()
+			answered = answered || err == nil
 			if err == nil && s.Leader == n.Name && s.Term > max(above, term) {
 				leader, term = n, s.Term
 			}
@@ -199,6 +202,9 @@ func (c *Cluster) WaitLeader(ctx context.Context, above uint64) (leader *Node, t
 		})
 		if leader != nil {
 			return leader, term, nil
+		}
+		if !answered { // one paused node must not slow down the search
+			timeout = nextTimeout(timeout, err)
 		}
 		if !sleep(ctx, 20*time.Millisecond) {
 			return nil, 0, fmt.Errorf("no leader above term %d: %w", above, cmp.Or(err, ctx.Err()))
@@ -208,8 +214,10 @@ func (c *Cluster) WaitLeader(ctx context.Context, above uint64) (leader *Node, t
 
 // WaitHealthy waits until every node is a healthy voter. A node is ready before that.
 func (c *Cluster) WaitHealthy(ctx context.Context) error {
+	timeout := requestTimeout
 	for {
-		s, err := c.Nodes[0].Status(ctx)
+		s, err := c.Nodes[0].status(ctx, timeout)
+		timeout = nextTimeout(timeout, err)
 		if err == nil {
 			healthy := 0
 			for _, m := range s.Nodes {

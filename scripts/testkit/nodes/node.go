@@ -21,6 +21,14 @@ import (
 // requestTimeout is longer than a node waits for the others when it is asked for the cluster's status.
 const requestTimeout = 1500 * time.Millisecond
 
+// nextTimeout doubles the timeout of a poll after it has expired, so that an overloaded node gets time to answer.
+func nextTimeout(timeout time.Duration, err error) time.Duration {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return min(2*timeout, replyTimeout)
+	}
+	return timeout
+}
+
 // A Node is one server. Its fields may be changed while it is down, and apply from the next start.
 type Node struct {
 	Process
@@ -82,14 +90,16 @@ func (n *Node) Start() error {
 
 // WaitReady waits until /readyz says yes. It fails at once if the node exits.
 func (n *Node) WaitReady(ctx context.Context) error {
+	timeout := requestTimeout
 	for {
 		if !n.Running() {
 			return fmt.Errorf("%s exited before it was ready (%v); %s ends with:\n%s", n.Name, n.ExitState(), n.Log, lastLines(n.LogTail()))
 		}
-		_, err := n.Get(ctx, "/readyz")
+		_, err := n.get(ctx, "/readyz", timeout)
 		if err == nil {
 			return nil
 		}
+		timeout = nextTimeout(timeout, err)
 		if !sleep(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("%s did not get ready: %w", n.Name, err)
 		}
@@ -103,7 +113,11 @@ func lastLines(text string) string {
 
 // Status returns the node's view of the cluster.
 func (n *Node) Status(ctx context.Context) (*wire.Cluster, error) {
-	body, err := n.Get(ctx, "/v1/cluster")
+	return n.status(ctx, requestTimeout)
+}
+
+func (n *Node) status(ctx context.Context, timeout time.Duration) (*wire.Cluster, error) {
+	body, err := n.get(ctx, "/v1/cluster", timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +131,11 @@ func (n *Node) Status(ctx context.Context) (*wire.Cluster, error) {
 // Get sends one request as the admin, on a new connection and with a short timeout, as suits polling.
 // Any status but 200 is an error.
 func (n *Node) Get(ctx context.Context, path string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	return n.get(ctx, path, requestTimeout)
+}
+
+func (n *Node) get(ctx context.Context, path string, timeout time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL()+path, nil)
 	if err != nil {
