@@ -12,13 +12,17 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"log"
 	"net"
 	"net/http"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // Config has the settings of a [Proxy]. The zero value works.
@@ -118,13 +122,23 @@ func (p *Proxy) Down() {
 // Up listens at the same addresses again. Reserve their ports, or another process may take them meanwhile.
 func (p *Proxy) Up() error {
 	for _, f := range p.Fronts() {
-		listener, err := p.config.Listen("tcp4", f.Address)
+		listener, err := p.listenAgain(f.Address)
 		if err != nil {
 			return err
 		}
 		p.start(f, listener)
 	}
 	return nil
+}
+
+// listenAgain waits until an address is free. A process that a parallel test is just starting has a
+// copy of the closed listener, until it has loaded its program.
+func (p *Proxy) listenAgain(address string) (listener net.Listener, err error) {
+	_ = poll.Until(context.Background(), time.Minute, func() bool { // err tells the cause
+		listener, err = p.config.Listen("tcp4", address)
+		return !errors.Is(err, syscall.EADDRINUSE)
+	})
+	return listener, err
 }
 
 // Seen lists the matching requests that have arrived. It needs [Config.Record].
