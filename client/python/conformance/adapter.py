@@ -10,9 +10,11 @@ import json
 import math
 import os
 import pathlib
+import queue
 import sys
 import threading
 import time
+from collections.abc import Iterator
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
@@ -28,6 +30,7 @@ OUTCOMES = {
     asyncio.CancelledError: "cancelled",
     KeyboardInterrupt: "cancelled",
 }
+ABILITIES = ["hooks", "nested", "busy", "slots", "lease", "list", "several"]
 output = threading.Lock()
 
 
@@ -45,14 +48,33 @@ def say_seen(request: Fields, event: fencepost.Event) -> None:
     say(request, event="seen", index=event.index, kind=event.kind, name=event.key or event.name)
 
 
+def hooks_of(mode: str) -> fencepost.Hooks:
+    def report(kind: str, name: str, **fields: Any) -> None:
+        say({"id": 0}, event="hook", kind=kind, name=name, **fields)
+        if mode == "throw":
+            raise RuntimeError("the hook has failed")
+        if mode == "block":
+            threading.Event().wait()
+
+    return fencepost.Hooks(
+        waiting=lambda name: report("waiting", name),
+        acquired=lambda lease, waited: report("acquired", lease.name, token=lease.token, waited_ms=round(waited * 1000)),
+        renewal_failed=lambda lease, error: report("renewal_failed", lease.name, token=lease.token, message=str(error)),
+        lost=lambda lease, error: report("lost", lease.name, token=lease.token, message=str(error)),
+        released=lambda lease: report("released", lease.name, token=lease.token),
+    )
+
+
 def client_options(request: Fields) -> Fields:
     credentials = {name: request.get(name) for name in ("auth_token", "auth_token_file", "tls_ca", "tls_cert", "tls_key")}
-    return {"endpoints": request["endpoints"], "patience": request["patience_ms"] / 1000, **credentials}
+    hooks = hooks_of(request["hooks"]) if request.get("hooks") else None
+    return {"endpoints": request["endpoints"], "patience": request["patience_ms"] / 1000, "hooks": hooks, **credentials}
 
 
 def lease_options(request: Fields) -> Fields:
     wait = request["wait_ms"]
-    return {"ttl": request["ttl_ms"] / 1000, "wait": math.inf if wait < 0 else wait / 1000, "holder": request["holder"]}
+    optional = {name: request[name] for name in ("slots", "take", "metadata") if name in request}
+    return {"ttl": request["ttl_ms"] / 1000, "wait": math.inf if wait < 0 else wait / 1000, "holder": request["holder"], **optional}
 
 
 def once_options(request: Fields) -> Fields:
@@ -70,8 +92,12 @@ def op_of(op: Fields) -> Any:
     return fencepost.Check(op["key"], op["if_version"]) if op["op"] == "check" else fencepost.Delete(op["key"], op.get("if_version"))
 
 
-def write(lease: Any, request: Fields) -> Any:
+def write(client: Any, leases: dict[int, Any], request: Fields) -> Any:
     """Returns the version, or with an AsyncLease its awaitable."""
+    lease = leases[request["call"]]
+    if request.get("also"):
+        calls = [request["call"], *request["also"]]
+        return client.txn({leases[call]: [op_of(op) for op in request["ops"] if op.get("call", request["call"]) == call] for call in calls})
     if request["op"] == "txn":
         return lease.txn(*map(op_of, request["ops"]))
     if request["op"] == "put":
@@ -83,6 +109,10 @@ def found(entry: fencepost.Entry | None) -> Fields:
     return {"found": True, "value_base64": base64.b64encode(entry.value).decode(), "version": entry.version} if entry else {"found": False}
 
 
+def holders(lease: fencepost.LeaseInfo | None) -> Fields:
+    return {"holders": [{"holder": one.holder, "token": one.token, "metadata": one.metadata} for one in (lease.holders if lease else ())]}
+
+
 def check(lease: fencepost.Lease | fencepost.AsyncLease, request: Fields) -> None:
     if path := request.get("block_until"):
         say(request, event="blocked")
@@ -91,17 +121,32 @@ def check(lease: fencepost.Lease | fencepost.AsyncLease, request: Fields) -> Non
     lease.check()
 
 
+def busy(request: Fields) -> Iterator[None]:
+    say(request, event="blocked")
+    while not os.path.exists(request["block_until"]):
+        time.sleep(request["block_ms"] / 1000)
+        yield
+
+
+def is_nested(request: Fields) -> bool:
+    return request["op"] == "hold" and "call" in request
+
+
 class Sync:
     """Runs each request in a thread."""
 
     def __init__(self) -> None:
         self.threads: dict[int, threading.Thread] = {}
         self.leases: dict[int, fencepost.Lease] = {}
-        self.finishes: dict[int, Fields] = {}
+        self.inboxes: dict[int, queue.SimpleQueue[Fields]] = {}  # of the requests for each work: finish, a nested hold, or cancel
 
     def main(self) -> None:
         for line in sys.stdin.buffer:
             request = json.loads(line)
+            self.inboxes[request["id"]] = queue.SimpleQueue()
+            if is_nested(request):
+                self.inboxes[request["call"]].put(request)
+                continue
             thread = self.threads[request["id"]] = threading.Thread(target=self.answer, args=(request,), daemon=True)
             thread.start()
 
@@ -117,35 +162,50 @@ class Sync:
         op = request["op"]
         if op == "connect":
             self.client = fencepost.Client(**client_options(request))
+            return {"abilities": ABILITIES}
         elif op == "hold":
             with fencepost.Lease(request["name"], client=self.client, **lease_options(request)) as lease:
                 self.work(request, lease)
         elif op == "once":
             return {"ran": self.client.once(request["name"], lambda lease, run: self.work(request, lease), **once_options(request)).ran}
         elif op == "finish":
-            self.finishes[request["call"]] = request
+            self.inboxes[request["call"]].put(request)
         elif op == "cancel":  # Ctrl-C, for a thread that is not the main one
             if (thread := self.threads[request["call"]]).is_alive():
                 ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread.ident or 0), ctypes.py_object(KeyboardInterrupt))
+                self.inboxes[request["call"]].put(request)  # wakes its work
         elif op == "check":
             check(self.leases[request["call"]], request)
         elif op == "get":
             return found(self.client.read(request["key"]))
+        elif op == "lease":
+            return holders(self.client.read_lease(request["name"]))
+        elif op == "list":
+            return {"keys": [key.key for key in self.client.list_keys(request["prefix"])]}
+        elif op == "busy":
+            for _ in busy(request):
+                pass
         elif op == "watch":
             with self.client.watch(request["prefix"], start=request["from"]) as events:
                 for event in events:
                     say_seen(request, event)
         else:
-            return {"version": write(self.leases[request["call"]], request) or 0}
+            return {"version": write(self.client, self.leases, request) or 0}
         return None
 
     def work(self, request: Fields, lease: fencepost.Lease) -> None:
         self.leases[request["id"]] = lease
         say(request, event="held", token=lease.token)
-        while request["id"] not in self.finishes:
+        order: Fields = {}
+        while order.get("op") != "finish":
             lease.check()
-            time.sleep(0.01)
-        if self.finishes[request["id"]].get("fail"):
+            try:
+                order = self.inboxes[request["id"]].get(timeout=len(self.leases) / 100)  # all works together poll 100 times a second
+            except queue.Empty:
+                continue
+            if is_nested(order):
+                self.answer(order)
+        if order.get("fail"):
             raise RuntimeError("the work has failed")
 
 
@@ -155,12 +215,15 @@ class Async:
     def __init__(self) -> None:
         self.tasks: dict[int, asyncio.Task[None]] = {}
         self.leases: dict[int, fencepost.AsyncLease] = {}
-        self.finishes: dict[int, asyncio.Queue[Fields]] = {}
+        self.inboxes: dict[int, asyncio.Queue[Fields]] = {}
 
     async def main(self) -> None:
         while line := await asyncio.to_thread(sys.stdin.buffer.readline):
             request = json.loads(line)
-            self.finishes[request["id"]] = asyncio.Queue()
+            self.inboxes[request["id"]] = asyncio.Queue()
+            if is_nested(request):
+                self.inboxes[request["call"]].put_nowait(request)
+                continue
             self.tasks[request["id"]] = asyncio.create_task(self.answer(request))
             await asyncio.sleep(0)  # a task that is cancelled before it starts would not answer
 
@@ -176,31 +239,41 @@ class Async:
         op = request["op"]
         if op == "connect":
             self.client = fencepost.AsyncClient(**client_options(request))
+            return {"abilities": ABILITIES}
         elif op == "hold":
             async with fencepost.AsyncLease(request["name"], client=self.client, **lease_options(request)) as lease:
                 await self.work(request, lease)
         elif op == "once":
             return {"ran": (await self.client.once(request["name"], lambda lease, run: self.work(request, lease), **once_options(request))).ran}
         elif op == "finish":
-            self.finishes[request["call"]].put_nowait(request)
+            self.inboxes[request["call"]].put_nowait(request)
         elif op == "cancel":
             self.tasks[request["call"]].cancel()
         elif op == "check":
             check(self.leases[request["call"]], request)
         elif op == "get":
             return found(await self.client.read(request["key"]))
+        elif op == "lease":
+            return holders(await self.client.read_lease(request["name"]))
+        elif op == "list":
+            return {"keys": [key.key async for key in self.client.list_keys(request["prefix"])]}
+        elif op == "busy":
+            for _ in busy(request):
+                await asyncio.sleep(0)
         elif op == "watch":
             async with self.client.watch(request["prefix"], start=request["from"]) as events:
                 async for event in events:
                     say_seen(request, event)
         else:
-            return {"version": await write(self.leases[request["call"]], request) or 0}
+            return {"version": await write(self.client, self.leases, request) or 0}
         return None
 
     async def work(self, request: Fields, lease: fencepost.AsyncLease) -> None:
         self.leases[request["id"]] = lease
         say(request, event="held", token=lease.token)
-        if (await self.finishes[request["id"]].get()).get("fail"):
+        while is_nested(order := await self.inboxes[request["id"]].get()):
+            await self.answer(order)
+        if order.get("fail"):
             raise RuntimeError("the work has failed")
 
 

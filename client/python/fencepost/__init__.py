@@ -9,8 +9,8 @@
 To guard a database of your own, pass it lease.token. The nodes are those in the environment variable
 FENCEPOST_ENDPOINTS, or a client's. This package needs only the standard library, and Python 3.9 or newer.
 
-The protocol is written once, as coroutines that reach the network only through a driver (_driver).
-_sync runs them with blocking sockets (_blocking), and _async on an event loop (_eventloop).
+The protocol is written once, as coroutines that wait only through a driver (_driver).
+_sync runs them in blocking threads (_blocking), and _async on an event loop (_eventloop).
 """
 
 import sys
@@ -19,9 +19,11 @@ import types
 from . import _limits
 from ._async import AsyncClient, AsyncLease, AsyncWatch
 from ._errors import Compacted, Error, Held, LeaseLost, NotRecorded, OutcomeUnknown, Refused, Unavailable
+from ._hooks import Hooks
 from ._keys import Check, Delete, Entry, Put
 from ._limits import *
 from ._once import Run
+from ._reads import Holder, KeyInfo, LeaseInfo
 from ._sync import Client, Lease, Watch
 from ._watch import Event
 
@@ -37,7 +39,11 @@ __all__ = [
     "Error",
     "Event",
     "Held",
+    "Holder",
+    "Hooks",
+    "KeyInfo",
     "Lease",
+    "LeaseInfo",
     "LeaseLost",
     "NotRecorded",
     "OutcomeUnknown",

@@ -14,12 +14,20 @@ from ._errors import Refused, log
 def check_seconds(what: str, seconds: float) -> float:
     if not isinstance(seconds, numbers.Real):
         raise TypeError(f"{what} must be a number of seconds, not {type(seconds).__name__}")
+    if isinstance(seconds, bool):
+        _warn_bool(what, seconds)
     if math.isnan(seconds):
         raise ValueError(f"{what} must be a number of seconds, not {seconds}")
     return seconds
 
 
-def check_index(what: str, index: int) -> int:
+@functools.lru_cache(maxsize=16)  # so it warns once
+def _warn_bool(what: str, value: bool) -> None:
+    if value:
+        log.warning("%s=True means one second: give a number of seconds", what)
+
+
+def check_index(what: str, index: object) -> int:
     if not isinstance(index, int) or isinstance(index, bool):
         raise TypeError(f"{what} must be int, not {type(index).__name__}")
     if index < 0:

@@ -5,29 +5,34 @@ from __future__ import annotations
 import asyncio
 import inspect
 import os
-import sys
-from collections.abc import Awaitable, Callable, Sequence
+import weakref
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta, tzinfo
 from types import TracebackType
+from typing import Any
 
-from . import _keys
+from . import _keys, _reads
+from ._acquire import Terms
+from ._block import Block
 from ._calls import Request
-from ._config import BaseClient
-from ._errors import OutcomeUnknown, _LostWhileWriting
+from ._config import BaseClient, default_client
+from ._errors import LeaseLost, OutcomeUnknown, _LostWhileWriting
 from ._eventloop import EventLoop
-from ._lease import BaseLease
-from ._once import Run, Turn
+from ._hooks import Hooks
+from ._interrupter import Interrupter
+from ._lease import BaseLease, txn_under_several, write
+from ._once import Run, Turn, check_has_run
 from ._watch import Event, Follower
 
-_CLOCK_SECONDS = 1.0  # between looks at the clocks: a timer doesn't notice that the machine has slept
+# The blocks that use the default client. Nobody calls its aclose, so the last block of an event loop ends its tasks.
+_default_blocks: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, weakref.WeakSet[Block]] = weakref.WeakKeyDictionary()
 
 
 class AsyncClient(BaseClient):
     """Is Client for asyncio. The tasks of one event loop can share it."""
 
     def _new_driver(self) -> EventLoop:
-        self._driver = EventLoop()
-        return self._driver
+        return EventLoop()
 
     async def __aenter__(self) -> AsyncClient:
         return self
@@ -36,8 +41,10 @@ class AsyncClient(BaseClient):
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Ends a search for nodes that is under way. asyncio.run does that, too."""
-        await self._driver.close()
+        """Ends a search for nodes that is under way, as asyncio.run does, and closes the connections that it
+        keeps between requests, as the garbage collector does. The client stays usable."""
+        await self._nodes.driver.close()
+        self._nodes.close_idle()
 
     async def get(self, key: str) -> bytes | None:
         """The newest value of a key, or None."""
@@ -47,6 +54,22 @@ class AsyncClient(BaseClient):
     async def read(self, key: str) -> _keys.Entry | None:
         """The newest value of a key with its version, or None."""
         return await _keys.read(self._nodes, key)
+
+    async def read_lease(self, name: str) -> _reads.LeaseInfo | None:
+        """See Client.read_lease."""
+        return await _reads.read_lease(self._nodes, name)
+
+    async def list_keys(self, prefix: str = "", *, values: bool = False) -> AsyncIterator[_reads.KeyInfo]:
+        """See Client.list_keys. Use it with async for."""
+        pages = _reads.KeyPages(self._nodes, prefix, values)
+        while pages.more:
+            for key in await pages.next():
+                yield key
+
+    async def txn(self, writes: Mapping[AsyncLease, Sequence[_keys.Op]]) -> int:
+        """See Client.txn. A transaction that is cancelled may have been made."""
+        request = txn_under_several(AsyncLease, writes)
+        return await _noting_unknown(list(writes), write(self._nodes, list(writes), request))
 
     def watch(self, prefix: str = "", *, kinds: Sequence[str] = (), start: int = 0, renewals: bool = False) -> AsyncWatch:
         """See Client.watch."""
@@ -64,10 +87,12 @@ class AsyncClient(BaseClient):
         ttl: float = 10.0,
         wait: float | None = None,
         holder: str | None = None,
+        grace: float = 0.0,
+        metadata: Mapping[str, str] | None = None,
     ) -> Run:
         """See Client.once. Losing the lease cancels the job."""
         turn = Turn(self._nodes, name, per, zone, value, at_most_once)
-        lease = AsyncLease(name, ttl, wait=turn.patience() if wait is None else wait, holder=holder, client=self)
+        lease = AsyncLease(name, ttl, wait=turn.patience() if wait is None else wait, holder=holder, client=self, grace=grace, metadata=metadata)
         if not callable(job):
             raise TypeError(f"job must be a coroutine function, not {type(job).__name__}")
         if await turn.due():
@@ -76,6 +101,7 @@ class AsyncClient(BaseClient):
                     if await turn.begin(lease):
                         if inspect.isawaitable(work := job(lease, turn.run())):  # a plain function has run by now
                             await work
+                        check_has_run(work)
                         await turn.record(lease)
         return turn.run()
 
@@ -87,58 +113,85 @@ class AsyncLease(BaseLease):
     cancellation stays a CancelledError. Renewals run on the event loop, so a blocked loop loses the lease.
     """
 
-    def __init__(self, name: str, ttl: float = 10.0, *, wait: float = 0.0, holder: str | None = None, client: AsyncClient | None = None) -> None:
+    def __init__(
+        self,
+        name: str,
+        ttl: float = 10.0,
+        *,
+        wait: float = 0.0,
+        holder: str | None = None,
+        client: AsyncClient | None = None,
+        slots: int = 1,
+        take: int = 1,
+        grace: float = 0.0,
+        metadata: Mapping[str, str] | None = None,
+        hooks: Hooks | None = None,
+    ) -> None:
         if isinstance(client, BaseClient) and not isinstance(client, AsyncClient):
             raise TypeError("an AsyncLease needs an AsyncClient: with a Client, use Lease")
-        super().__init__(name, ttl, wait, holder, client or AsyncClient())
-        self._owns_client = client is None
-        self._interrupter: _Interrupter | None = None  # during the block
+        super().__init__(name, Terms(ttl, wait, holder, slots, take, grace, metadata), hooks, client or default_client(AsyncClient))
+        self._has_default_client = client is None
+        self._interrupter: Interrupter | None = None  # during the block
         self._write_unknown = False  # the loss has left the outcome of a write unknown
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**super().__getstate__(), "_interrupter": None}
 
     async def __aenter__(self) -> AsyncLease:
         task = asyncio.current_task()
         if task is None:
             raise RuntimeError("an AsyncLease must be entered in a task")
-
-        async def sleep(seconds: float) -> bool:
-            return await asyncio.sleep(seconds, False)
-
-        await self._begin()  # nothing below suspends, so no cancellation falls between the grant and the block
-        self._renewals = asyncio.create_task(self._renew(sleep), name=f"renews {self.name}")
-        self._interrupter, self._write_unknown = _Interrupter(self, task), False
-        return self
+        block = self._new_block()
+        if self._has_default_client:
+            _default_blocks.setdefault(task.get_loop(), weakref.WeakSet()).add(block)
+        try:
+            grant = await self._begin(block)  # nothing below suspends, so no cancellation falls between the grant and the block
+            self._write_unknown = False
+            self._interrupter = Interrupter(grant, task)
+            return self
+        except GeneratorExit:  # no loop is left to clean up
+            self._forget(block)
+            raise
+        except BaseException:
+            await self._end(block)
+            raise
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        block = self._blocks.get(os.getpid())
         interrupter, self._interrupter = self._interrupter, None
-        only_by_loss = interrupter is not None and interrupter.stop()
-        if os.getpid() != self._pid or isinstance(error, GeneratorExit) and self._renewals.get_loop().is_closed():
-            return  # the lease is the parent's, or no loop is left to release it
-        lost = await self._finish(self._stop_renewals)
+        if block is None or interrupter is None:
+            return  # the lease is the parent's
+        only_by_loss = interrupter.stop()
+        if isinstance(error, GeneratorExit) and interrupter.loop.is_closed():
+            block.stop()
+            return  # no loop is left to release it
+        lost = await self._end(block)
         if lost and (error is None or only_by_loss and isinstance(error, asyncio.CancelledError)):
             raise (_LostWhileWriting(f"{lost}; a write was under way, and may have been made") if self._write_unknown else lost) from error
 
-    async def _stop_renewals(self) -> None:
-        self._renewals.cancel()
-        await asyncio.wait([self._renewals])
+    async def _end(self, block: Block) -> LeaseLost | None:
+        driver = block.session.nodes.driver
 
-    async def _release(self) -> bool:
+        async def release() -> LeaseLost | None:
+            try:
+                return await block.release(self._terms.cleanup_seconds())
+            finally:
+                if block.keeper:
+                    await block.session.retire(block.keeper)
+                others = _default_blocks.get(asyncio.get_running_loop(), weakref.WeakSet())
+                others.discard(block)
+                if self._has_default_client and not others:
+                    await driver.close()
+
+        lost = block.stop()
         try:
-            return await super()._release()
+            lost_unnoticed = await driver.finish(release)
         finally:
-            if self._owns_client and isinstance(self._client, AsyncClient):
-                await self._client.aclose()
-
-    def _end(self, why: str) -> None:
-        super()._end(why)
-        if self._interrupter:
-            self._interrupter.look_in(0)
+            self._forget(block)
+        return lost or lost_unnoticed
 
     async def _write(self, request: Request) -> int:
-        try:
-            return await super()._write(request)
-        except (asyncio.CancelledError, OutcomeUnknown):
-            self._write_unknown = self._write_unknown or self._loss() is not None
-            raise
+        return await _noting_unknown([self], super()._write(request))
 
     async def put(self, key: str, value: _keys.Value, *, if_version: int | None = None) -> int:
         """See Lease.put. A write that is cancelled may have been made."""
@@ -153,33 +206,13 @@ class AsyncLease(BaseLease):
         return await self._write(_keys.txn(self.token, ops))
 
 
-class _Interrupter:
-    """Cancels a task once its lease is lost. It does so only from a timer, when the task is suspended
-    inside the block, so the cancellation never arrives after the block."""
-
-    def __init__(self, lease: BaseLease, task: asyncio.Task[object]) -> None:
-        self._lease, self._task = lease, task
-        if sys.version_info >= (3, 11):
-            self._earlier = task.cancelling()
-        self._fired = False
-        self._timer = task.get_loop().call_later(0, self._look)
-
-    def look_in(self, seconds: float) -> None:
-        self._timer.cancel()
-        self._timer = self._task.get_loop().call_later(seconds, self._look)
-
-    def _look(self) -> None:
-        if self._lease._loss():
-            self._fired = self._fired or self._task.cancel(f"lease {self._lease.name} was lost")
-        else:
-            self.look_in(min(self._lease._left(), _CLOCK_SECONDS))
-
-    def stop(self) -> bool:
-        """True: it has cancelled the task, and nobody else has. Before Python 3.11, a task doesn't count the others."""
-        self._timer.cancel()
-        if sys.version_info >= (3, 11):
-            return self._fired and self._task.uncancel() <= self._earlier
-        return self._fired
+async def _noting_unknown(leases: Sequence[AsyncLease], writing: Awaitable[int]) -> int:
+    try:
+        return await writing
+    except (asyncio.CancelledError, OutcomeUnknown):
+        for lease in leases:
+            lease._write_unknown = lease._write_unknown or lease._loss() is not None
+        raise
 
 
 class AsyncWatch:

@@ -1,15 +1,16 @@
-"""The driver with blocking sockets and threads. Its coroutines never suspend, so they need no event loop."""
+"""The driver that blocks, and uses threads. Its coroutines never suspend, so they need no event loop."""
 
 from __future__ import annotations
 
+import contextlib
+import queue
 import socket
-import ssl
 import threading
 import time
 from collections.abc import Coroutine, Sequence
 from typing import Any, cast
 
-from ._driver import Job, Socket, T, Work
+from ._driver import Alarm, Job, T, Work, poll
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
@@ -21,16 +22,11 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
 
 
 class Blocking:
-    async def connect(self, family: int, target: tuple[Any, ...], seconds: float) -> Socket:
-        sock = socket.socket(family, socket.SOCK_STREAM)
-        try:
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            sock.settimeout(seconds)
-            sock.connect(target)
-        except BaseException:
-            sock.close()
-            raise
-        return _Socket(sock)
+    def scope(self) -> object:
+        return None
+
+    async def wait(self, descriptors: Sequence[int], write: bool, seconds: float) -> bool:
+        return poll(descriptors, write, seconds)
 
     async def resolve(self, host: str, port: int) -> Sequence[tuple[Any, ...]]:
         return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
@@ -38,8 +34,11 @@ class Blocking:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251 - there is no event loop
 
-    def spawn(self, work: Work[None]) -> Job | None:
-        thread = _Thread(target=lambda: run(work()), name="fencepost finds nodes", daemon=True)
+    def alarm(self) -> Alarm:
+        return _Alarm()
+
+    def spawn(self, work: Work[None], name: str) -> Job | None:
+        thread = _Thread(target=lambda: run(work()), name=name, daemon=True)
         try:
             thread.start()
         except RuntimeError:  # out of threads, or the interpreter exits
@@ -48,6 +47,9 @@ class Blocking:
 
     async def finish(self, work: Work[T]) -> T:
         return await work()
+
+    async def close(self) -> None:
+        pass  # the threads end by themselves
 
 
 class _Thread(threading.Thread):
@@ -58,21 +60,16 @@ class _Thread(threading.Thread):
         self.join(seconds)
 
 
-class _Socket:
-    def __init__(self, sock: socket.socket) -> None:
-        self._sock = sock
+class _Alarm:
+    """Unlike threading.Event, a SimpleQueue is safe in a signal handler."""
 
-    async def start_tls(self, tls: ssl.SSLContext, host: str, seconds: float) -> None:
-        self._sock.settimeout(seconds)
-        self._sock = tls.wrap_socket(self._sock, server_hostname=host)
+    def __init__(self) -> None:
+        self._rings: queue.SimpleQueue[None] = queue.SimpleQueue()
 
-    async def send(self, data: bytes, seconds: float) -> None:
-        self._sock.settimeout(seconds)
-        self._sock.sendall(data)
+    def ring(self) -> None:
+        if self._rings.empty():
+            self._rings.put(None)
 
-    async def receive(self, seconds: float) -> bytes:
-        self._sock.settimeout(seconds)
-        return self._sock.recv(1 << 16)
-
-    def close(self) -> None:
-        self._sock.close()
+    async def wait(self, seconds: float) -> None:
+        with contextlib.suppress(queue.Empty):
+            self._rings.get(timeout=seconds)

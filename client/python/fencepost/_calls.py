@@ -2,32 +2,26 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
+import os
 import random
-import socket
-import time
-import uuid
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from . import _clock as clock
 from . import _limits as limits
+from ._clock import monotonic
 from ._connection import Connection
 from ._credentials import authorization
+from ._descriptors import Priority
 from ._endpoints import Address
-from ._errors import Compacted, Error, Held, LeaseLost, OutcomeUnknown, Refused, Unavailable, log
+from ._errors import Compacted, Error, Held, KeptConnectionClosed, LeaseLost, NetworkError, NoDescriptor, OutcomeUnknown, Refused, TimedOut, Unavailable
 from ._hedge import Attempt, Hedge
 from ._http import Response, Secret
 from ._nodes import Nodes
 
 # The codes of status 503. Any other 503 comes from a proxy, which may have passed the request on.
 _NOT_APPLIED = ("no_leader", "shutting_down", "overloaded", "not_ready", "not_live")
-
-
-def clocks() -> tuple[float, float]:
-    """The monotonic clock may stand still while the machine sleeps, and the wall clock can be set
-    back. What has ended by either of them has ended."""
-    return time.monotonic(), time.time()
 
 
 async def back_off(nodes: Nodes) -> None:
@@ -40,20 +34,19 @@ class Request:
     path: str
     body: Callable[[], bytes] = bytes
     headers: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    key: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)  # of all attempts, so the change is made once
+    key: str = dataclasses.field(default_factory=lambda: os.urandom(16).hex())  # of all attempts, so the change is made once
     expect: str = ""  # a field that a node's answer has
     stream: bool = False  # the answer is a stream of events, and its connection stays open
-    attempt: float | None = None  # seconds for each attempt
     patience: float | None = None  # seconds for all
     queue_until: float = 0.0  # until then, the cluster may let us wait
     before: Callable[[], object] = lambda: None  # called before each attempt; its exception ends the call
-    hedge: Hedge | None = None  # the caller's, in which attempts stay open beyond the call
+    priority: Priority = Priority.NORMAL  # for a file descriptor
     stretch: int = 1  # multiplies the timeouts of an acquire or a stream, and doubles after each timeout
 
 
 class Answer(NamedTuple):
     response: Response
-    sent: tuple[float, float]  # when the attempt began that was answered
+    sent: clock.Instant  # when the attempt began that was answered
     connection: Connection
 
 
@@ -64,11 +57,12 @@ class Call:
         self.unknown = False  # an attempt may have been applied
         self._nodes, self._request = nodes, request
         self._name = f"{request.method} {request.path}"
-        self._seconds = request.attempt or limits.ATTEMPT_SECONDS
+        self._seconds = limits.ATTEMPT_SECONDS
         # An acquire is not hedged: a node may cancel a delivered grant when a repeat of its request is abandoned.
         self._hedged = not request.stream and not request.queue_until
-        self._hedge = request.hedge or Hedge(limits.MAX_STRETCH)
+        self._hedge = Hedge(limits.MAX_STRETCH)
         self._attempts = 0
+        self._reconnected = False  # an attempt has failed on a kept connection, and did not count
         self._token = Secret("")  # of the last attempt
         self._give_up = 0.0
         self._reached = False  # a node has answered, and not just a proxy
@@ -78,8 +72,8 @@ class Call:
     async def run(self) -> Answer:
         """Asks one address after the other until one decides."""
         nodes, request = self._nodes, self._request
-        self._give_up = max(time.monotonic(), request.queue_until) + (nodes.patience if request.patience is None else request.patience)
-        warn = time.monotonic() + limits.PATIENCE_SECONDS
+        self._give_up = max(monotonic(), request.queue_until) + (nodes.patience if request.patience is None else request.patience)
+        failing_since = monotonic()
         try:
             while True:
                 self._may_go_on()
@@ -88,20 +82,20 @@ class Call:
                 if address and (answer := await self._attempt(address)):
                     return answer
                 if self._previous:  # it still waits
-                    warn = time.monotonic() + limits.QUEUE_SECONDS + limits.PATIENCE_SECONDS
+                    self._failures = {}
+                    failing_since = monotonic()
                     continue
                 count = len(nodes.all())
-                if time.monotonic() >= self._give_up and self._attempts >= min(count, 5):  # little patience still tries a whole cluster
-                    raise self._undecided() from next(reversed(self._failures.values()), None)
-                if warn < time.monotonic() < request.queue_until:
-                    warn = time.monotonic() + limits.PATIENCE_SECONDS
-                    log.warning("%s: still waiting, and no node answers: %s", self._name, self._causes())
+                tried_all = self._attempts >= min(count, 5)  # little patience still tries a whole cluster
+                if monotonic() >= self._give_up and tried_all:
+                    raise self._undecided() from self._last_cause()
                 if not count or self._attempts % count == 0:
+                    if failing_since + limits.ATTEMPT_SECONDS < monotonic() < request.queue_until:
+                        nodes.waiters.get().warn(f"{self._name}: still waiting, and no node answers", self._causes())
                     await back_off(nodes)
         finally:
             self._close_previous()
-            if not request.hedge:
-                self._hedge.close()
+            self._hedge.close()
 
     def _may_go_on(self) -> None:
         try:
@@ -117,17 +111,17 @@ class Call:
         credentials = self._nodes.credentials
         await credentials.refresh()
         self._token = credentials.token
-        request, began = self._request, time.monotonic()
-        connection = self._nodes.connection(address, self._seconds * request.stretch)
+        request = self._request
+        connection = self._nodes.connection(address, self._seconds * request.stretch, request.priority)
         stays_open = connected = False
         try:
             await connection.open()
             connected = True
             self._may_go_on()  # connecting takes time
-            sent, was_unknown, self.unknown = clocks(), self.unknown, True  # until an answer says otherwise
+            sent, was_unknown, self.unknown = clock.clocks(), self.unknown, True  # until an answer says otherwise
             headers = {"Idempotency-Key": request.key, **request.headers, **authorization(self._token)}
             await connection.send(request.method, request.path, headers, request.body())
-            if time.monotonic() < request.queue_until and await self._queued(connection):
+            if monotonic() < request.queue_until and await self._queued(connection):
                 self._close_previous()
                 self._previous, self._reached, stays_open = connection, True, True
                 return None
@@ -138,10 +132,17 @@ class Call:
             else:
                 response = await connection.receive(stream=request.stream)
                 stays_open = request.stream and self._succeeded(response)
-        except OSError as e:
-            if connected and isinstance(e, socket.timeout) and not self._hedged:
+        except NoDescriptor as e:
+            await self._lacks_descriptor(address, e)
+            return None
+        except NetworkError as e:
+            if connected and isinstance(e, TimedOut) and not self._hedged:
                 request.stretch = min(2 * request.stretch, limits.MAX_STRETCH)
-            self._failed(address, e, time.monotonic() - began if isinstance(e, socket.timeout) else 0.0)
+            if isinstance(e, KeptConnectionClosed) and not self._reconnected:
+                self._reconnected = True
+                self._attempts -= 1
+            self._note(address, e)
+            self._nodes.broke(address, e)
             await credentials.refresh(limits.REREAD_SECONDS / 10)  # perhaps the handshake has failed
             return None
         finally:
@@ -156,32 +157,34 @@ class Call:
         self._judge(address, response)
         return None
 
+    async def _lacks_descriptor(self, address: Address, error: NoDescriptor) -> None:
+        """Raises the error for a waiter that has no place in a queue to keep."""
+        if self._request.priority is Priority.WAITER and not self.unknown:
+            raise error
+        self._note(address, error)
+        if not self._previous:  # else closing that one frees a descriptor
+            await back_off(self._nodes)
+
     async def _queued(self, connection: Connection) -> bool:
         """Waits for the answer to a request in a queue. True: there is none yet, and it is time for
         the next attempt. Checks beside it that the node works, and raises an error if it does not."""
-        began = time.monotonic()
-        with contextlib.closing(self._nodes.connection(connection.address, limits.CONNECT_SECONDS * self._request.stretch)) as probe:
-            while not await connection.arrives(limits.PROBE_SECONDS):
-                if time.monotonic() >= min(self._request.queue_until + connection.seconds, began + limits.QUEUE_SECONDS):
-                    return True
-                if time.monotonic() >= began + limits.ATTEMPT_SECONDS:
-                    self._close_previous()
-                await self._nodes.credentials.refresh()
-                if self._nodes.credentials.token != self._token:  # a node ends the wait when it drops the old token
-                    return True
-                try:
-                    await self._probe(probe)
-                except socket.timeout:
-                    if not await connection.arrives(limits.PROBE_SECONDS / 50):  # the answer may have come meanwhile
-                        raise
+        began = monotonic()
+        probe = self._nodes.waiters.get().probe(connection.address)
+        while not await connection.arrives(limits.PROBE_SECONDS):
+            if failure := probe.failure_since(began):
+                raise failure
+            if monotonic() >= min(self._request.queue_until + connection.seconds, began + limits.QUEUE_SECONDS):
+                return True
+            if monotonic() >= began + limits.ATTEMPT_SECONDS:
+                self._close_previous()
+            await self._nodes.credentials.refresh()
+            if self._nodes.credentials.token != self._token:  # a node ends the wait when it drops the old token
+                return True
+            if probe.is_due():
+                seconds = max(probe.seconds, limits.CONNECT_SECONDS * self._request.stretch)
+                if response := await probe.run(self._nodes.connection(connection.address, seconds)):
+                    self._nodes.heard(response)
         return False
-
-    async def _probe(self, probe: Connection) -> None:
-        """Checks that the node works. The next check may take twice as long as this one did."""
-        began = time.monotonic()
-        self._nodes.heard(await probe.get("/livez"))
-        took = time.monotonic() - began
-        probe.seconds = min(max(limits.CONNECT_SECONDS, 2 * took), limits.CONNECT_SECONDS * limits.MAX_STRETCH)
 
     def _succeeded(self, response: Response) -> bool:
         """False also for a 200 of a server that is not fencepost."""
@@ -193,47 +196,36 @@ class Call:
 
     def _judge(self, address: Address, response: Response) -> None:
         """Raises if an answer that is no success ends the call."""
-        refused, of_proxy = self._refusal(address, response)
+        refused, of_proxy = refusal(address, response, self._token)
         if response.status in (404, 409, 412, 422) and refused.code and not of_proxy:
             self._nodes.answered(address, response)
             raise refused  # whatever became of earlier attempts
-        self._failed(address, refused)  # also after a refusal: another node may know newer permissions
+        self._note(address, refused)
+        self._nodes.failed(address)  # also after a refusal: another node may know newer permissions
         self._reached = self._reached or not of_proxy
         if not 300 <= response.status < 500:
             self.unknown = self.unknown or refused.code not in _NOT_APPLIED
             return
         if refused.reason == "cancelled":  # a revoked waiter was taken out of its queue, which settles all earlier attempts
             self.unknown = False
-        if response.status == 401 and time.monotonic() < self._give_up and self._nodes.credentials.rotating(self._nodes.patience):
+        if response.status == 401 and monotonic() < self._give_up and self._nodes.credentials.rotating(self._nodes.patience):
             return  # the token file may be replaced yet
         if of_proxy and (self._reached or self._attempts < len(self._nodes.all())):
             return  # another address may lead to a node
-        if self.unknown and time.monotonic() < self._request.queue_until and (of_proxy or response.status == 429):
+        if self.unknown and monotonic() < self._request.queue_until and (of_proxy or response.status == 429):
             return  # a waiter sits that out
         self.unknown = self.unknown or refused.code == "key_expired"
         if self.unknown and self._request.method != "GET":
             raise self._undecided() from refused
         raise refused
 
-    def _refusal(self, address: Address, response: Response) -> tuple[Refused, bool]:
-        """The error in an answer, and whether it comes from a proxy or another server that is not fencepost."""
-        problem, of_node = response.document, "fencepost-node" in response.headers
-        code = problem.get("code")
-        is_problem = response.headers.get("content-type", "").startswith("application/problem+json")
-        ours = is_problem and isinstance(code, str) and code and (response.status != 503 or code in _NOT_APPLIED)
-        if ours or problem and of_node:
-            return {"lease_held": Held, "compacted": Compacted}.get(str(code), Refused)(response.status, problem), False
-        said = str(Refused(response.status, problem)) if code else response.body.decode(errors="replace")
-        if self._token:  # an error page may quote the request
-            said = said.replace(self._token, "<secret>")
-        said = " ".join("".join(c if c.isprintable() else " " for c in said[:1000]).split())[:200]
-        who = "a node" if of_node else f"a proxy or other server at {address}, not by fencepost"
-        return Refused(response.status, {"title": f"answered by {who}: {said or 'no details'}"}), not of_node
-
-    def _failed(self, address: Address, error: Exception, silence: float = 0.0) -> None:
+    def _note(self, address: Address, error: Exception) -> None:
         others = [item for item in self._failures.items() if item[0] != str(address)]
         self._failures = dict([*others[-limits.MAX_ADDRESSES :], (str(address), error)])
-        self._nodes.failed(address, silence)
+
+    def _last_cause(self) -> BaseException | None:
+        last = next(reversed(self._failures.values()), None)
+        return last and (last.__cause__ or last)
 
     def _close_previous(self) -> None:
         if self._previous:
@@ -246,5 +238,21 @@ class Call:
         return Unavailable(f"{self._name}: no node has answered: {self._causes()}")
 
     def _causes(self) -> str:
-        causes = [f"{endpoint.url}: {endpoint.problem}" for endpoint in self._nodes.endpoints if not endpoint.addresses]
-        return "; ".join(causes + [f"{address}: {error}" for address, error in self._failures.items()])
+        causes = [f"{address}: {error}" for address, error in sorted(self._failures.items())]
+        return "; ".join(self._nodes.unresolved() + causes)
+
+
+def refusal(address: Address, response: Response, token: Secret) -> tuple[Refused, bool]:
+    """The error in an answer, and whether it comes from a proxy or another server that is not fencepost."""
+    problem, of_node = response.document, "fencepost-node" in response.headers
+    code = problem.get("code")
+    is_problem = response.headers.get("content-type", "").startswith("application/problem+json")
+    ours = is_problem and isinstance(code, str) and code and (response.status != 503 or code in _NOT_APPLIED)
+    if ours or problem and of_node:
+        return {"lease_held": Held, "compacted": Compacted}.get(str(code), Refused)(response.status, problem), False
+    said = str(Refused(response.status, problem)) if code else response.body.decode(errors="replace")
+    if token:  # an error page may quote the request
+        said = said.replace(token, "<secret>")
+    said = " ".join("".join(c if c.isprintable() else " " for c in said[:1000]).split())[:200]
+    who = "a node" if of_node else f"a proxy or other server at {address}, not by fencepost"
+    return Refused(response.status, {"title": f"answered by {who}: {said or 'no details'}"}), not of_node

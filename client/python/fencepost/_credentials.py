@@ -5,11 +5,11 @@ from __future__ import annotations
 import contextlib
 import ssl
 import threading
-import time
 from collections.abc import Mapping
 from typing import Any
 
 from . import _limits as limits
+from ._clock import monotonic
 from ._driver import Driver
 from ._errors import log
 from ._files import TLSFiles, TokenFile
@@ -30,7 +30,7 @@ class Credentials:
         self._driver, self._token, self._tls = driver, token, tls
         self._files = [source for source in (token, tls) if isinstance(source, (TokenFile, TLSFiles)) and source.rereadable]
         self._reader: threading.Thread | None = None
-        self._read_at = time.monotonic()
+        self._read_at = monotonic()
         self._failures: dict[TokenFile | TLSFiles, int] = {}  # in a row
         self._accepted = self._refused = Secret("")  # the last token that a node knew; the file's, at the last 401
         self._refused_since: float | None = None  # the first 401 since a token was accepted, or the file changed
@@ -48,18 +48,18 @@ class Credentials:
         if not isinstance(self._token, TokenFile):
             return self._token
         latest = self._token.token
-        return self._accepted if latest == self._refused and time.monotonic() < self._fall_back_until else latest
+        return self._accepted if latest == self._refused and monotonic() < self._fall_back_until else latest
 
     async def refresh(self, max_age: float = limits.REREAD_SECONDS, bound: float = limits.REREAD_SECONDS / 10) -> None:
         """Rereads the files if that is due. A file system can hang, so a thread reads, and is awaited only until the bound."""
         if not self._files:
             return
-        if not (self._reader and self._reader.is_alive()) and time.monotonic() >= self._read_at + max_age:
-            self._read_at, reader = time.monotonic(), threading.Thread(target=self._reload, name="fencepost reads files", daemon=True)
+        if not (self._reader and self._reader.is_alive()) and monotonic() >= self._read_at + max_age:
+            self._read_at, reader = monotonic(), threading.Thread(target=self._reload, name="fencepost reads files", daemon=True)
             with contextlib.suppress(RuntimeError):  # out of threads, or the interpreter exits
                 reader.start()
             self._reader = reader
-        while self._reader and self._reader.is_alive() and time.monotonic() < self._read_at + bound:
+        while self._reader and self._reader.is_alive() and monotonic() < self._read_at + bound:
             await self._driver.sleep(0.001)
 
     def _reload(self) -> None:
@@ -83,7 +83,7 @@ class Credentials:
             self._accepted, self._refused_since = token, None
 
     def _refuse(self, token: Secret, file: TokenFile) -> None:
-        latest, now = file.token, time.monotonic()
+        latest, now = file.token, monotonic()
         if self._refused_since is None or latest != self._refused:
             self._refused_since = now
         if token == latest != self._accepted and self._accepted:
@@ -98,4 +98,4 @@ class Credentials:
         """Whether a 401 may be part of a rotation. A token that was wrong from the start is not."""
         since = self._refused_since
         known = isinstance(self._token, TokenFile) and (bool(self._accepted) or self._token.replaced)
-        return known and (since is None or time.monotonic() < since + patience)
+        return known and (since is None or monotonic() < since + patience)

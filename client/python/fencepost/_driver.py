@@ -1,28 +1,24 @@
-"""What the protocol needs of the outside world. Only the two drivers do I/O."""
+"""What the protocol needs of the outside world. Only the two drivers wait."""
 
 from __future__ import annotations
 
 import math
-import ssl
-import time
+import select
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Protocol, TypeVar
+
+from ._clock import monotonic
 
 T = TypeVar("T")
 Work = Callable[[], Coroutine[Any, Any, T]]
 
 
-class Socket(Protocol):
-    """Methods raise socket.timeout after so many seconds, and other failures as OSError."""
+class Alarm(Protocol):
+    """Wakes one sleeper. A ring while it is awake ends its next wait."""
 
-    async def start_tls(self, tls: ssl.SSLContext, host: str, seconds: float) -> None: ...
+    def ring(self) -> None: ...
 
-    async def send(self, data: bytes, seconds: float) -> None: ...
-
-    async def receive(self, seconds: float) -> bytes:
-        """Returns b"" at the end. A timeout or a cancellation loses no data."""
-
-    def close(self) -> None: ...
+    async def wait(self, seconds: float) -> None: ...
 
 
 class Job(Protocol):
@@ -32,18 +28,37 @@ class Job(Protocol):
 
 
 class Driver(Protocol):
-    async def connect(self, family: int, target: tuple[Any, ...], seconds: float) -> Socket: ...
+    def scope(self) -> object:
+        """What the work that is spawned now belongs to: the running event loop, if any."""
+
+    async def wait(self, descriptors: Sequence[int], write: bool, seconds: float) -> bool:
+        """Waits until one of the sockets can be read, or written. False: the time is up."""
 
     async def resolve(self, host: str, port: int) -> Sequence[tuple[Any, ...]]:
         """Returns what socket.getaddrinfo does."""
 
     async def sleep(self, seconds: float) -> None: ...
 
-    def spawn(self, work: Work[None]) -> Job | None:
+    def alarm(self) -> Alarm: ...
+
+    def spawn(self, work: Work[None], name: str) -> Job | None:
         """Starts the work in the background. None: that is not possible now."""
 
     async def finish(self, work: Work[T]) -> T:
         """Does the work to its end. A cancellation is raised only after that."""
+
+    async def close(self) -> None:
+        """Ends the tasks that it has spawned in the running event loop."""
+
+
+def poll(descriptors: Sequence[int], write: bool, seconds: float) -> bool:
+    """Is Driver.wait, but blocks."""
+    if not hasattr(select, "poll"):  # Windows
+        return any(select.select([] if write else descriptors, descriptors if write else [], descriptors, seconds))
+    poller = select.poll()
+    for descriptor in descriptors:
+        poller.register(descriptor, select.POLLOUT if write else select.POLLIN)
+    return bool(poller.poll(seconds * 1000))
 
 
 class Background:
@@ -59,10 +74,10 @@ class Background:
 
     def start(self, work: Work[None], every: float) -> None:
         """Starts the work, unless it runs, or last began less than so many seconds ago."""
-        if self.running() or time.monotonic() < self._began + every:
+        if self.running() or monotonic() < self._began + every:
             return
-        before, self._began = self._began, time.monotonic()
-        if job := self._driver.spawn(work):
+        before, self._began = self._began, monotonic()
+        if job := self._driver.spawn(work, "fencepost finds nodes"):
             self._job = job
         else:
             self._began = before
@@ -73,5 +88,5 @@ class Background:
     async def wait(self, seconds: float) -> bool:
         """Waits for the work until so long after it began. False: it was never started."""
         if self._job and self._job.running():
-            await self._job.wait(max(0.0, self._began + seconds - time.monotonic()))
+            await self._job.wait(max(0.0, self._began + seconds - monotonic()))
         return self._job is not None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import ipaddress
 import re
 import socket
@@ -12,6 +13,7 @@ from typing import Any, NamedTuple
 
 from . import _limits as limits
 from ._driver import Background, Driver
+from ._errors import log
 
 
 class Endpoint:
@@ -28,7 +30,9 @@ class Endpoint:
         host = f"[{self.host.partition('%')[0]}]" if ":" in self.host else self.host
         self.authority = host if self.port == usual_port else f"{host}:{self.port}"
         self.prefix = urllib.parse.quote(parts.path.rstrip("/"), safe="/%:")
-        self.url = f"{parts.scheme}://{parts.netloc}{self.prefix}"
+        self.url = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self.prefix}"
+        if "@" in parts.netloc:
+            _warn_of_password(self.url)
         self.addresses: tuple[Address, ...] = ()
         self.problem = "the name server has not answered"  # while there are no addresses
         self._driver, self._lookup = driver, Background(driver)
@@ -65,8 +69,16 @@ class Address(NamedTuple):
     target: tuple[Any, ...]  # for socket.connect
     cluster: str = ""  # of a discovered member: the cluster id that it has to answer with
 
+    def is_at(self, host: str, port: int) -> bool:
+        return port == self.endpoint.port and host.removesuffix(".") in (self.endpoint.host.removesuffix("."), self.target[0])
+
     def __str__(self) -> str:
         return self.endpoint.url + ("" if self.target[0] == self.endpoint.host else f" ({self.target[0]})")
+
+
+@functools.lru_cache(maxsize=limits.MAX_ADDRESSES)  # so it warns once
+def _warn_of_password(url: str) -> None:
+    log.warning("the user and password in the endpoint %s are ignored: use a bearer token", url)
 
 
 def parse_endpoints(driver: Driver, given: str | Sequence[str]) -> list[Endpoint]:
@@ -75,8 +87,6 @@ def parse_endpoints(driver: Driver, given: str | Sequence[str]) -> list[Endpoint
         raise TypeError("endpoints must be a str, or a list of them")
     urls = [url.strip() for item in items for url in item.split(",") if url.strip()]
     endpoints = []
-    if any("@" in url.split("://", 1)[-1].partition("/")[0] for url in urls):
-        raise ValueError("an endpoint must not have a user or password; use a bearer token")
     for number, url in enumerate(urls, 1):
         with contextlib.suppress(ValueError):
             endpoints.append(Endpoint(driver, url))

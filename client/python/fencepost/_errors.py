@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import socket
 from collections.abc import Mapping
 from typing import Any
 
@@ -57,3 +58,19 @@ class _LostWhileWriting(LeaseLost, OutcomeUnknown):
 
 class NotRecorded(Error):
     """The job of once() has succeeded, but its run may not be recorded, so it may be repeated."""
+
+
+class NetworkError(OSError):
+    """An attempt has failed. The client catches only this, and not every OSError, which a signal handler may raise, too."""
+
+
+class TimedOut(NetworkError, socket.timeout):
+    """The peer was silent for too long."""
+
+
+class KeptConnectionClosed(NetworkError):
+    """A connection from the pool ended without an answer. The request may have arrived, and the node may be healthy."""
+
+
+class NoDescriptor(NetworkError):
+    """This process can't open another connection. Nothing was sent, and no node is at fault."""

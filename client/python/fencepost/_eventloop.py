@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import contextlib
+import os
 import socket
-import ssl
 import threading
-from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, cast
+from collections.abc import Sequence
+from typing import Any
 
-from ._driver import Job, Socket, T, Work
+from ._driver import Alarm, Job, T, Work, poll
 
-_BUFFER_BYTES = 1 << 18  # of unread data, above which a connection is not read
+_POLL_SECONDS = 0.015  # between looks at a socket, on a loop that can't watch one
 
 
 class EventLoop:
@@ -21,15 +20,27 @@ class EventLoop:
         self._tasks: set[asyncio.Task[None]] = set()
         self._finishing: set[asyncio.Task[Any]] = set()
 
-    async def connect(self, family: int, target: tuple[Any, ...], seconds: float) -> Socket:
-        sock = _Socket()
-        host = f"{target[0]}%{target[3]}" if family == socket.AF_INET6 and target[3] else target[0]
+    def scope(self) -> object:
+        return asyncio.get_running_loop()
+
+    async def wait(self, descriptors: Sequence[int], write: bool, seconds: float) -> bool:
+        loop = asyncio.get_running_loop()
+        watch, unwatch = (loop.add_writer, loop.remove_writer) if write else (loop.add_reader, loop.remove_reader)
+        ready: asyncio.Future[bool] = loop.create_future()
         try:
-            await _within(seconds, asyncio.get_running_loop().create_connection(lambda: sock, host, target[1], family=family))
-        except BaseException:
-            sock.close()
-            raise
-        return sock
+            for descriptor in descriptors:
+                watch(descriptor, _settle, ready, True)
+        except NotImplementedError:  # the default loop of Windows
+            return await _poll_in_steps(descriptors, write, seconds)
+        timer = loop.call_later(seconds, _settle, ready, False)
+        pid = os.getpid()
+        try:
+            return await ready
+        finally:
+            timer.cancel()
+            if os.getpid() == pid:  # a forked child shares the selector with its parent
+                for descriptor in descriptors:
+                    unwatch(descriptor)
 
     async def resolve(self, host: str, port: int) -> Sequence[tuple[Any, ...]]:
         """The system's resolver only blocks. In the loop's executor, it would queue behind the
@@ -49,10 +60,13 @@ class EventLoop:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    def spawn(self, work: Work[None]) -> Job | None:
+    def alarm(self) -> Alarm:
+        return _Alarm()
+
+    def spawn(self, work: Work[None], name: str) -> Job | None:
         if asyncio.current_task() in self._finishing:
             return None  # the program may be exiting, and would not end a new task
-        task = asyncio.create_task(work(), name="fencepost finds nodes")
+        task = asyncio.create_task(work(), name=name)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return _Job(task)
@@ -75,8 +89,7 @@ class EventLoop:
         return task.result()
 
     async def close(self) -> None:
-        """Ends what was spawned."""
-        tasks = [task for task in self._tasks if _Job(task).running()]
+        tasks = [task for task in self._tasks.copy() if _Job(task).running()]
         for task in tasks:
             task.cancel()
         if tasks:
@@ -94,94 +107,36 @@ class _Job:
         await asyncio.wait([self._task], timeout=seconds)
 
 
-class _Socket(asyncio.Protocol):
-    """Unlike asyncio's streams, it delivers an answer that came before a reset."""
-
+class _Alarm:
     def __init__(self) -> None:
-        self._transport: asyncio.Transport | None = None
-        self._buffer = bytearray()
-        self._changed = asyncio.Event()
-        self._congested = self._ended = False
-        self._error: Exception | None = None
+        self._rung: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)
+    def ring(self) -> None:
+        _settle(self._rung, True)
 
-    def data_received(self, data: bytes) -> None:
-        self._buffer += data
-        if self._transport and len(self._buffer) > _BUFFER_BYTES:
-            self._transport.pause_reading()
-        self._changed.set()
-
-    def connection_lost(self, error: Exception | None) -> None:
-        self._ended, self._error = True, error
-        self._changed.set()
-
-    def pause_writing(self) -> None:
-        self._congested = True
-
-    def resume_writing(self) -> None:
-        self._congested = False
-        self._changed.set()
-
-    async def start_tls(self, tls: ssl.SSLContext, host: str, seconds: float) -> None:
-        async def handshake(plain: asyncio.Transport) -> None:
-            self._transport = await asyncio.get_running_loop().start_tls(plain, self, tls, server_hostname=host)
-
-        await _within(seconds, handshake(self._open()))
-
-    async def send(self, data: bytes, seconds: float) -> None:
-        self._open().write(data)
-        await self._until(lambda: not self._congested or bool(self._buffer), seconds)
-
-    async def receive(self, seconds: float) -> bytes:
-        await self._until(lambda: bool(self._buffer), seconds)
-        data, self._buffer = bytes(self._buffer), bytearray()
-        if self._error and not data:
-            raise self._error
-        if len(data) > _BUFFER_BYTES and self._transport and not self._ended:
-            self._transport.resume_reading()
-        return data
-
-    def close(self) -> None:
-        if self._transport and not self._ended:
-            with contextlib.suppress(RuntimeError):  # the loop is closed
-                self._transport.abort()
-        self.connection_lost(None)
-
-    def _open(self) -> asyncio.Transport:
-        if self._ended or not self._transport:
-            raise ConnectionResetError("the connection was closed")
-        return self._transport
-
-    async def _until(self, ready: Callable[[], bool], seconds: float) -> None:
-        late: list[bool] = []
-
-        def expire() -> None:
-            late.append(True)
-            self._changed.set()
-
-        timer = asyncio.get_running_loop().call_later(seconds, expire)
+    async def wait(self, seconds: float) -> None:
+        loop = asyncio.get_running_loop()
+        timer = loop.call_later(seconds, self.ring)
         try:
-            while not (ready() or self._ended):
-                if late:
-                    raise socket.timeout("timed out")
-                self._changed.clear()
-                await self._changed.wait()
+            await self._rung
         finally:
             timer.cancel()
+            self._rung = loop.create_future()
 
 
-async def _within(seconds: float, coroutine: Coroutine[Any, Any, object]) -> None:
-    task = asyncio.create_task(coroutine)
-    task.add_done_callback(_exception)  # or asyncio logs a failure that nobody waits for any more
-    try:
-        await asyncio.wait([task], timeout=seconds)
-    finally:
-        late = task.cancel()
-    if late:
-        raise socket.timeout("timed out")
-    task.result()
+def _settle(future: asyncio.Future[bool], result: bool) -> None:
+    if not future.done():
+        future.set_result(result)
+
+
+async def _poll_in_steps(descriptors: Sequence[int], write: bool, seconds: float) -> bool:
+    loop = asyncio.get_running_loop()
+    end = loop.time() + seconds
+    while True:
+        await asyncio.sleep(_POLL_SECONDS)
+        ready = poll(descriptors, write, 0)
+        if ready or loop.time() >= end:
+            return ready
 
 
 def _exception(task: asyncio.Task[Any]) -> BaseException | None:

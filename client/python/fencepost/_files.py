@@ -6,6 +6,7 @@ import codecs
 import os
 import re
 import ssl
+from typing import Any
 
 from . import _limits as limits
 from ._http import Secret
@@ -28,8 +29,9 @@ def absolute(what: str, given: str | os.PathLike[str]) -> str:
 def _read(path: str) -> _Content:
     with open(path, "rb") as file:
         content = _Content(file.read(limits.MAX_FILE_BYTES + 1).removeprefix(codecs.BOM_UTF8))
+        size = os.fstat(file.fileno()).st_size or f"at least {len(content)}"  # a pipe has no size
     if len(content) > limits.MAX_FILE_BYTES:
-        raise ValueError(f"{path} has more than {limits.MAX_FILE_BYTES} bytes")
+        raise ValueError(f"{path} has {size} bytes, and the limit is {limits.MAX_FILE_BYTES}")
     return content
 
 
@@ -44,7 +46,9 @@ class TokenFile:
         token = Secret(_read(self.path).strip().decode("latin-1"))
         if not token:
             raise ValueError(f"the token file {self.path} is empty")
-        if len(token) > limits.MAX_TOKEN_BYTES or not re.fullmatch("[!-~]+", token):
+        if len(token) > limits.MAX_TOKEN_BYTES:
+            raise ValueError(f"the token in the token file {self.path} has {len(token)} bytes, and the limit is {limits.MAX_TOKEN_BYTES}")
+        if not re.fullmatch("[!-~]+", token):
             raise ValueError(f"the token file {self.path} must have one token: up to {limits.MAX_TOKEN_BYTES} visible ASCII characters, without a space")
         self.replaced = self.replaced or self.token not in ("", token)
         self.token = token
@@ -59,6 +63,9 @@ class TLSFiles:
         self.rereadable = bool(self._paths) and all(map(os.path.isfile, self._paths))  # a pipe is not
         self._contents = [_read(path) for path in self._paths] if self.rereadable else []
         self.context = self._load(None)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return TLSFiles, (self._ca, self._cert, self._key)  # an SSLContext can't be pickled
 
     def reload(self) -> None:
         contents = [_read(path) for path in self._paths]

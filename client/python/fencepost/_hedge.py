@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-import socket
-import time
 from typing import NamedTuple
 
 from . import _limits as limits
+from ._clock import Instant
 from ._connection import Connection
+from ._errors import NetworkError
 from ._http import Secret
-
-_POLL_SECONDS = 0.05  # for one look at all connections: a driver can wait for only one at a time
+from ._socket import Timeout
 
 
 class Attempt(NamedTuple):
     connection: Connection
-    sent: tuple[float, float]  # on both clocks
+    sent: Instant
     token: Secret
 
 
@@ -27,29 +26,29 @@ class Hedge:
         self._open: list[Attempt] = []  # the oldest first
 
     async def first_answer(self, newest: Attempt, seconds: float, large: bool) -> Attempt:
-        """Adds an attempt, and returns the first that has a whole answer. Raises OSError if the newest
+        """Adds an attempt, and returns the first that has a whole answer. Raises NetworkError if the newest
         fails, or is overdue after so many seconds; then it stays open. A large answer earns more time with each byte."""
         self._open.append(newest)
         if len(self._open) > self._most:
             self._remove(self._open[0])
-        began = time.monotonic()
+        timeout = Timeout(newest.connection.driver, seconds)
+        allowed = seconds
         while True:
-            earned = len(newest.connection.response.body) / limits.SLOWEST_BYTES_PER_SECOND if large else 0.0
-            left = began + max(seconds, min(seconds + earned, limits.QUEUE_SECONDS)) - time.monotonic()
-            if left <= 0:
-                raise socket.timeout("timed out")
-            step = left if len(self._open) == 1 else min(left, _POLL_SECONDS) / len(self._open)
+            await timeout.wait([attempt.connection.socket for attempt in self._open])
             for attempt in self._open[::-1]:
-                if await self._answered(attempt, step, attempt is newest):
+                if self._answered(attempt, attempt is newest):
                     return attempt
+            if large:
+                earned = len(newest.connection.response.body) / limits.SLOWEST_BYTES_PER_SECOND
+                more = max(seconds, min(seconds + earned, limits.QUEUE_SECONDS)) - allowed
+                timeout.left += more
+                allowed += more
 
-    async def _answered(self, attempt: Attempt, seconds: float, newest: bool) -> bool:
+    def _answered(self, attempt: Attempt, newest: bool) -> bool:
         """Reads on. The failure of an older attempt is no news."""
         try:
-            await attempt.connection.read(seconds)
-        except socket.timeout:
-            return False
-        except OSError:
+            attempt.connection.read_now()
+        except NetworkError:
             self._remove(attempt)
             if newest:
                 raise
@@ -67,6 +66,6 @@ class Hedge:
         attempt.connection.close()
 
     def close(self) -> None:
-        """Closes what is open. The hedge can be used again."""
+        """Closes what is open."""
         while self._open:
             self._remove(self._open[0])

@@ -10,9 +10,11 @@ from typing import Any
 
 from . import _limits as limits
 from ._endpoints import Endpoint
+from ._errors import NetworkError
 
 _MAX_LINE_BYTES = 1 << 16
 _MAX_HEADERS = 100
+_MAX_INTERIM_ANSWERS = 1000
 
 
 class Secret(str):
@@ -60,7 +62,7 @@ class Response:
         return document(self.body)
 
     def feed(self, data: bytes) -> None:
-        """Takes the next bytes, or b"" for the end of the connection. Raises ConnectionError."""
+        """Takes the next bytes, or b"" for the end of the connection. Raises NetworkError."""
         if data:
             self.begun = True
             self._input += data
@@ -68,17 +70,20 @@ class Response:
         elif self._ends_with_connection:
             self.complete = True
         else:
-            raise ConnectionError("the answer broke off" if self.begun else "the connection was closed without an answer")
+            raise NetworkError("the answer broke off" if self.begun else "the connection was closed without an answer")
         if len(self.body) > limits.MAX_ANSWER_BYTES:
-            raise ConnectionError(f"the answer has more than {limits.MAX_ANSWER_BYTES} bytes")
+            raise NetworkError(f"the answer has more than {limits.MAX_ANSWER_BYTES} bytes")
 
     def _parse(self) -> Generator[None, None, None]:
         """Yields when it needs more input."""
-        while self.status == 0:
+        for _ in range(_MAX_INTERIM_ANSWERS):
             version, status = _match(r"HTTP/1\.([01]) ([1-9]\d\d)\b.*", (yield from self._line()))
             headers = yield from self._fields()
             if int(status) >= 200:
                 self.status, self.headers = int(status), headers
+                break
+        else:
+            raise NetworkError(f"the answer has more than {_MAX_INTERIM_ANSWERS} status lines")
         self.keep_alive = version == "1" and "close" not in headers.get("connection", "").lower()
         if "chunked" in headers.get("transfer-encoding", "").lower():
             while size := int(_match(r"([0-9a-fA-F]{1,15})\s*(?:;.*)?", (yield from self._line()))[0], 16):
@@ -92,6 +97,8 @@ class Response:
         else:
             self._ends_with_connection, self.keep_alive = True, False
             yield from self._copy(1 << 62)
+        if self._input:  # more than one answer
+            self.keep_alive = False
         self.complete = True
 
     def _fields(self) -> Generator[None, None, dict[str, str]]:
@@ -102,12 +109,12 @@ class Response:
                 return fields
             name, _colon, value = line.partition(":")
             fields[name.lower()] = value.strip(" \t")
-        raise ConnectionError(f"the answer has more than {_MAX_HEADERS} headers")
+        raise NetworkError(f"the answer has more than {_MAX_HEADERS} headers")
 
     def _line(self) -> Generator[None, None, str]:
         while (end := self._input.find(b"\n", 0, _MAX_LINE_BYTES)) < 0:
             if len(self._input) >= _MAX_LINE_BYTES:
-                raise ConnectionError(f"the answer has a line of more than {_MAX_LINE_BYTES} bytes")
+                raise NetworkError(f"the answer has a line of more than {_MAX_LINE_BYTES} bytes")
             yield
         line = self._input[:end].rstrip(b"\r").decode(errors="replace")
         del self._input[: end + 1]
@@ -126,4 +133,4 @@ class Response:
 def _match(pattern: str, text: str) -> tuple[str, ...]:
     if match := re.fullmatch(pattern, text, re.ASCII):
         return match.groups()
-    raise ConnectionError("the answer is not HTTP")
+    raise NetworkError("the answer is not HTTP")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import dataclasses
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Union
 
 from ._arguments import check_index, check_name, path_of
@@ -54,15 +54,22 @@ class Check:
 Op = Union[Put, Delete, Check]
 
 
-async def read(nodes: Nodes, key: str) -> Entry | None:
-    request = Request("GET", path_of("kv", key), headers={"Accept": "application/json"}, expect="version")
+async def get_document(nodes: Nodes, path: str, expect: str) -> Mapping[str, Any] | None:
+    """None: there is no such key or lease."""
+    request = Request("GET", path, headers={"Accept": "application/json"}, expect=expect)
     await nodes.await_lookups()
     try:
-        found = (await Call(nodes, request).run()).response.document
+        return (await Call(nodes, request).run()).response.document
     except Refused as e:
         if e.code == "not_found" and "no such path" not in str(e):  # only the text tells a wrong sub-path
             return None
         raise
+
+
+async def read(nodes: Nodes, key: str) -> Entry | None:
+    found = await get_document(nodes, path_of("kv", key), "version")
+    if found is None:
+        return None
     return Entry(base64.b64decode(found.get("value_base64") or ""), found["version"], found.get("token", 0), found.get("lease", ""))
 
 
@@ -80,6 +87,14 @@ def txn(token: int, ops: Sequence[Op]) -> Request:
     return Request("POST", "/v1/txn", lambda: body, expect="results")
 
 
+def txn_by_lease(writes: Mapping[str, tuple[int, Sequence[Op]]]) -> Request:
+    """Takes the token and the operations of each lease, by its name."""
+    tokens = {name: token for name, (token, _) in writes.items()}
+    fields = [_op(op) if isinstance(op, Check) else {**_op(op), "lease": name} for name, (_, ops) in writes.items() for op in ops]
+    body = json.dumps({"tokens": tokens, "guard": "held", "ops": fields}).encode()
+    return Request("POST", "/v1/txn", lambda: body, expect="results")
+
+
 def _guard(token: int, if_version: int | None) -> dict[str, str]:
     headers = {"Fencing-Token": str(token), "Fencing-Guard": "held"}
     if if_version is not None:
@@ -89,12 +104,12 @@ def _guard(token: int, if_version: int | None) -> dict[str, str]:
 
 def _op(op: Op) -> dict[str, Any]:
     if not isinstance(op, (Put, Delete, Check)):
-        raise TypeError(f"each argument of txn() must be a Put, Delete or Check, not {type(op).__name__}")
+        raise TypeError(f"each operation of txn() must be a Put, Delete or Check, not {type(op).__name__}")
     check_name(op.key)
     fields: dict[str, Any] = {"op": "check" if isinstance(op, Check) else "delete", "key": op.key}
     if isinstance(op, Put):
         fields.update(op="put", value_base64=base64.b64encode(_bytes(op.value)).decode())
-    if op.if_version is not None:
+    if isinstance(op, Check) or op.if_version is not None:
         fields["if_version"] = check_index("if_version", op.if_version)
     return fields
 

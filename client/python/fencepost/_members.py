@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import math
-import time
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from . import _limits as limits
+from ._clock import monotonic
 from ._connection import Connection
 from ._credentials import Credentials
 from ._driver import Driver
 from ._endpoints import Address, Endpoint
+from ._errors import NetworkError
 
 
 class Failure(NamedTuple):
@@ -20,7 +21,7 @@ class Failure(NamedTuple):
     until: float = -math.inf  # when the address has its next turn
 
     def again(self, seconds: float, longest: float) -> Failure:
-        return Failure(self.times + 1, time.monotonic() + min(seconds * (self.times + 1), longest))
+        return Failure(self.times + 1, monotonic() + min(seconds * (self.times + 1), longest))
 
 
 class Roster:
@@ -55,11 +56,11 @@ class Roster:
 
     async def _check(self, member: Address) -> Failure | None:
         failure = self._checked.get(member, Failure())
-        if failure is None or time.monotonic() < failure.until:
+        if failure is None or monotonic() < failure.until:
             return failure
         try:
             with contextlib.closing(Connection(self._driver, member, self._credentials.tls, limits.ATTEMPT_SECONDS)) as connection:
                 await connection.open()
-        except OSError:
+        except NetworkError:
             return failure.again(limits.CONNECT_SECONDS, 12 * limits.MEMBERS_SECONDS)
         return None

@@ -3,23 +3,33 @@
 from __future__ import annotations
 
 import contextlib
-import socket
+import functools
+import math
+import urllib.parse
 import weakref
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from . import _limits as limits
+from ._clock import monotonic
 from ._connection import Connection
 from ._credentials import Credentials, authorization
+from ._descriptors import Priority
 from ._driver import Background, Driver
 from ._endpoints import Address, Endpoint
+from ._errors import KeptConnectionClosed, NetworkError, NoDescriptor, TimedOut
 from ._http import Response
 from ._members import Failure, Roster
+from ._pool import Pool
+from ._process import PerProcess
+from ._waiters import Waiters
+
+_RETURN_SECONDS = 10.0  # after each failure in a row, before the client goes back to a leader that has failed it
 
 
 class Nodes:
-    """Chooses the address that last answered, else the one that failed longest ago.
-    Discovered members are asked once all configured addresses have failed.
+    """Chooses the leader if it is a configured address, else the one that last answered, else the one that
+    failed longest ago. Discovered members are asked once all configured addresses have failed.
 
     Threads share it without a lock. A race costs at most an attempt at a bad address."""
 
@@ -31,12 +41,21 @@ class Nodes:
         self._leader: str | None = None  # as the last answer named it; None: no cluster has answered
         self._discovery, self._discovery_pause = Background(driver), 0.0
         self._roster = Roster(driver, credentials)
+        self._pool = PerProcess(Pool)
+        self.waiters = PerProcess(Waiters)
 
-    def connection(self, address: Address, seconds: float) -> Connection:
-        return Connection(self.driver, address, self.credentials.tls, seconds)
+    def connection(self, address: Address, seconds: float, priority: Priority = Priority.NORMAL) -> Connection:
+        return Connection(self.driver, address, self.credentials.tls, seconds, self._pool.get(), priority)
+
+    def close_idle(self) -> None:
+        self._pool.get().close()
 
     def configured(self) -> list[Address]:
         return [address for endpoint in self.endpoints for address in endpoint.addresses]
+
+    def unresolved(self) -> list[str]:
+        """Says of each endpoint without an address why it has none."""
+        return [f"{endpoint.url}: {endpoint.problem}" for endpoint in self.endpoints if not endpoint.addresses]
 
     def all(self) -> list[Address]:
         configured = self.configured()
@@ -53,11 +72,23 @@ class Nodes:
         return min(among, key=lambda address: failures.get(address, Failure()).until) if among else None
 
     def answered(self, address: Address, response: Response) -> None:
-        """Keeps using an address."""
-        if self._at != address:
-            self._at, self._discovery_pause = address, limits.MEMBERS_SECONDS / 5
+        """Keeps using an address, or goes on to the leader that it names, which saves a hop."""
         self._failures.pop(address, None)
+        best = self._leader_instead(address, response.headers.get("fencepost-leader", ""))
+        if self._at != best:
+            self._at, self._discovery_pause = best, limits.MEMBERS_SECONDS / 5
         self.heard(response)
+
+    def _leader_instead(self, address: Address, url: str) -> Address:
+        """Only a configured address counts: whoever gave the address of a proxy wants it to be used."""
+        leader = _host_and_port(url)
+        if not leader or address.is_at(*leader):
+            return address
+        for candidate in self.configured():
+            failure = self._failures.get(candidate, Failure())
+            if candidate.is_at(*leader) and monotonic() >= failure.until + _RETURN_SECONDS * min(failure.times, 6):
+                return candidate
+        return address
 
     def heard(self, response: Response) -> None:
         """Notes who leads: a new leader may mean new members."""
@@ -74,7 +105,15 @@ class Nodes:
         self._failures = failures
         if self._at == address:
             self._at = None
+        self._pool.get().close(address)
         address.endpoint.refresh(soon=True)
+
+    def broke(self, address: Address, error: NetworkError) -> None:
+        """Leaves an address after a network error, unless the error says nothing about the node."""
+        if isinstance(error, KeptConnectionClosed):
+            self._pool.get().close(address)  # the next attempt gets a new connection
+        elif not isinstance(error, NoDescriptor):
+            self.failed(address, math.inf if isinstance(error, TimedOut) else 0.0)
 
     async def await_lookups(self) -> None:
         """Waits a moment for current addresses. Not for renewals."""
@@ -110,8 +149,8 @@ class Nodes:
                 with contextlib.closing(self.connection(address, limits.ATTEMPT_SECONDS)) as connection:
                     await connection.open()
                     response = await connection.get("/v1/cluster?consistency=stale", {"Prefer": "return=minimal", **authorization(token)})
-            except OSError as e:
-                self.failed(address, limits.CONNECT_SECONDS if isinstance(e, socket.timeout) else 0.0)
+            except NetworkError as e:
+                self.broke(address, e)
                 continue
             await self.credentials.note(token, response.status)
             self._discovery_pause = min(2 * self._discovery_pause, limits.MEMBERS_SECONDS)
@@ -133,3 +172,12 @@ class Nodes:
         for address in configured:
             if address.target in self._roster.former and address != self._at:
                 self.failed(address, limits.CONNECT_SECONDS)  # without spending a renewal's time on finding that out
+
+
+@functools.lru_cache(maxsize=64)
+def _host_and_port(url: str) -> tuple[str, int] | None:
+    try:
+        parts = urllib.parse.urlsplit(url)
+        return (parts.hostname, parts.port) if parts.hostname and parts.port else None
+    except ValueError:
+        return None

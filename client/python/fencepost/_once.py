@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import inspect
 import re
 import zoneinfo
 from collections.abc import Iterator, Mapping
@@ -84,7 +85,7 @@ class Turn:
         """Is due() under the lease. If the job is due, a write has shown that its run can be recorded."""
         if not await self.due():
             return False
-        self._fields = {**self._fields, "holder": lease._holder, "token": lease.token, "state": STARTED if self._at_most_once else TRYING}
+        self._fields = {**self._fields, "holder": lease._terms.holder_label(), "token": lease.token, "state": STARTED if self._at_most_once else TRYING}
         size = self._size
         try:
             self._version = await lease._write(self._put(self._fields))
@@ -144,6 +145,12 @@ class Turn:
         return request
 
 
+def check_has_run(result: object) -> None:
+    """Calling a generator function runs none of its code, so that call must not be recorded as a run."""
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("job has returned a generator, so it has not run: remove its yield")
+
+
 def _calendar(per: float | timedelta | None, zone: str | tzinfo | None, value: str | None) -> Calendar | None:
     """Checks the arguments of once(). None: it runs for a value."""
     if value is not None and not isinstance(value, str):
@@ -153,8 +160,10 @@ def _calendar(per: float | timedelta | None, zone: str | tzinfo | None, value: s
     if per is None:
         if zone is not None:
             raise ValueError("a time zone needs a period")
-        if value and (len(value.encode()) > MAX_VALUE_BYTES or re.search(r"[\x00-\x1f\x7f-\x9f]", value)):
-            raise ValueError(f"a value to run once for is at most {MAX_VALUE_BYTES} bytes of UTF-8, without control characters")
+        if value and len(value.encode()) > MAX_VALUE_BYTES:
+            raise ValueError(f"the value to run once for has {len(value.encode())} bytes of UTF-8, and the limit is {MAX_VALUE_BYTES}")
+        if value and re.search(r"[\x00-\x1f\x7f-\x9f]", value):
+            raise ValueError("a value to run once for must not have control characters")
         return None
     seconds = per.total_seconds() if isinstance(per, timedelta) else check_seconds("per", per)
     if not 1 <= seconds <= 100 * 366 * 86400:

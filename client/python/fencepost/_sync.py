@@ -5,17 +5,20 @@ from __future__ import annotations
 import asyncio
 import inspect
 import os
-import threading
 import warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import timedelta, tzinfo
 from types import TracebackType
 
-from . import _keys
+from . import _keys, _reads
+from ._acquire import Terms
+from ._block import Block
 from ._blocking import Blocking, run
-from ._config import BaseClient
-from ._lease import BaseLease
-from ._once import Run, Turn
+from ._config import BaseClient, default_client
+from ._errors import LeaseLost
+from ._hooks import Hooks
+from ._lease import BaseLease, txn_under_several, write
+from ._once import Run, Turn, check_has_run
 from ._watch import Event, Follower
 
 
@@ -24,6 +27,16 @@ class Client(BaseClient):
 
     def _new_driver(self) -> Blocking:
         return Blocking()
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connections that it keeps between requests, as the garbage collector does. The client stays usable."""
+        self._nodes.close_idle()
 
     def get(self, key: str) -> bytes | None:
         """The newest value of a key, or None."""
@@ -35,6 +48,24 @@ class Client(BaseClient):
         """The newest value of a key with its version, or None."""
         _warn_in_event_loop("Client")
         return run(_keys.read(self._nodes, key))
+
+    def read_lease(self, name: str) -> _reads.LeaseInfo | None:
+        """Who holds a lease. None: it is not held, and has not been in the last minutes."""
+        _warn_in_event_loop("Client")
+        return run(_reads.read_lease(self._nodes, name))
+
+    def list_keys(self, prefix: str = "", *, values: bool = False) -> Iterator[_reads.KeyInfo]:
+        """The keys with a prefix, in order. It reads them page by page, so a long list is not a snapshot."""
+        _warn_in_event_loop("Client")
+        pages = _reads.KeyPages(self._nodes, prefix, values)
+        while pages.more:
+            yield from run(pages.next())
+
+    def txn(self, writes: Mapping[Lease, Sequence[_keys.Op]]) -> int:
+        """Applies the operations of several leases, all or none, if every lease is still held. Returns the version of what it put."""
+        _warn_in_event_loop("Client")
+        request = txn_under_several(Lease, writes)
+        return run(write(self._nodes, list(writes), request))
 
     def watch(self, prefix: str = "", *, kinds: Sequence[str] = (), start: int = 0, renewals: bool = False) -> Watch:
         """The events of the leases and keys with a prefix, from the index start or from now on.
@@ -54,6 +85,8 @@ class Client(BaseClient):
         ttl: float = 10.0,
         wait: float | None = None,
         holder: str | None = None,
+        grace: float = 0.0,
+        metadata: Mapping[str, str] | None = None,
     ) -> Run:
         """Calls job under the lease name, unless it has run in this period, or for this value, on any machine.
 
@@ -61,14 +94,16 @@ class Client(BaseClient):
         A run counts if job returns while the lease is held; with at_most_once, as soon as it starts."""
         _warn_in_event_loop("Client")
         turn = Turn(self._nodes, name, per, zone, value, at_most_once)
-        lease = Lease(name, ttl, wait=turn.patience() if wait is None else wait, holder=holder, client=self)
+        lease = Lease(name, ttl, wait=turn.patience() if wait is None else wait, holder=holder, client=self, grace=grace, metadata=metadata)
         if not callable(job) or inspect.iscoroutinefunction(job):
             raise TypeError("job must be a plain function: for a coroutine function, use AsyncClient")
         if run(turn.due()):
             with turn.settling(), lease:
                 if run(turn.begin(lease)):
-                    if inspect.iscoroutine(job(lease, turn.run())):
+                    result = job(lease, turn.run())
+                    if inspect.iscoroutine(result):
                         raise TypeError("job has returned a coroutine, so it has not run: use AsyncClient")
+                    check_has_run(result)
                     run(turn.record(lease))
         return turn.run()
 
@@ -80,42 +115,66 @@ class Lease(BaseLease):
     node answers. wait is how long to stand in the queue; without it, a lease that somebody else holds
     raises Held. math.inf waits for ever. Make a new Lease for each block.
 
+    slots makes it a shared lease, of which this holder takes so many. For grace seconds after the lease
+    has expired, nobody gets it. metadata is shown to whoever reads the lease. hooks replace the client's.
+
     Nothing interrupts the block when the lease is lost: check(), writes and the end of the block raise
-    LeaseLost. A child of os.fork() neither holds nor releases its parent's lease.
+    LeaseLost. A child process neither holds nor releases its parent's lease.
     """
 
-    def __init__(self, name: str, ttl: float = 10.0, *, wait: float = 0.0, holder: str | None = None, client: Client | None = None) -> None:
+    def __init__(
+        self,
+        name: str,
+        ttl: float = 10.0,
+        *,
+        wait: float = 0.0,
+        holder: str | None = None,
+        client: Client | None = None,
+        slots: int = 1,
+        take: int = 1,
+        grace: float = 0.0,
+        metadata: Mapping[str, str] | None = None,
+        hooks: Hooks | None = None,
+    ) -> None:
         if isinstance(client, BaseClient) and not isinstance(client, Client):
             raise TypeError("a Lease needs a Client: with an AsyncClient, use AsyncLease")
-        super().__init__(name, ttl, wait, holder, client or Client())
+        super().__init__(name, Terms(ttl, wait, holder, slots, take, grace, metadata), hooks, client or default_client(Client))
 
     def __enter__(self) -> Lease:
         _warn_in_event_loop("Lease")
-        run(self._begin())
-        stop = self._stop = threading.Event()
-
-        async def stopped_within(seconds: float) -> bool:
-            return stop.wait(seconds)
-
-        self._renewals = threading.Thread(target=lambda: run(self._renew(stopped_within)), name=f"renews {self.name}", daemon=True)
+        block = self._new_block()
         try:
-            self._renewals.start()
+            run(self._begin(block))
+            return self
         except BaseException:
-            run(self._finish(self._stop_renewals))
+            self._abandon(block, self._terms.cleanup_seconds())
             raise
-        return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        if os.getpid() != self._pid:
-            return  # the lease is the parent's
-        lost = run(self._finish(self._stop_renewals))
+        try:
+            lost = self._end(self._blocks.get(os.getpid()), self._terms.cleanup_seconds())
+        except BaseException:  # from a signal handler. Ask each node once more, so that Ctrl-C still ends the program soon.
+            self._abandon(self._blocks.get(os.getpid()), 0.0)
+            raise
         if lost and error is None:
             raise lost
 
-    async def _stop_renewals(self) -> None:
-        self._stop.set()
-        if self._renewals.is_alive():
-            self._renewals.join()
+    def _end(self, block: Block | None, patience: float) -> LeaseLost | None:
+        if block is None:
+            return None  # the lease is the parent's
+        lost = block.stop()
+        lost_unnoticed = run(block.release(patience))
+        self._forget(block)
+        return lost or lost_unnoticed
+
+    def _abandon(self, block: Block | None, patience: float) -> None:
+        """Cleans up after an exception. A second interrupt ends that, and leaves the lease to its TTL."""
+        try:
+            self._end(block, patience)
+        finally:
+            if block:
+                block.stop()
+                self._forget(block)
 
     def put(self, key: str, value: _keys.Value, *, if_version: int | None = None) -> int:
         """Writes a key, if the lease is still held, and returns its version. Text is stored as UTF-8.

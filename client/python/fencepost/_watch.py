@@ -5,8 +5,6 @@ from __future__ import annotations
 import collections
 import contextlib
 import dataclasses
-import socket
-import time
 import urllib.parse
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -14,10 +12,12 @@ from typing import Any
 from . import _limits as limits
 from ._arguments import check_index
 from ._calls import Call, Request, back_off
+from ._clock import monotonic
 from ._connection import Connection
-from ._errors import Compacted, Refused, Unavailable, log
+from ._errors import Compacted, NetworkError, Refused, TimedOut, Unavailable, log
 from ._http import document
 from ._nodes import Nodes
+from ._socket import Timeout
 
 
 @dataclasses.dataclass(frozen=True)
@@ -55,13 +55,13 @@ class Follower:
 
     async def begin(self) -> None:
         """Returns once no later event can be missed."""
-        give_up = time.monotonic() + self._nodes.patience
+        give_up = monotonic() + self._nodes.patience
         while not (self._begun or self._closed):
             await self._advance(give_up)
 
     async def next(self) -> Event | None:
         """None: the watch was closed."""
-        give_up = time.monotonic() + self._nodes.patience
+        give_up = monotonic() + self._nodes.patience
         while not (self._events or self._closed):
             await self._advance(give_up)
         return None if self._closed else self._events.popleft()
@@ -90,7 +90,7 @@ class Follower:
         headers = {"Accept": "text/event-stream", **({} if self._done is None else {"Last-Event-ID": str(self._done)})}
         await nodes.await_lookups()
         while True:
-            patience = None if self._begun else max(0.0, give_up - time.monotonic())
+            patience = None if self._begun else max(0.0, give_up - monotonic())
             request = Request("GET", self._path, headers=headers, stream=True, patience=patience, before=self._check_open)
             try:
                 answer = await Call(nodes, request).run()
@@ -104,7 +104,7 @@ class Follower:
                 log.warning("a watch is interrupted, and will resume: %s", e)
                 await nodes.driver.sleep(limits.CONNECT_SECONDS)
             else:
-                self._stream, self._heard, self._repeats = answer.connection, time.monotonic(), self._had
+                self._stream, self._heard, self._repeats = answer.connection, monotonic(), self._had
                 return answer.connection
 
     def _check_open(self) -> None:
@@ -120,17 +120,17 @@ class Follower:
         body = stream.response.body
         try:
             if b"\n\n" not in body:
-                await stream.read(limits.PROBE_SECONDS)  # so that close() is noticed
-                self._heard = time.monotonic()
+                await stream.read(Timeout(stream.driver, limits.PROBE_SECONDS))  # so that close() is noticed
+                self._heard = monotonic()
             *messages, body[:] = bytes(body).split(b"\n\n")
             for message in messages:
                 self._take({name: value.strip() for name, _, value in (line.partition(b":") for line in message.split(b"\n"))})
-        except OSError as e:
-            silent = isinstance(e, socket.timeout)
-            if not silent or time.monotonic() >= self._heard + limits.SILENCE_SECONDS:
+        except NetworkError as e:
+            silent = isinstance(e, TimedOut)
+            if not silent or monotonic() >= self._heard + limits.SILENCE_SECONDS:
                 self._nodes.failed(stream.address, limits.SILENCE_SECONDS if silent else 0.0)
                 self._drop()
-                if not (self._begun or self._closed) and time.monotonic() >= give_up:
+                if not (self._begun or self._closed) and monotonic() >= give_up:
                     raise Unavailable(f"GET {self._path}: the stream broke before its first message: {stream.address}: {e}") from e
                 await back_off(self._nodes)
 
@@ -138,9 +138,9 @@ class Follower:
         """Only the last event of an entry has an id, so a new stream repeats an entry that was cut."""
         position, fields = message.get(b"id"), document(message.get(b"data", b""))
         if message.get(b"event") == b"compacted":
-            raise ConnectionError("the watch fell behind")  # another node may keep more
+            raise NetworkError("the watch fell behind")  # another node may keep more
         if position is not None and not position.isdigit() or b"data" in message and not isinstance(fields.get("index"), int):
-            raise ConnectionError("the stream is not fencepost's")
+            raise NetworkError("the stream is not fencepost's")
         if fields and (self._done is None or fields["index"] > self._done):
             if fields["index"] != self._entry:
                 self._entry, self._had, self._repeats = fields["index"], 0, 0

@@ -7,6 +7,7 @@ import base64
 import contextlib
 import functools
 import http.server
+import importlib.util
 import json
 import os
 import pathlib
@@ -14,10 +15,13 @@ import re
 import socket
 import socketserver
 import subprocess
+import sys
 import tempfile
+import textwrap
 import threading
 import time
 import unittest
+import unittest.mock
 import urllib.request
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -142,3 +146,28 @@ class Hung:
             return True
         except BlockingIOError:
             return False
+
+
+def be_patient(test: unittest.TestCase) -> None:
+    """Keeps a slow machine from causing a second attempt."""
+    patch = unittest.mock.patch.multiple("fencepost", ATTEMPT_SECONDS=120, CONNECT_SECONDS=120)
+    patch.start()
+    test.addCleanup(patch.stop)
+
+
+def run_program(source: str, *arguments: str) -> str:
+    """Runs a program whose client finds the real node, and returns what it prints."""
+    with tempfile.TemporaryDirectory() as directory:
+        path = pathlib.Path(directory, "program.py")
+        path.write_text(textwrap.dedent(source))
+        env = {**os.environ, "FENCEPOST_ENDPOINTS": real_node(), "PYTHONPATH": str(pathlib.Path(__file__).resolve().parents[1])}
+        done = subprocess.run([sys.executable, "-B", path, *arguments], env=env, text=True, capture_output=True, timeout=180, check=False)
+    if done.returncode:
+        raise AssertionError(f"the program ended with {done.returncode}:\n{done.stdout}{done.stderr}")
+    return done.stdout.strip()
+
+
+def need(test: unittest.TestCase, package: str) -> None:
+    """Skips the test without a package. With FENCEPOST_TEST_TOOLS=all, as in CI, it fails instead."""
+    if not importlib.util.find_spec(package):
+        (test.fail if os.environ.get("FENCEPOST_TEST_TOOLS") == "all" else test.skipTest)(f"needs the package {package}")

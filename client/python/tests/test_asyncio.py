@@ -27,7 +27,7 @@ async def forever():
 
 def jump(seconds):
     """As if the machine had slept: only the wall clock has moved."""
-    return unittest.mock.patch("fencepost._lease.clocks", lambda: (time.monotonic(), time.time() + seconds))
+    return unittest.mock.patch("fencepost._clock.wall", lambda: time.time() + seconds)
 
 
 class OnALoop(unittest.IsolatedAsyncioTestCase):
@@ -91,6 +91,44 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
                 with contextlib.suppress(asyncio.CancelledError):
                     await forever()
         await self.assert_not_cancelled_later()
+
+    @unittest.mock.patch.object(fencepost, "CLEANUP_SECONDS", 600)
+    async def test_a_swallowed_cancellation_is_repeated_and_cleanup_is_not_cancelled(self):
+        async def work():
+            try:
+                for _ in range(3):
+                    with contextlib.suppress(asyncio.CancelledError):
+                        await forever()
+                await forever()
+            finally:
+                await asyncio.sleep(0.35)  # several times the pause between cancellations
+                cleaned.append(True)
+
+        async def in_a_task():
+            await asyncio.create_task(work())
+
+        async def gathered():
+            await asyncio.gather(work())
+
+        for how in work, in_a_task, gathered:
+            cleaned = []
+            with self.subTest(how.__name__):
+                with self.assertRaises(LeaseLost):
+                    async with self.lease() as lease:
+                        asyncio.get_running_loop().call_soon(asyncio.get_running_loop().call_soon, lease._grant.lose, "by the test")
+                        await how()
+                self.assertEqual(cleaned, [True])
+                await self.assert_not_cancelled_later()
+
+    @unittest.mock.patch.object(fencepost, "CLEANUP_SECONDS", 0.2)
+    async def test_cleanup_that_hangs_is_cancelled(self):
+        with self.assertRaises(LeaseLost):
+            async with self.lease() as lease:
+                lease._grant.lose("by the test")
+                try:
+                    await forever()
+                finally:
+                    await forever()
 
     async def test_the_deadline_is_checked_on_use(self):
         with self.assertRaises(LeaseLost):
@@ -179,7 +217,7 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(task.cancelled(), len(suspensions) > n)
             if not task.cancelled():
                 break
-        self.assertGreaterEqual(n, 3)  # connecting, acquiring and releasing
+        self.assertGreaterEqual(n, 2)  # acquiring and releasing
 
     async def test_a_cancelled_waiter_whose_grant_has_arrived(self):
         token = ask(f"/v1/leases/{self.name}/acquire", holder="other", ttl_ms=600_000)["token"]

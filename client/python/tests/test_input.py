@@ -57,9 +57,17 @@ class Credentials(unittest.TestCase):
         self.assert_hidden(lambda: client.get("key"), with_locals=False)
 
     def test_a_password_in_a_url_is_not_shown(self) -> None:
-        for url in "http://u:{}@node", "ftp://u:{}@node", "http://u:{}/x@node", "http://u:{},x@node", "http://u:{}@node:port", "http://node:x?token={}":
+        for url in "ftp://u:{}@node", "http://u:{}/x@node", "http://u:{},x@node", "http://u:{}@node:port", "http://node:x?token={}":
             with self.subTest(url):
                 self.assert_hidden(functools.partial(Client, url.format(SECRET)), with_locals=False)
+
+    def test_a_password_in_a_url_is_dropped_with_one_warning(self) -> None:
+        node = Raw(self, lambda request: reply(403, b"no"))
+        with self.assertLogs("fencepost") as logs:
+            for _ in range(2):
+                self.assert_hidden(lambda: Client(node.url.replace("//", f"//u:{SECRET}@")).get("key"))
+        self.assertEqual(len(logs.output), 1)
+        self.assertNotRegex(f"{logs.output} {node.requests}", "hunter2|Authorization")
 
 
 class Endpoints(unittest.TestCase):

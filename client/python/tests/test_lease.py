@@ -10,11 +10,13 @@ import unittest.mock
 
 import fencepost
 from fencepost import Client, Lease, LeaseLost
-from fencepost._blocking import run
+from fencepost._block import Block
+from fencepost._keeper import Keeper
 
 from .servers import Hung, Node, eventually
 
 patient = unittest.mock.patch.multiple(fencepost, ATTEMPT_SECONDS=60, CONNECT_SECONDS=60)
+without_renewals = unittest.mock.patch.object(Keeper, "add", unittest.mock.Mock())
 
 
 @patient
@@ -50,16 +52,15 @@ class Keeping(unittest.TestCase):
 
     def setUp(self) -> None:
         self.monotonic = self.wall = 1000.0
-        for module in "_calls", "_lease":
-            clocks = unittest.mock.patch(f"fencepost.{module}.clocks", lambda: (self.monotonic, self.wall))
-            clocks.start()
-            self.addCleanup(clocks.stop)
+        clocks = unittest.mock.patch("fencepost._clock.clocks", lambda: (self.monotonic, self.wall))
+        clocks.start()
+        self.addCleanup(clocks.stop)
 
     def pass_time(self, seconds: float) -> None:
         self.monotonic += seconds
         self.wall += seconds
 
-    @unittest.mock.patch.object(Lease, "_renew", unittest.mock.AsyncMock())
+    @without_renewals
     def test_time_counts_from_before_the_request(self) -> None:
         node = Node(self, lambda verb: self.pass_time(8) if verb == "acquire" else None)
         with self.assertRaises(LeaseLost), Lease("slow", client=Client([node.url])) as lease:
@@ -69,7 +70,7 @@ class Keeping(unittest.TestCase):
             with self.assertRaises(LeaseLost):
                 lease.check()
 
-    @unittest.mock.patch.object(Lease, "_renew", unittest.mock.AsyncMock())
+    @without_renewals
     def test_either_clock_ends_the_lease(self) -> None:
         for clock in "monotonic", "wall":
             node = Node(self)
@@ -83,18 +84,18 @@ class Keeping(unittest.TestCase):
         lease = Lease("shared", client=Client([Node(self).url]))
         with lease, self.assertRaises(RuntimeError):
             lease.__enter__()  # by another thread; this one would take that one's lease for its own
-        with self.assertRaises(KeyboardInterrupt), unittest.mock.patch.object(lease, "_release", side_effect=KeyboardInterrupt), lease:
+        with self.assertRaises(KeyboardInterrupt), unittest.mock.patch.object(Block, "release", side_effect=KeyboardInterrupt), lease:
             pass
         with lease:
             lease.check()
 
     def test_a_lost_lease_never_comes_back(self) -> None:
         node = Node(self, lambda verb: self.pass_time(20) if verb == "renew" else None)
-        with self.assertRaises(LeaseLost), Lease("late", ttl=0.3, client=Client([node.url])) as lease:
-            eventually("it is renewed", lambda: "renew" in node.asked)
-            lease._renewals.join(60)
-            with self.assertRaises(LeaseLost):
-                lease.check()
+        with self.assertRaises(LeaseLost), Lease("late", client=Client([node.url])) as lease:
+            self.pass_time(4)
+            eventually("it is lost", lambda: lease._grant.ended)
+            lease._grant.extend((self.monotonic, self.wall), 10)
+            self.assertRaises(LeaseLost, lease.check)
 
     def test_a_late_release_is_no_loss(self) -> None:
         def answer(verb: str) -> tuple[int, str] | None:
@@ -107,7 +108,7 @@ class Keeping(unittest.TestCase):
             pass
 
     @unittest.skipUnless(hasattr(os, "fork"), "needs os.fork")
-    @unittest.mock.patch.object(Lease, "_renew", unittest.mock.AsyncMock())
+    @without_renewals
     def test_a_fork_does_not_have_the_lease(self) -> None:
         node = Node(self)
         with Lease("forked", client=Client([node.url])) as lease:
@@ -124,19 +125,19 @@ class Keeping(unittest.TestCase):
             lease.check()
             self.assertEqual(node.asked, ["acquire"])
 
-    def test_a_failed_renewal_is_soon_repeated_at_the_next_node(self) -> None:
+    def test_a_failed_renewal_is_repeated_at_the_next_node_at_once(self) -> None:
         for failure in (401, "{}"), (429, "{}"), (200, "<html>"):
-            with self.subTest(failure):
-                self.assertLess(self.time_until_renewed(failure), 6)  # half of the TTL
+            bad, good = Node(self, lambda verb, failure=failure: failure if verb == "renew" else None), Node(self)
+            with self.subTest(failure), Lease("renewed", client=Client([bad.url, good.url])):
+                self.pass_time(4)
+                eventually("it is renewed, although no more time passes", lambda good=good: "renew" in good.asked)
+                self.assertEqual(bad.asked.count("renew"), 1)
 
-    def time_until_renewed(self, failure: tuple[int, str]) -> float:
-        bad, good, pauses = Node(self, lambda verb: failure if verb == "renew" else None), Node(self), []
+    def test_a_machine_that_wakes_renews_at_once(self) -> None:
+        def answer(verb: str) -> tuple[int, str]:
+            return 200, '{"token": 7, "expires_in_ms": 6000000, "released": true}'
 
-        async def stopped_within(seconds: float) -> bool:
-            pauses.append(seconds)
-            return "renew" in good.asked or len(pauses) == 4
-
-        lease = Lease("renewed", ttl=12, client=Client([bad.url, good.url]))
-        run(lease._begin())
-        run(lease._renew(stopped_within))
-        return sum(pauses[:-1])
+        node = Node(self, answer)
+        with Lease("asleep", ttl=6000, client=Client(node.url)) as lease:
+            self.wall += 4000
+            eventually("it is renewed", lambda: lease._grant.left() > 5000)

@@ -98,11 +98,23 @@ func secretsStaySecret(s *scene) {
 
 	for what, settings := range map[string]fields{
 		"a token with a line break":      {"endpoints": s.endpoints(), "auth_token": secret + "\n" + secret},
-		"the password in an endpoint":    {"endpoints": "http://user:" + secret + "@" + s.proxy.Fronts()[0].Address},
 		"the password in a bad endpoint": {"endpoints": "http://user:" + secret + "@127.0.0.1:port"},
 	} {
 		a := s.start()
 		a.send("connect", settings, impatient()).want("failed")
 		equal(s, what+" is shown", a.shows(secret), false)
 	}
+
+	// A client may reject this endpoint, or use it without the password.
+	a = s.start()
+	if a.send("connect", fields{"endpoints": "http://user:" + secret + "@" + s.proxy.Fronts()[0].Address}, impatient()).result().is("ok") {
+		key := s.name("without-password")
+		reads := s.proxy.Inject(to(key), faultproxy.ErrorPage(http.StatusBadGateway))
+		s.until("a read is sent", func() bool {
+			a.get(key).want("unavailable")
+			return len(reads.Hits()) > 0
+		})
+		equal(s, "the Authorization header", reads.Hits()[0].Header.Get("Authorization"), "")
+	}
+	equal(s, "the password in an endpoint is shown", a.shows(secret), false)
 }

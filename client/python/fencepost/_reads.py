@@ -1,0 +1,98 @@
+"""Reads of a lease, and lists of keys."""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import urllib.parse
+from collections.abc import Mapping
+from typing import Any
+
+from ._arguments import path_of
+from ._keys import get_document
+from ._nodes import Nodes
+
+_PAGE_SIZE = 1000  # the most that a node allows
+
+
+@dataclasses.dataclass(frozen=True)
+class Holder:
+    """One holder of a lease."""
+
+    holder: str  # its label
+    token: int
+    take: int  # how many slots it has
+    ttl: float
+    expires_in: float  # seconds, unless it is renewed
+    metadata: Mapping[str, str]
+
+
+@dataclasses.dataclass(frozen=True)
+class LeaseInfo:
+    """A lease that is held, or has ended recently. It may have changed since it was read."""
+
+    name: str
+    held: bool
+    holder: str  # with several holders, the one whose lease ends first
+    token: int  # of that holder; 0: nobody holds it
+    metadata: Mapping[str, str]  # of that holder
+    holders: tuple[Holder, ...]
+    slots: int
+    free: int  # how many slots can be acquired now
+    queue_length: int
+    fields: Mapping[str, Any]  # the whole Lease document of the HTTP API
+
+
+@dataclasses.dataclass(frozen=True)
+class KeyInfo:
+    """A key in a list."""
+
+    key: str
+    version: int
+    token: int  # of the write
+    lease: str  # that owns the key; "": any lease can write it
+    value: bytes | None  # only if the list was asked for values
+
+
+async def read_lease(nodes: Nodes, name: str) -> LeaseInfo | None:
+    found = await get_document(nodes, path_of("leases", name), "held")
+    if found is None:
+        return None
+    return LeaseInfo(
+        name=found["name"],
+        held=found["held"],
+        holder=found["holder"],
+        token=found["token"],
+        metadata=found["metadata"] or {},
+        holders=tuple(map(_holder, found["holders"] or ())),
+        slots=found["slots"],
+        free=found["free"],
+        queue_length=found["queue_length"],
+        fields=found,
+    )
+
+
+def _holder(found: Mapping[str, Any]) -> Holder:
+    return Holder(found["holder"], found["token"], found["take"], found["ttl_ms"] / 1000, found["expires_in_ms"] / 1000, found["metadata"] or {})
+
+
+class KeyPages:
+    """Reads a list of keys, one page at a time."""
+
+    def __init__(self, nodes: Nodes, prefix: str, values: bool) -> None:
+        if not isinstance(prefix, str):
+            raise TypeError(f"prefix must be str, not {type(prefix).__name__}")
+        self.more = True
+        self._nodes = nodes
+        self._query = {"prefix": prefix, "limit": str(_PAGE_SIZE), "values": "true" if values else "", "after": ""}
+
+    async def next(self) -> list[KeyInfo]:
+        query = urllib.parse.urlencode({name: value for name, value in self._query.items() if value})
+        page = await get_document(self._nodes, "/v1/kv?" + query, "keys") or {}
+        self._query["after"] = page.get("next", "")
+        self.more = bool(self._query["after"])
+        return [self._key(found) for found in page.get("keys") or ()]
+
+    def _key(self, found: Mapping[str, Any]) -> KeyInfo:
+        value = base64.b64decode(found.get("value_base64") or "") if self._query["values"] else None
+        return KeyInfo(found["key"], found["version"], found["token"], found.get("lease", ""), value)

@@ -1,0 +1,122 @@
+"""Kept connections, and the choice of the node."""
+
+import asyncio
+import os
+import unittest
+import unittest.mock
+
+from fencepost import AsyncClient, Client, Lease, OutcomeUnknown, Refused
+
+from .relay import DROP, Relay
+from .servers import Raw, be_patient, eventually, key, run_program
+
+
+class Kept(unittest.TestCase):
+    def setUp(self):
+        be_patient(self)
+        idle = unittest.mock.patch("fencepost._pool._IDLE_SECONDS", 3600, create=True)
+        idle.start()
+        self.addCleanup(idle.stop)
+
+    def test_leases_without_a_client_share_two_connections(self):
+        relay = Relay(self)
+        with unittest.mock.patch.dict(os.environ, FENCEPOST_ENDPOINTS=relay.url):
+            for _ in range(5):
+                with Lease(self.id(), ttl=3600) as lease:
+                    lease.put(self.id(), "")
+        self.assertEqual((len(relay.seen), len(relay.sockets)), (15, 2))
+
+    def test_many_clients_keep_few_connections(self):
+        relay = Relay(self)
+        clients = [Client(relay.url) for _ in range(20)]
+        for client in clients:
+            client.get("absent")
+        eventually("all but the last eight are closed", lambda: len(relay.closed) == 12)
+
+    def test_a_connection_outlives_its_event_loop(self):
+        relay = Relay(self)
+        client = AsyncClient(relay.url)
+        for _ in range(3):
+            asyncio.run(client.get("absent"))
+        self.assertEqual(len(relay.sockets), 1)
+        asyncio.run(client.aclose())
+        eventually("it is closed", lambda: relay.closed)
+
+    def test_a_connection_that_was_closed_while_idle_leaves_no_doubt(self):
+        relay = Relay(self, lambda seen: (403, b'{"code":"forbidden"}') if "/kv/" in seen.path else None)
+        with Lease(self.id(), ttl=3600, client=Client(relay.url, patience=0)) as lease:
+            relay.hang_up()
+            eventually("it is closed", lambda: relay.closed)
+            self.assertRaisesRegex(Refused, "forbidden", lease.put, "key", "")
+
+    def test_a_write_whose_connection_closes_is_repeated_under_its_key_and_applied_once(self):
+        relay = Relay(self, lambda seen: DROP if "/kv/" in seen.path and seen.connection == 1 else None)
+        other = Relay(self)
+        with Lease(self.id(), ttl=3600, client=Client([relay.url, other.url], patience=0)) as lease:
+            lease.put(self.id(), "", if_version=0)
+        first, second = relay.asked("/kv/" + self.id())
+        self.assertEqual((first.key, other.seen), (second.key, []))
+
+    def test_a_refusal_of_the_repeat_leaves_the_write_unknown(self):
+        relay = Relay(self, lambda seen: None if "/kv/" not in seen.path else DROP if seen.connection == 1 else (403, b'{"code":"forbidden"}'))
+        with Lease(self.id(), ttl=3600, client=Client(relay.url, patience=0)) as lease:
+            self.assertRaises(OutcomeUnknown, lease.put, self.id(), "")
+
+    def test_an_answer_too_many_is_not_taken_for_the_next(self):
+        def answer(request):
+            return (key(b"asked for") + key(b"surplus")).replace(b"Connection: close\r\n", b"")
+
+        client = Client(Raw(self, answer).url)
+        self.assertEqual([client.get("key") for _ in range(2)], [b"asked for"] * 2)
+
+    def test_the_client_goes_to_the_leader_if_it_was_given_its_address(self):
+        follower, leader = Relay(self), Relay(self)
+        follower.leader = leader.leader = leader.url
+        for client in Client([follower.url, leader.url]), Client(follower.url):
+            for _ in range(3):
+                client.get("absent")
+        self.assertEqual((len(follower.seen), len(leader.seen)), (1 + 3, 2))
+
+    @unittest.mock.patch("fencepost._nodes._RETURN_SECONDS", 3600, create=True)
+    def test_a_leader_that_fails_is_left_alone(self):
+        follower, leader = Relay(self), Relay(self, lambda seen: DROP)
+        follower.leader = leader.url
+        client = Client([follower.url, leader.url])
+        for _ in range(5):
+            client.get("absent")
+        self.assertEqual(len(leader.seen), 1)
+
+    def test_waiters_leave_descriptors_and_holders_need_none(self):
+        program = """
+            import asyncio, math, os, resource, sys
+            import fencepost
+            from fencepost import AsyncClient, AsyncLease
+
+            async def wait(name):
+                async with AsyncLease(name, ttl=3600, wait=math.inf):
+                    pass
+
+            async def main(name):
+                client = AsyncClient()
+                async with AsyncLease(name, ttl=3600):
+                    async with AsyncLease(name + "/other", ttl=3600, client=client):
+                        waiters = [asyncio.create_task(wait(name)) for _ in range(80)]
+                        while (await client.read_lease(name)).queue_length < 20:
+                            await asyncio.sleep(0.05)
+                        await wait(name + "/free")
+                        files = []
+                        while len(files) < 64:
+                            try:
+                                files.append(os.open(os.devnull, os.O_RDONLY))
+                            except OSError:
+                                break
+                    for file in files:
+                        os.close(file)
+                    print((await client.read_lease(name + "/other")).held)
+                await asyncio.gather(*waiters)
+
+            fencepost.ATTEMPT_SECONDS = fencepost.CONNECT_SECONDS = fencepost.QUEUE_SECONDS = 120
+            resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
+            asyncio.run(main(sys.argv[1]))
+        """
+        self.assertEqual(run_program(program, self.id()), "False")

@@ -1,0 +1,131 @@
+"""Batches of renewals, probes, and clocks that a program disturbs."""
+
+import asyncio
+import contextlib
+import json
+import math
+import time
+import unittest
+import unittest.mock
+
+import fencepost
+from fencepost import AsyncClient, AsyncLease, Client, Lease, LeaseLost
+
+from .relay import Relay
+from .servers import ask, be_patient, eventually, need, run_program
+
+TTL = 6000
+
+
+class Batches(unittest.TestCase):
+    def setUp(self):
+        be_patient(self)
+        self.slept = 0
+        clock = unittest.mock.patch("fencepost._clock.wall", lambda: time.time() + self.slept)
+        clock.start()
+        self.addCleanup(clock.stop)
+
+    @contextlib.contextmanager
+    def leases(self, relay, count):
+        client = Client(relay.url)
+        with contextlib.ExitStack() as stack:
+            yield [stack.enter_context(Lease(f"{self.id()}/{i}", ttl=TTL, client=client)) for i in range(count)]
+
+    def await_renewal(self, leases):
+        self.slept += TTL / 2
+        eventually("they are renewed", lambda: all(lease._grant.left() > TTL * 0.8 for lease in leases))
+
+    def test_one_request_renews_all(self):
+        relay = Relay(self)
+        with self.leases(relay, 20) as leases:
+            self.await_renewal(leases)
+        self.assertEqual([seen.path for seen in relay.asked("/renew")], ["/v1/renew"])
+
+    @unittest.mock.patch("fencepost._keeper._MAX_BATCH", 4)
+    def test_a_batch_has_a_limit(self):
+        relay = Relay(self)
+        with self.leases(relay, 10) as leases:
+            self.await_renewal(leases)
+        self.assertEqual(sorted(len(json.loads(seen.body)["leases"]) for seen in relay.asked("/renew")), [2, 4, 4])
+
+    def test_only_the_lease_that_has_ended_is_lost(self):
+        with self.assertLogs("fencepost") as logs, self.assertRaises(LeaseLost), self.leases(Relay(self), 3) as (ended, *others):
+            ask(f"/v1/leases/{ended.name}/release", token=ended.token)
+            self.await_renewal(others)
+            eventually("the loss is logged, although nobody checks", lambda: logs.output)
+        self.assertEqual(len(logs.output), 1)
+        self.assertIn(f"lease lost: {ended.name} (token {ended.token}): lease_lost", logs.output[0])
+
+    def test_a_lease_without_permission_costs_no_other(self):
+        def answer(seen):
+            if seen.path == "/v1/whoami":
+                return 200, json.dumps({"acquire": [f"{self.id()}/{i}" for i in (1, 2)]}).encode()
+            if seen.path.endswith("/0/renew") or seen.path == "/v1/renew" and b'/0"' in seen.body:
+                return 403, b'{"code":"forbidden"}'
+            return None
+
+        with self.leases(Relay(self, answer), 3) as leases:
+            self.await_renewal(leases[1:])
+
+    def test_a_proxy_that_refuses_batches(self):
+        for status in 403, 404, 413:
+            relay = Relay(self, lambda seen, status=status: (status, b"no") if seen.path == "/v1/renew" else None)
+            with self.subTest(status), self.leases(relay, 4) as leases:
+                self.await_renewal(leases)
+                self.assertTrue(relay.asked("/v1/renew"))
+
+
+class Disturbed(unittest.TestCase):
+    def test_waiters_share_their_probes(self):
+        be_patient(self)
+        relay = Relay(self)
+
+        async def wait(client):
+            async with AsyncLease(self.id(), ttl=TTL, wait=math.inf, client=client):
+                pass
+
+        async def main():
+            client = AsyncClient(relay.url)
+            waiters = asyncio.gather(*(wait(client) for _ in range(20)))
+            began = time.monotonic()
+            await asyncio.to_thread(eventually, "it probes", lambda: len(relay.asked("/livez")) >= 3)
+            self.assertLessEqual(len(relay.asked("/livez")), 1 + (time.monotonic() - began) / (0.9 * fencepost.PROBE_SECONDS))
+            await asyncio.to_thread(ask, f"/v1/leases/{self.id()}/release", token=token)
+            await waiters
+
+        token = ask(f"/v1/leases/{self.id()}/acquire", holder="other", ttl_ms=600_000)["token"]
+        asyncio.run(main())
+
+    @unittest.mock.patch.multiple(fencepost, ATTEMPT_SECONDS=120, CONNECT_SECONDS=0.05)
+    def test_a_late_event_loop_blames_no_node(self):
+        relay, other = Relay(self), Relay(self)
+
+        async def main():
+            read = asyncio.create_task(AsyncClient([relay.url, other.url], patience=0).get("absent"))
+            while not read.done():
+                time.sleep(0.1)  # noqa: ASYNC251 - this is the fault
+                await asyncio.sleep(0)
+            read.result()
+
+        asyncio.run(main())
+        self.assertEqual((len(relay.seen), other.sockets), (1, []))
+
+    def test_freezegun_stops_no_wait_and_ends_no_lease(self):
+        need(self, "freezegun")
+        program = """
+            import asyncio, sys, freezegun
+            from fencepost import AsyncLease, Held, Lease
+
+            async def wait():
+                async with AsyncLease(sys.argv[1], wait=0.2):
+                    pass
+
+            with Lease(sys.argv[1], ttl=600), freezegun.freeze_time("2100-01-01") as frozen:
+                frozen.tick(86400)
+                for attempt in Lease(sys.argv[1], wait=0.2).__enter__, lambda: asyncio.run(wait()):
+                    try:
+                        attempt()
+                    except Held:
+                        print("held")
+        """
+        self.assertEqual(run_program(program, self.id()), "held\nheld")
