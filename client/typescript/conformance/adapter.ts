@@ -1,10 +1,14 @@
 // The adapter for scripts/tests/conformance. docs/reference/clients.md describes its protocol.
+import { AsyncResource } from "node:async_hooks";
 import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
+import { setImmediate } from "node:timers/promises";
 import {
   Client,
+  type Hooks,
   type Lease,
   LeaseLostError,
+  type LeaseOperation,
   type Operation,
   OutcomeUnknownError,
   RefusedError,
@@ -17,6 +21,7 @@ interface Write {
   value_base64?: string;
   text?: string;
   if_version?: number;
+  call?: number;
 }
 
 interface Request extends Write {
@@ -29,23 +34,29 @@ interface Request extends Write {
   tls_ca?: string;
   tls_cert?: string;
   tls_key?: string;
+  hooks?: "report" | "throw" | "block";
   name: string;
   ttl_ms: number;
   wait_ms: number;
   holder: string;
+  slots?: number;
+  take?: number;
+  metadata?: Record<string, string>;
   per_ms?: number;
   for: string;
   at_most_once?: boolean;
   fail?: boolean;
   block_until?: string;
+  block_ms: number;
   ops: Write[];
+  also?: number[];
   prefix: string;
   from: number;
 }
 
 interface Call {
   controller: AbortController;
-  held?: { lease: Lease; finish: (fail?: boolean) => void };
+  held?: { lease: Lease; finish: (fail?: boolean) => void; work: AsyncResource };
 }
 
 const calls = new Map<number, Call>();
@@ -59,12 +70,38 @@ function valueOf({ text, value_base64 }: Write): Buffer | string {
   return text ?? Buffer.from(value_base64 ?? "", "base64");
 }
 
+function block(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+function heldBy(id: number): NonNullable<Call["held"]> {
+  const held = calls.get(id)?.held;
+  if (!held) throw new Error(`call ${id} has no lease`);
+  return held;
+}
+
+function hooks(mode: Request["hooks"]): Hooks {
+  const report = (kind: string, { name, token }: { name: string; token?: number }, fields = {}) => {
+    send(0, { event: "hook", kind, name, token, ...fields });
+    if (mode === "throw") throw new Error("the hook has failed");
+    return mode === "block" ? new Promise(() => {}) : undefined;
+  };
+  return {
+    waiting: (name) => report("waiting", { name }),
+    acquired: (lease, waitedMs) => report("acquired", lease, { waited_ms: Math.round(waitedMs) }),
+    renewalFailed: (lease, { message }) => report("renewal_failed", lease, { message }),
+    lost: (lease, { message }) => report("lost", lease, { message }),
+    released: (lease) => report("released", lease),
+  };
+}
+
 async function run(r: Request, call: Call): Promise<object | void> {
   const { signal } = call.controller;
   const options = { ttlMs: r.ttl_ms, waitMs: r.wait_ms < 0 ? Infinity : r.wait_ms, holder: r.holder, signal };
   const work = (lease: Lease, signal: AbortSignal) =>
     new Promise<void>((resolve, reject) => {
-      call.held = { lease, finish: (fail) => (fail ? reject(new Error("the work failed")) : resolve()) };
+      const finish = (fail?: boolean) => (fail ? reject(new Error("the work failed")) : resolve());
+      call.held = { lease, finish, work: new AsyncResource("work") };
       signal.addEventListener("abort", () => reject(signal.reason as Error));
       send(r.id, { event: "held", token: lease.token });
     });
@@ -73,11 +110,18 @@ async function run(r: Request, call: Call): Promise<object | void> {
     case "connect": {
       const tlsFiles = { ca: r.tls_ca, cert: r.tls_cert, key: r.tls_key };
       const credentials = { authToken: r.auth_token, authTokenFile: r.auth_token_file, tlsFiles };
-      client = new Client({ endpoints: r.endpoints, patienceMs: r.patience_ms, ...credentials });
-      return;
+      client = new Client({
+        endpoints: r.endpoints,
+        patienceMs: r.patience_ms,
+        hooks: r.hooks && hooks(r.hooks),
+        ...credentials,
+      });
+      return { abilities: ["hooks", "nested", "busy", "slots", "lease", "list", "several"] };
     }
-    case "hold":
-      return client.withLease(r.name, options, work);
+    case "hold": {
+      const hold = () => client.withLease(r.name, { ...options, slots: r.slots, take: r.take, metadata: r.metadata }, work);
+      return r.call ? heldBy(r.call).work.runInAsyncScope(hold) : hold();
+    }
     case "once": {
       const when = r.per_ms ? { perMs: r.per_ms } : { for: r.for };
       return { ran: (await client.once(r.name, { ...options, ...when, atMostOnce: r.at_most_once }, work)).ran };
@@ -90,33 +134,46 @@ async function run(r: Request, call: Call): Promise<object | void> {
       const entry = await client.get(r.key);
       return { found: !!entry, value_base64: entry?.value.toString("base64"), version: entry?.version };
     }
+    case "lease":
+      return { holders: (await client.getLease(r.name))?.holders ?? [] };
+    case "list": {
+      const keys = [];
+      for await (const { key } of client.list({ prefix: r.prefix })) keys.push(key);
+      return { keys };
+    }
+    case "busy":
+      send(r.id, { event: "blocked" });
+      while (r.block_until && !existsSync(r.block_until)) {
+        block(r.block_ms);
+        await setImmediate();
+      }
+      return;
     case "watch":
       for await (const event of client.watch({ prefix: r.prefix, from: r.from, signal })) {
         send(r.id, { event: "seen", index: event.index, kind: event.kind, name: event.key ?? event.name });
       }
       return;
     default:
-      return use(r, calls.get(r.call)?.held?.lease);
+      return use(r, heldBy(r.call).lease);
   }
 }
 
-async function use(r: Request, lease: Lease | undefined): Promise<object | void> {
-  if (!lease) throw new Error(`call ${r.call} has no lease`);
+async function use(r: Request, lease: Lease): Promise<object | void> {
   switch (r.op) {
     case "check":
       if (r.block_until) send(r.id, { event: "blocked" });
-      while (r.block_until && !existsSync(r.block_until)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
+      while (r.block_until && !existsSync(r.block_until)) block(10);
       return lease.check();
     case "put":
       return { version: await lease.put(r.key, valueOf(r), { ifVersion: r.if_version }) };
     case "delete":
       return { deleted: await lease.delete(r.key, { ifVersion: r.if_version }) };
-    case "txn":
-      return {
-        version: (
-          await lease.txn(r.ops.map((o) => ({ op: o.op, key: o.key, value: valueOf(o), ifVersion: o.if_version }) as Operation))
-        ).version,
-      };
+    case "txn": {
+      const ops = r.ops.map((o) => ({ op: o.op, key: o.key, value: valueOf(o), ifVersion: o.if_version }) as Operation);
+      if (!r.also) return { version: (await lease.txn(ops)).version };
+      const underLeases = ops.map((op, i): LeaseOperation => ({ ...op, lease: heldBy(r.ops[i]?.call ?? r.call).lease }));
+      return { version: (await client.txn(underLeases)).version };
+    }
     default:
       throw new Error(`unknown op ${r.op}`);
   }
@@ -125,7 +182,8 @@ async function use(r: Request, lease: Lease | undefined): Promise<object | void>
 function outcomeOf(error: unknown, { controller }: Call): object {
   if (error === controller.signal.reason) return { outcome: "cancelled" };
   if (error instanceof RefusedError) return { outcome: "refused", code: error.code };
-  if (error instanceof TypeError && "code" in error && error.code === "invalid_request") return { outcome: "refused", code: error.code };
+  if (error instanceof TypeError && "code" in error && error.code === "invalid_request")
+    return { outcome: "refused", code: error.code };
   if (error instanceof UnavailableError) return { outcome: "unavailable" };
   if (error instanceof OutcomeUnknownError) return { outcome: "unknown" };
   return { outcome: error instanceof LeaseLostError ? "lost" : "failed" };

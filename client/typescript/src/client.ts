@@ -1,18 +1,46 @@
 import type { LeaseOptions } from "./acquire.js";
 import { Cluster } from "./cluster.js";
-import { type Entry, get } from "./keys.js";
-import { type Abortable, hold, type Work } from "./lease.js";
+import { type Entry, get, type KeyInfo, list, type ListOptions } from "./keys.js";
+import { type Abortable, getLease, hold, Lease, type LeaseInfo, type LeaseOperation, type Work } from "./lease.js";
 import { type Job, once, type OnceOptions, type OnceResult } from "./once.js";
+import { checkHooks, checkLastArgument, checkOptions, OPTIONS, type OptionSet } from "./options.js";
+import { Renewer } from "./renewer.js";
 import { type ClientOptions, settings } from "./settings.js";
 import { watch, type WatchOptions } from "./watch.js";
-import type { WatchEvent } from "./wire.js";
+import type { TxnResult, WatchEvent } from "./wire.js";
+
+let environment = 0;
+
+/** Makes each client that took its endpoints from the environment read that again, before its next call. It is for test fixtures. */
+export function rereadEnvironment(): void {
+  environment++;
+}
 
 /** A client of one cluster. Share it. It needs no closing: while idle, it sends nothing and lets the process exit. */
 export class Client {
-  readonly #cluster: Cluster;
+  readonly #options: ClientOptions;
+  #connection: { renewer: Renewer; environment: number };
 
   constructor(options: ClientOptions = {}) {
-    this.#cluster = new Cluster(settings(options));
+    this.#options = options;
+    this.#connection = this.#connect();
+  }
+
+  #connect() {
+    return { renewer: new Renewer(new Cluster(settings(this.#options))), environment };
+  }
+
+  get #renewer(): Renewer {
+    if (this.#connection.environment !== environment && !this.#options.endpoints) this.#connection = this.#connect();
+    return this.#connection.renewer;
+  }
+
+  get #cluster(): Cluster {
+    return this.#renewer.cluster;
+  }
+
+  #check(what: string, options: object, set: OptionSet): void {
+    checkOptions(what, options, set, this.#cluster.settings.log);
   }
 
   /**
@@ -21,21 +49,49 @@ export class Client {
    * If the lease is lost, the work's signal aborts. Unless the work throws an error of its own, this then throws
    * a LeaseLostError, because the work may have overlapped with another holder's.
    */
-  withLease<T>(name: string, options: LeaseOptions, work: Work<T>): Promise<T> {
-    return hold(this.#cluster, name, options, work);
+  async withLease<T>(name: string, options: LeaseOptions, work: Work<T>): Promise<T> {
+    checkWork(work);
+    this.#check("withLease", options, OPTIONS.withLease);
+    checkHooks(options.hooks, this.#cluster.settings.log);
+    return hold(this.#renewer, name, options, work);
   }
 
   /**
    * Like withLease, for a job that several machines start, and that is to run once in each period or for each value.
    * While it runs elsewhere, this waits, and takes over if that run fails. Runs are recorded in the key NAME/once.
    */
-  once<T>(name: string, options: OnceOptions, job: Job<T>): Promise<OnceResult<T>> {
-    return once(this.#cluster, name, options, job);
+  async once<T>(name: string, options: OnceOptions, job: Job<T>): Promise<OnceResult<T>> {
+    checkWork(job);
+    this.#check("once", options, OPTIONS.once);
+    checkHooks(options.hooks, this.#cluster.settings.log);
+    return once(this.#renewer, name, options, job);
   }
 
   /** Reads a key. The result is undefined if it has no value. */
-  get(key: string, { signal }: Abortable = {}): Promise<Entry | undefined> {
-    return get(this.#cluster, key, signal);
+  async get(key: string, options: Abortable = {}): Promise<Entry | undefined> {
+    this.#check("get", options, OPTIONS.read);
+    return get(this.#cluster, key, options.signal);
+  }
+
+  /** Yields keys in order. It reads them page by page, so a long list is not a snapshot of one moment. */
+  list(options: ListOptions & { values: true }): AsyncGenerator<Entry, void>;
+  list(options?: ListOptions): AsyncGenerator<KeyInfo, void>;
+  list(options: ListOptions = {}): AsyncGenerator<KeyInfo, void> {
+    if (typeof options !== "object") throw new TypeError("list: the options must be an object; write { prefix: ... }");
+    this.#check("list", options, OPTIONS.list);
+    return list(this.#cluster, options);
+  }
+
+  /** Reads who holds a lease, and who waits. The result is undefined if it is not on record; see also `held`. */
+  async getLease(name: string, options: Abortable = {}): Promise<LeaseInfo | undefined> {
+    this.#check("getLease", options, OPTIONS.read);
+    return getLease(this.#cluster, name, options.signal);
+  }
+
+  /** Applies all operations or none, each under its own lease. It throws a LeaseLostError if one of the leases has ended. */
+  async txn(operations: readonly LeaseOperation[], options: Abortable = {}): Promise<TxnResult> {
+    checkLastArgument("txn", arguments.length, 2);
+    return Lease.txn(this.#cluster, operations, options);
   }
 
   /**
@@ -43,8 +99,13 @@ export class Client {
    * It throws a RefusedError with the code "compacted" if no node has the next events any more.
    */
   watch(options: WatchOptions = {}): AsyncGenerator<WatchEvent, void> {
+    this.#check("watch", options, OPTIONS.watch);
     return watch(this.#cluster, options);
   }
+}
+
+function checkWork(work: unknown): void {
+  if (typeof work !== "function") throw new TypeError("the arguments are a name, options, and a function");
 }
 
 let shared: Client | undefined;

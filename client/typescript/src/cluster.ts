@@ -1,13 +1,16 @@
 import { randomUUID } from "node:crypto";
 import { authorization, REREAD_MS } from "./credentials.js";
+import { descriptorLimit, type Purpose } from "./descriptors.js";
 import { describe, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
+import { Gate } from "./gate.js";
 import { Hedge } from "./hedge.js";
 import { Members } from "./members.js";
 import { type Answer, type Message, NetworkError, type Node } from "./node.js";
+import type { Outage } from "./outage.js";
 import { Pool } from "./pool.js";
 import { Scope } from "./scope.js";
 import type { Settings } from "./settings.js";
-import { backoffMs, sleep, Stopwatch } from "./time.js";
+import { backoffMs, now, sleep, Stopwatch } from "./time.js";
 import { judge, type Verdict } from "./verdict.js";
 import { parse } from "./wire.js";
 
@@ -15,6 +18,11 @@ import { parse } from "./wire.js";
 export const ATTEMPT_MS = 2000;
 /** How many attempts of a call are open at most. One that is not hedged gets up to so many times ATTEMPT_MS. */
 export const MAX_STRETCH = 4;
+/** How many calls of a client are under way at once, and how many releases beside them. */
+const MAX_CALLS = 128;
+const DESCRIPTORS_PER_CALL = 16;
+/** A call that has waited this long for its turn, while others failed, may give up without an attempt. */
+const MIN_TURN_WAIT_MS = 10_000;
 
 /** One call of the API, which is sent as often as it takes. */
 export interface Call<T> extends Message {
@@ -31,6 +39,8 @@ export interface Call<T> extends Message {
   maxAttemptMs?: number;
   /** The caller's, in which attempts stay open beyond the call. */
   hedge?: Hedge;
+  /** Is told of each failed attempt. */
+  outage?: Outage | undefined;
   /** Replaces the hedge. The result is undefined if the request waits in a queue, and has to be sent again. */
   exchange?: (node: Node, message: Message, signal: AbortSignal) => Promise<Answer | undefined>;
 }
@@ -48,14 +58,26 @@ export function post(path: string, document: object): Message {
   return { method: "POST", path, headers: { "content-type": "application/json" }, body: Buffer.from(JSON.stringify(document)) };
 }
 
+/** How much a failure says about its cause. An answer says more than a failed handshake, and that more than a node that is down. */
+function weight({ verdict, error }: Failure): number {
+  if (verdict !== "unsent") return 2;
+  return /ECONNREFUSED|E(HOST|NET)UNREACH|no answer within/.test(error.message) ? 0 : 1;
+}
+
 /** Makes calls, with retries and failover. */
 export class Cluster {
   readonly pool: Pool;
   readonly members: Members;
+  /** Renewals and checks are few, and waits have their seats. */
+  readonly #gates: Partial<Record<Purpose, Gate>>;
+  /** Why the client's latest attempt got no answer from the cluster. */
+  #failing: Error | undefined;
 
   constructor(readonly settings: Settings) {
     this.pool = new Pool(settings);
     this.members = new Members(this.pool, settings);
+    const size = Math.min(MAX_CALLS, Math.ceil(descriptorLimit() / DESCRIPTORS_PER_CALL));
+    this.#gates = { call: new Gate(size), release: new Gate(size) };
   }
 
   /** The limit of an attempt. It doubles once each node has been silent, since the network may just be slow. */
@@ -93,7 +115,7 @@ export class Cluster {
         : new UnavailableError(`${call.what}: unavailable: ${describe(cause)}`, { cause });
 
     for (;;) {
-      const result = await this.#attempt(call, Math.min(this.attemptMs(timeouts), maxAttemptMs), signal);
+      const result = await this.#attemptInTurn(call, Math.min(this.attemptMs(timeouts), maxAttemptMs), signal);
       if ("document" in result) return result;
       const { verdict, error } = result;
       if (verdict === "refused") throw error;
@@ -106,9 +128,11 @@ export class Cluster {
       unknown ||= call.key !== null && (verdict === "unknown" || verdict === "queued");
       if (verdict === "queued") {
         [queued, failures] = [true, 0];
+        call.outage?.end();
         continue;
       }
-      if (verdict !== "unsent" || !last || last.verdict === "unsent") last = result; // an answer says more than that another node is down
+      if (!last || weight(result) >= weight(last)) last = result;
+      if (!signal.aborted) call.outage?.failed(error);
       if (result.silent) timeouts++;
       const untried = ++failures < this.pool.nodes.length && verdict === "unsent";
       if (!untried) await sleep(backoffMs(failures, call.maxPauseMs), signal);
@@ -116,6 +140,24 @@ export class Cluster {
       if (began.elapsedMs >= patienceMs && (!untried || unknown)) {
         throw !unknown && last.verdict === "rejected" ? last.error : giveUp(last.error);
       }
+    }
+  }
+
+  /** Waits until fewer calls are under way, so that a burst of them doesn't open a connection each. */
+  async #attemptInTurn<T extends object>(call: HedgedCall<T>, limitMs: number, signal: AbortSignal): Promise<Reply<T> | Failure> {
+    const { purpose = "call", patienceMs = this.settings.patienceMs } = call;
+    const turn = new Scope(signal);
+    try {
+      const asked = now();
+      await this.#gates[purpose]?.enter(turn.signal);
+      const hopeless = now() - asked >= Math.max(patienceMs, MIN_TURN_WAIT_MS);
+      if (hopeless && this.#failing) return { verdict: "unsent", error: this.#failing };
+      const result = await this.#attempt(call, limitMs, signal);
+      const failed = "error" in result && !["queued", "refused", "rejected"].includes(result.verdict);
+      if (!signal.aborted) this.#failing = failed ? result.error : undefined;
+      return result;
+    } finally {
+      turn.abort();
     }
   }
 
@@ -136,7 +178,7 @@ export class Cluster {
       if (!answer) return { verdict: "queued", error: new Error("still waiting") };
       await credentials.note(token, answer.status);
       const document = answer.status === 200 ? parse<T>(answer.body, call.expect) : undefined;
-      const result = document ? { document, sent } : judge(call.what, node, answer);
+      const result = document ? { document, sent } : judge(call.what, node, answer, call.body?.length);
       if ("document" in result || result.verdict === "refused") this.pool.answered(node);
       else this.pool.failed(node, false);
       return result;
@@ -144,7 +186,7 @@ export class Cluster {
       if (!(error instanceof NetworkError)) throw error;
       // A caller's short timeout must not keep the client at a silent node.
       const cancelled = signal.aborted && (signal.reason as Error | null)?.name !== "TimeoutError";
-      if (node && !cancelled) this.pool.failed(node, error.silent);
+      if (node && !cancelled && !error.local) this.pool.failed(node, error.silent);
       await credentials.refresh(REREAD_MS / 10); // perhaps the handshake has failed
       return { verdict: error.sent ? "unknown" : "unsent", error, silent: error.silent };
     }

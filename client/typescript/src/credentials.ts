@@ -1,8 +1,8 @@
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
-import { warn } from "./errors.js";
 import type { Pair, Reloaded } from "./files.js";
+import type { Log } from "./log.js";
 import { Scope } from "./scope.js";
-import { sleep } from "./time.js";
+import { now, sleep } from "./time.js";
 
 export const REREAD_MS = 1000;
 
@@ -28,8 +28,9 @@ export class Credentials {
   /** It is replaced when the TLS files change. */
   tls: SecureContext | undefined;
   readonly #sources: Sources;
+  readonly #log: Log;
   #reading: Promise<void> | undefined;
-  #readAt = performance.now();
+  #readAt = now();
   #accepted = "";
   #replaced = false;
   /** The first 401 since a token was accepted, or the file changed. */
@@ -37,24 +38,30 @@ export class Credentials {
   /** It is undefined until the file's token is refused. */
   #fallBackUntil: number | undefined;
 
-  constructor(sources: Sources) {
+  constructor(sources: Sources, log: Log) {
+    this.#log = log;
     this.#sources = sources;
     this.tls = this.#secureContext();
   }
 
   get token(): string {
     const { token, tokenFile } = this.#sources;
-    return performance.now() < (this.#fallBackUntil ?? 0) ? this.#accepted : (tokenFile?.value ?? token);
+    return now() < (this.#fallBackUntil ?? 0) ? this.#accepted : (tokenFile?.value ?? token);
+  }
+
+  /** Whether the token comes from a file. */
+  get tokenCanChange(): boolean {
+    return this.#sources.tokenFile !== undefined;
   }
 
   /** Rereads the files if that is due. A file system can hang, so it waits only until the read is `boundMs` old. */
   async refresh(maxAgeMs = REREAD_MS, boundMs = REREAD_MS / 10): Promise<void> {
     const { tokenFile, ca, pair } = this.#sources;
-    if (!this.#reading && (tokenFile ?? ca ?? pair) && performance.now() - this.#readAt >= maxAgeMs) {
-      this.#readAt = performance.now();
+    if (!this.#reading && (tokenFile ?? ca ?? pair) && now() - this.#readAt >= maxAgeMs) {
+      this.#readAt = now();
       this.#reading = this.#reload().finally(() => (this.#reading = undefined));
     }
-    const leftMs = this.#readAt + boundMs - performance.now();
+    const leftMs = this.#readAt + boundMs - now();
     if (!this.#reading || leftMs <= 0) return;
     const waiting = new Scope();
     await Promise.race([this.#reading, sleep(leftMs, waiting.signal)]);
@@ -75,29 +82,31 @@ export class Credentials {
 
   /** Whether a 401 may be part of a rotation. A token that was wrong from the start is not. */
   rotating(patienceMs: number): boolean {
-    const now = performance.now();
-    return (this.#accepted !== "" || this.#replaced) && now - (this.#refusedAt ?? now) < patienceMs;
+    const refusedForMs = this.#refusedAt === undefined ? 0 : now() - this.#refusedAt;
+    return (this.#accepted !== "" || this.#replaced) && refusedForMs < patienceMs;
   }
 
   #refuse(token: string, latest: string): void {
-    this.#refusedAt ??= performance.now();
+    this.#refusedAt ??= now();
     if (token === this.#accepted) {
       this.#fallBackUntil &&= 0;
     } else if (token === latest && this.#accepted) {
-      if (this.#fallBackUntil === undefined) warn("the token in the token file is refused", "the previous one is tried, too");
-      this.#fallBackUntil = performance.now() + REREAD_MS;
+      if (this.#fallBackUntil === undefined) {
+        this.#log.notice("the token in the token file is refused", "the previous one is tried, too");
+      }
+      this.#fallBackUntil = now() + REREAD_MS;
     }
   }
 
   async #reload(): Promise<void> {
     const { tokenFile, ca, pair } = this.#sources;
     const before = { token: tokenFile?.value, ca: ca?.value, pair: pair?.value };
-    await Promise.all([tokenFile?.reload(), ca?.reload(), pair?.reload()]);
+    await Promise.all([tokenFile?.reload(this.#log), ca?.reload(this.#log), pair?.reload(this.#log)]);
     if (tokenFile?.value !== before.token) [this.#replaced, this.#refusedAt, this.#fallBackUntil] = [true, undefined, undefined];
     try {
       if (ca?.value !== before.ca || pair?.value !== before.pair) this.tls = this.#secureContext();
     } catch (error) {
-      warn("the TLS files can't be used, so their last good content stays in use", error);
+      this.#log.notice("the TLS files can't be used, so their last good content stays in use", error);
     }
   }
 

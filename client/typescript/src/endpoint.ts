@@ -2,6 +2,7 @@ import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import type { Credentials } from "./credentials.js";
 import { hostOf, Node } from "./node.js";
+import { now } from "./time.js";
 
 const MAX_ADDRESSES = 32;
 
@@ -26,7 +27,7 @@ export class Endpoint {
 
   /** Looks the name up, unless the last lookup is younger than this. It returns the lookup that runs, which never rejects. */
   refresh(maxAgeMs: number): Promise<void> | undefined {
-    if (!this.#lookup && !isIP(hostOf(this.url)) && performance.now() - this.#lookedUp >= maxAgeMs) {
+    if (!this.#lookup && !isIP(hostOf(this.url)) && now() - this.#lookedUp >= maxAgeMs) {
       this.#lookup = this.#lookUp();
     }
     return this.#lookup;
@@ -42,7 +43,7 @@ export class Endpoint {
     } catch (error) {
       this.error = error;
     }
-    this.#lookedUp = performance.now();
+    this.#lookedUp = now();
     this.#lookup = undefined;
   }
 }

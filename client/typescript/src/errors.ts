@@ -58,10 +58,10 @@ export function refusedAs(error: unknown, ...codes: Code[]): error is RefusedErr
 }
 
 export function describe(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}
-
-/** Reports a failure that must not replace the result of the caller's work. */
-export function warn(message: string, error: unknown): void {
-  process.emitWarning(`${message}: ${describe(error)}`, "FencepostWarning");
+  if (error instanceof Error) return error.message;
+  try {
+    return String(error);
+  } catch {
+    return "an object without text"; // a hook can throw anything
+  }
 }

@@ -2,7 +2,9 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import { isAbsolute, resolve } from "node:path";
-import { describe, warn } from "./errors.js";
+import { describe } from "./errors.js";
+import type { Log } from "./log.js";
+import { wallClock } from "./time.js";
 
 const MAX_FILE_BYTES = 4 << 20;
 const MAX_TOKEN_BYTES = 16 << 10;
@@ -37,7 +39,7 @@ export class Reloaded<T> {
   }
 
   /** It compares the content: size and modification time can stay the same when a file changes. It never rejects. */
-  async reload(): Promise<void> {
+  async reload(log: Log): Promise<void> {
     if (this.#once) return;
     try {
       const texts = await Promise.all(
@@ -51,7 +53,7 @@ export class Reloaded<T> {
       this.#failures = 0;
     } catch (error) {
       // The first failure may be in the middle of a replacement.
-      if (++this.#failures === 2) warn(`${this.#what} can't be used, so its last good content stays in use`, error);
+      if (++this.#failures === 2) log.notice(`${this.#what} can't be used, so its last good content stays in use`, error);
     }
   }
 }
@@ -63,7 +65,7 @@ function absolute(path: string): string {
 }
 
 function bounded<S extends { size: number }>(file: S): S {
-  if (file.size > MAX_FILE_BYTES) throw new Error(`it has more than ${MAX_FILE_BYTES} bytes`);
+  if (file.size > MAX_FILE_BYTES) throw new Error(`it has ${file.size} bytes, and the limit is ${MAX_FILE_BYTES}`);
   return file;
 }
 
@@ -75,9 +77,9 @@ export function tokenFile(path: string): Reloaded<string> {
   return new Reloaded("the token file", [path], ([content = ""]) => {
     const token = content.trim();
     if (!token) throw new Error("it is empty");
-    if (/[^!-~]/.test(token) || token.length > MAX_TOKEN_BYTES) {
-      throw new Error(`it must have one token: up to ${MAX_TOKEN_BYTES} visible ASCII characters, without a space`);
-    }
+    if (/[^!-~]/.test(token)) throw new Error("it must have one token: visible ASCII characters, without a space");
+    if (token.length > MAX_TOKEN_BYTES)
+      throw new Error(`its token has ${token.length} bytes, and the limit is ${MAX_TOKEN_BYTES}`);
     return token;
   });
 }
@@ -113,5 +115,5 @@ function refuseCutOff(pem: string): void {
 
 function validNow(pem: string): boolean {
   const { validFrom, validTo } = new X509Certificate(pem);
-  return Date.parse(validFrom) <= Date.now() && Date.now() <= Date.parse(validTo);
+  return Date.parse(validFrom) <= wallClock() && wallClock() <= Date.parse(validTo);
 }

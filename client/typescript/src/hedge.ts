@@ -1,6 +1,6 @@
 import { type Answer, type Message, NetworkError, type Node } from "./node.js";
 import { Scope } from "./scope.js";
-import { sleep, type Stopwatch } from "./time.js";
+import { type Stopwatch, timeout } from "./time.js";
 
 export interface Attempt {
   node: Node;
@@ -43,7 +43,7 @@ export class Hedge {
     this.#close(this.#open.slice(0, -this.#most));
 
     const timer = new Scope();
-    const overdue = sleep(limitMs, timer.signal).then(() => undefined);
+    const overdue = timeout(limitMs, timer.signal).then(() => undefined);
     try {
       for (;;) {
         const ended = await Promise.race([...this.#open.map(async (open) => ({ open, result: await open.outcome })), overdue]);

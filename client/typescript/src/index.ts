@@ -8,8 +8,10 @@ export {
   RefusedError,
   UnavailableError,
 } from "./errors.js";
-export type { Condition, Entry, Operation, PutOptions, Value } from "./keys.js";
-export type { Abortable, Lease, Work } from "./lease.js";
+export type { Hooks } from "./hooks.js";
+export type { Condition, Entry, KeyInfo, ListOptions, Operation, PutOptions, Value } from "./keys.js";
+export type { Abortable, Lease, LeaseInfo, LeaseOperation, Work } from "./lease.js";
+export type { Logger } from "./log.js";
 export type { Job, OnceOptions, OnceResult } from "./once.js";
 export type { Run } from "./record.js";
 export type { ClientOptions } from "./settings.js";

@@ -1,40 +1,54 @@
-import { CLEANUP_MS, type Grant } from "./acquire.js";
-import { ATTEMPT_MS, type Cluster, post } from "./cluster.js";
-import { LeaseLostError, RefusedError, UnavailableError, warn } from "./errors.js";
-import { Hedge } from "./hedge.js";
+import { CLEANUP_MS, type Grant, release } from "./acquire.js";
+import { LeaseLostError } from "./errors.js";
+import type { Renewer } from "./renewer.js";
 import { Scope } from "./scope.js";
-import { sleep, type Stopwatch } from "./time.js";
-import { escape, type Schemas } from "./wire.js";
+import { Term } from "./term.js";
+import { Stopwatch } from "./time.js";
+import type { Schemas } from "./wire.js";
 
-// No timer follows the wall clock, so the deadline is checked this often.
-const CHECK_EVERY_MS = 1000;
-const MAX_OPEN_RENEWALS = 16;
+/** Is told what happens to a lease. It gets exactly one of `lost` and `released`. */
+export interface Listener {
+  renewalFailed(error: Error): void;
+  lost(error: LeaseLostError): void;
+  released(): void;
+}
 
-/** Renews a granted lease until it is released or lost. What has ended stays ended. */
+const held = new Set<Keeper>();
+
+/** The leases that this process holds, through any client. */
+export function heldLeases(): Keeper[] {
+  return [...held];
+}
+
+/** Keeps a granted lease until it is released or lost. What has ended stays ended. */
 export class Keeper {
   readonly granted: Schemas["Acquired"];
+  readonly term: Term;
   /** Aborts with a LeaseLostError when the lease ends. */
   readonly signal: AbortSignal;
-  readonly #cluster: Cluster;
+  listener: Listener | undefined;
+  readonly #renewer: Renewer;
   readonly #life = new Scope();
-  readonly #renewals = new Hedge(MAX_OPEN_RENEWALS, this.#life.signal);
-  /** The cluster holds the lease for at least `ms` after `sent`. */
-  #term: { sent: Stopwatch; ms: number };
   #ended: LeaseLostError | undefined;
-  #lastFailure: unknown;
+  #lastFailure: Error | undefined;
 
-  constructor(cluster: Cluster, { document, sent }: Grant) {
-    this.#cluster = cluster;
+  constructor(renewer: Renewer, { document, sent }: Grant) {
+    this.#renewer = renewer;
     this.granted = document;
-    this.#term = { sent, ms: document.expires_in_ms + document.waited_ms };
+    this.term = new Term(document, sent);
     this.signal = this.checking(this.#life.signal);
-    void this.#watchDeadline();
-    void this.#keepRenewing();
+    held.add(this);
+    renewer.add(this);
+  }
+
+  /** Those that the lease's client was given. */
+  get endpoints(): string[] {
+    return this.#renewer.cluster.settings.endpoints;
   }
 
   /** Why the lease has ended. It reads the clocks, because a blocked event loop runs no timers. */
   get ended(): LeaseLostError | undefined {
-    if (!this.#ended && !(this.#leftMs > 0)) this.end("deadline", this.#lastFailure);
+    if (!this.#ended && !(this.term.leftMs > 0)) this.end("deadline", this.#lastFailure);
     return this.#ended;
   }
 
@@ -54,82 +68,60 @@ export class Keeper {
     });
   }
 
+  /** Takes a renewal: the cluster holds the lease for `ms` after `sent`. */
+  extend(ms: number, sent = new Stopwatch()): void {
+    if (this.ended) return;
+    this.term.extend(ms, sent);
+    this.#lastFailure = undefined;
+  }
+
+  renewalFailed(error: Error): void {
+    if (this.#ended) return;
+    this.#lastFailure = error;
+    this.listener?.renewalFailed(error);
+  }
+
+  /** Ends the lease as lost. It tells the work first, because a logger or a hook may be slow. */
   end(reason: string, cause?: unknown): LeaseLostError {
-    if (!this.#ended) {
-      this.#ended = new LeaseLostError(this.granted.name, this.granted.token, reason, cause);
-      this.#life.abort(this.#ended);
-    }
-    return this.#ended;
+    if (this.#ended) return this.#ended;
+    const loss = new LeaseLostError(this.granted.name, this.granted.token, reason, cause);
+    const report = () => this.listener?.lost(loss);
+    process.on("exit", report); // the work's abort listener may call process.exit
+    this.#stop(loss);
+    process.off("exit", report);
+    report();
+    return loss;
   }
 
   /** Ends the lease. It returns the loss, if the lease had ended before. */
   async release(): Promise<LeaseLostError | undefined> {
+    const { cluster } = this.#renewer;
     const { name, token } = this.granted;
     const lost = this.ended;
-    this.end("released");
-    if (lost && lost.reason !== "deadline") return lost; // the cluster has ended it
-    try {
+    if (lost) {
       // After the deadline, the cluster is probably out of reach, and about to end the lease itself.
-      const call = { ...this.#message("release"), patienceMs: lost ? 0 : CLEANUP_MS };
-      const { document } = await this.#cluster.call<Schemas["Released"]>({ ...call, expect: "released" });
-      if (!lost && !document.released && this.#leftMs > 0) return new LeaseLostError(name, token, "ended");
+      if (lost.reason === "deadline") await release(cluster, this.granted, 0).catch(() => undefined);
+      return lost;
+    }
+    this.#stop(new LeaseLostError(name, token, "released"));
+    try {
+      const released = await release(cluster, this.granted, CLEANUP_MS);
+      if (!released && this.term.leftMs > 0) {
+        const loss = new LeaseLostError(name, token, "ended");
+        this.listener?.lost(loss);
+        return loss;
+      }
     } catch (error) {
-      if (!lost) warn("could not release a lease, so it is held until its TTL ends", error);
+      cluster.settings.log.notice("could not release a lease, so it is held until its TTL ends", error);
     }
-    return lost;
+    this.listener?.released();
+    return undefined;
   }
 
-  /** The time to the deadline, which is a margin before the end of the term. */
-  get #leftMs(): number {
-    return this.#term.ms - this.#term.sent.elapsedMs - Math.max(this.granted.ttl_ms / 10, 10);
-  }
-
-  #message(verb: "renew" | "release") {
-    const { name, token } = this.granted;
-    return { ...post(`/v1/leases/${escape(name)}/${verb}`, { token }), what: `${verb} ${name}` };
-  }
-
-  async #watchDeadline(): Promise<void> {
-    const unfollow = this.#cluster.members.follow();
-    while (!this.ended) await sleep(Math.min(this.#leftMs, CHECK_EVERY_MS), this.signal);
-    unfollow();
-  }
-
-  async #keepRenewing(): Promise<void> {
-    const ttlMs = this.granted.ttl_ms;
-    while (!this.ended) {
-      const dueMs = this.#term.ms - this.#term.sent.elapsedMs - (ttlMs * 2) / 3;
-      if (dueMs > 0) {
-        this.#renewals.close();
-        await sleep(Math.min(dueMs, CHECK_EVERY_MS), this.signal);
-        continue;
-      }
-      try {
-        await this.#renew();
-      } catch (error) {
-        if (error instanceof RefusedError && error.problem?.code === "lease_lost") this.end(error.problem.reason);
-        this.#lastFailure = error;
-        if (!(error instanceof UnavailableError)) await sleep(Math.min(ttlMs / 12, 500), this.signal); // else the call has paused
-      }
-    }
-  }
-
-  async #renew(): Promise<void> {
-    // Renewals begin after a third of the TTL. So two nodes may hang for a sixth each, and a third still has time.
-    const sixthMs = this.granted.ttl_ms / 6;
-    const { document, sent } = await this.#cluster.call<Schemas["Renewed"]>({
-      ...this.#message("renew"),
-      expect: "expires_in_ms",
-      key: null,
-      signals: [this.signal],
-      patienceMs: this.#lastFailure ? this.#leftMs / 2 : 0, // it returns now and then, so that a loss can name its cause
-      maxPauseMs: Math.min(sixthMs / 2, 500),
-      maxAttemptMs: Math.min(sixthMs, ATTEMPT_MS),
-      hedge: this.#renewals,
-    });
-    if (this.ended) return;
-    const longer = document.expires_in_ms - sent.elapsedMs > this.#term.ms - this.#term.sent.elapsedMs;
-    if (longer) this.#term = { sent, ms: document.expires_in_ms };
-    this.#lastFailure = undefined;
+  #stop(reason: LeaseLostError): void {
+    this.#ended = reason;
+    held.delete(this);
+    this.#renewer.remove(this);
+    this.#life.abort(reason);
   }
 }

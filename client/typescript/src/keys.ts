@@ -26,6 +26,21 @@ export type Operation =
 /** A key that has a value. */
 export type Entry = Omit<Schemas["Key"], "value_base64"> & { value: Buffer };
 
+export interface ListOptions {
+  /** Only keys whose name begins so. */
+  prefix?: string | undefined;
+  /** Only keys that sort after this one. */
+  after?: string | undefined;
+  /** Include the values. */
+  values?: boolean | undefined;
+  signal?: AbortSignal | undefined;
+}
+
+/** A key in a list without values. */
+export type KeyInfo = Omit<Entry, "value">;
+
+const PAGE_SIZE = 1000;
+
 type Writer = Pick<Schemas["Acquired"], "name" | "token">;
 
 export async function get(cluster: Cluster, key: string, signal?: AbortSignal): Promise<Entry | undefined> {
@@ -37,6 +52,24 @@ export async function get(cluster: Cluster, key: string, signal?: AbortSignal): 
     if (refusedAs(error, "not_found")) return undefined;
     throw error;
   }
+}
+
+export async function* list(cluster: Cluster, options: ListOptions): AsyncGenerator<Entry | KeyInfo, void> {
+  const { prefix, values, signal } = options;
+  let { after } = options;
+  do {
+    const query = new URLSearchParams({ limit: String(PAGE_SIZE) });
+    if (prefix) query.set("prefix", wellFormed(prefix));
+    if (after) query.set("after", wellFormed(after));
+    if (values) query.set("values", "true");
+    const call = { method: "GET", path: `/v1/kv?${query.toString()}`, what: "list keys", key: null } as const;
+    const page = (await cluster.call<Schemas["Keys"]>({ ...call, expect: "keys", signals: [signal] })).document;
+    for (const { value_base64, ...info } of page.keys) {
+      signal?.throwIfAborted();
+      yield values ? { ...info, value: Buffer.from(value_base64 ?? "", "base64") } : info;
+    }
+    after = page.next;
+  } while (after);
 }
 
 export function putCall(
@@ -58,14 +91,41 @@ export function deleteCall(writer: Writer, key: string, { ifVersion }: Condition
 }
 
 export function txnCall({ name, token }: Writer, operations: readonly Operation[]): Call<Schemas["Txn"]> {
-  const ops = operations.map((o): Schemas["TxnOp"] => ({
+  return transaction({ lease: name, token, guard: "held", ops: operations.map(txnOp) });
+}
+
+/** A transaction in which each operation names its lease. Only a check needs none. */
+export function sharedTxnCall(operations: readonly (Operation & { lease?: Writer | undefined })[]): Call<Schemas["Txn"]> {
+  const tokens = new Map<string, number>();
+  for (const { lease } of operations) {
+    if (!lease) continue;
+    if ((tokens.get(lease.name) ?? lease.token) !== lease.token) {
+      throw new TypeError(`a transaction takes one token for each lease, and got two for ${lease.name}`);
+    }
+    tokens.set(lease.name, lease.token);
+  }
+  const ops = operations.map((operation) => ({ ...txnOp(operation), lease: operation.lease?.name }));
+  return transaction({ tokens: Object.fromEntries(tokens), guard: "held", ops });
+}
+
+function transaction(request: Schemas["TxnRequest"]): Call<Schemas["Txn"]> {
+  return { ...post("/v1/txn", request), what: "transaction", expect: "results" };
+}
+
+function txnOp(o: Operation): Schemas["TxnOp"] {
+  return {
     op: o.op,
     key: wellFormed(o.key),
-    if_version: o.ifVersion,
+    if_version: version(o.ifVersion),
     ...(o.op === "put" && { value_base64: bytes(o.value).toString("base64"), content_type: o.contentType, open: o.open }),
-  }));
-  const request: Schemas["TxnRequest"] = { lease: name, token, guard: "held", ops };
-  return { ...post("/v1/txn", request), what: "transaction", expect: "results" };
+  };
+}
+
+/** JSON would leave these out, and the write would have no condition. The cluster refuses other wrong values. */
+function version(ifVersion: number | undefined): number | undefined {
+  if (["function", "symbol"].includes(typeof ifVersion))
+    throw new TypeError(`ifVersion must be a number, not a ${typeof ifVersion}`);
+  return ifVersion;
 }
 
 function keyCall(method: "GET" | "PUT" | "DELETE", key: string) {

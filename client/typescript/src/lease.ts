@@ -1,10 +1,24 @@
-import { acquire, type LeaseOptions } from "./acquire.js";
+import { Acquisition, type LeaseOptions } from "./acquire.js";
 import type { Call, Cluster } from "./cluster.js";
-import { RefusedError, warn } from "./errors.js";
-import { Keeper } from "./keeper.js";
-import { type Condition, deleteCall, type Operation, putCall, type PutOptions, txnCall, type Value } from "./keys.js";
+import { describe, RefusedError, refusedAs } from "./errors.js";
+import { HookQueue } from "./hooks.js";
+import { Keeper, type Listener } from "./keeper.js";
+import {
+  type Condition,
+  deleteCall,
+  type Operation,
+  putCall,
+  type PutOptions,
+  sharedTxnCall,
+  txnCall,
+  type Value,
+} from "./keys.js";
+import type { Log } from "./log.js";
+import { inside } from "./nesting.js";
+import { checkLastArgument, checkOptions, OPTIONS } from "./options.js";
+import type { Renewer } from "./renewer.js";
 import { Scope } from "./scope.js";
-import type { TxnResult } from "./wire.js";
+import { escape, type Schemas, type TxnResult } from "./wire.js";
 
 /** The signal aborts when the lease ends, or with the caller's signal. Its `aborted` and `throwIfAborted` read the clock. */
 export type Work<T> = (lease: Lease, signal: AbortSignal) => T | Promise<T>;
@@ -12,6 +26,12 @@ export type Work<T> = (lease: Lease, signal: AbortSignal) => T | Promise<T>;
 export interface Abortable {
   signal?: AbortSignal | undefined;
 }
+
+/** One step of a transaction under several leases. Only a check needs no lease. */
+export type LeaseOperation = (Operation & { lease: Lease }) | (Extract<Operation, { op: "check" }> & { lease?: undefined });
+
+/** What the cluster knows of a lease: who holds it, and who waits. */
+export type LeaseInfo = Schemas["Lease"];
 
 /** A lease that was granted. Its writes carry its token, and throw a LeaseLostError once it has ended. */
 export class Lease {
@@ -48,56 +68,96 @@ export class Lease {
 
   /** Writes a key, and returns its new version. */
   async put(key: string, value: Value, options: PutOptions & Abortable = {}): Promise<number> {
-    return (await this.#write(putCall(this, key, value, options), options)).version;
+    checkLastArgument("put", arguments.length, 3);
+    checkOptions("put", options, OPTIONS.put, this.#cluster.settings.log);
+    return (await Lease.#write(this.#cluster, [this], putCall(this, key, value, options), options)).version;
   }
 
   /** Deletes a key, and says whether it had a value. */
   async delete(key: string, options: Condition & Abortable = {}): Promise<boolean> {
-    return (await this.#write(deleteCall(this, key, options), options)).deleted;
+    checkLastArgument("delete", arguments.length, 2);
+    checkOptions("delete", options, OPTIONS.delete, this.#cluster.settings.log);
+    return (await Lease.#write(this.#cluster, [this], deleteCall(this, key, options), options)).deleted;
   }
 
   /** Applies all operations or none. */
   async txn(operations: readonly Operation[], options: Abortable = {}): Promise<TxnResult> {
-    return this.#write(txnCall(this, operations), options);
+    checkLastArgument("txn", arguments.length, 2);
+    checkTransaction(operations, options, this.#cluster.settings.log);
+    if (operations.some((o) => "lease" in o && o.lease instanceof Lease && o.lease !== this)) {
+      throw new TypeError("lease.txn writes under one lease; for several, use client.txn");
+    }
+    return Lease.#write(this.#cluster, [this], txnCall(this, operations), options);
   }
 
-  async #write<T extends object>(call: Call<T>, { signal }: Abortable): Promise<T> {
-    this.check();
-    const write = this.#cluster.call({ ...call, signals: [this.#keeper.signal, signal] });
-    this.#writes.add(write);
+  /** @internal */
+  static async txn(cluster: Cluster, operations: readonly LeaseOperation[], options: Abortable): Promise<TxnResult> {
+    checkTransaction(operations, options, cluster.settings.log);
+    const leases = new Set<Lease>();
+    for (const [i, { op, lease }] of operations.entries()) {
+      if (lease instanceof Lease) leases.add(lease);
+      else if (lease !== undefined || op !== "check")
+        throw new TypeError(`txn: operation ${i} needs a lease that withLease gave you`);
+    }
+    if (leases.size === 0) throw new TypeError("txn: at least one operation needs a lease");
+    return Lease.#write(cluster, [...leases], sharedTxnCall(operations), options);
+  }
+
+  static async #write<T extends object>(cluster: Cluster, leases: Lease[], call: Call<T>, { signal }: Abortable): Promise<T> {
+    for (const lease of leases) lease.check();
+    const write = cluster.call({ ...call, signals: [...leases.map((lease) => lease.#keeper.signal), signal] });
+    for (const lease of leases) lease.#writes.add(write);
     try {
       return (await write).document;
     } catch (error) {
       const problem = error instanceof RefusedError ? error.problem : undefined;
       // A watermark can also be another lease's, on an open key.
-      if (problem?.code === "stale_token" && problem.reason !== "below_watermark") throw this.#keeper.end(problem.reason, error);
-      throw error;
+      if (problem?.code !== "stale_token" || problem.reason === "below_watermark") throw error;
+      const stale = leases.length === 1 ? leases[0] : leases.find((lease) => lease.token === problem.token);
+      throw stale ? stale.#keeper.end(problem.reason, error) : error;
     } finally {
-      this.#writes.delete(write);
+      for (const lease of leases) lease.#writes.delete(write);
     }
   }
 }
 
-/** Acquires a lease. If the grant has run out on its way, it queues again for what is left of the wait. */
-async function keep(cluster: Cluster, name: string, options: LeaseOptions): Promise<Keeper> {
-  const began = performance.now();
-  let { waitMs } = options;
-  for (;;) {
-    const keeper = new Keeper(cluster, await acquire(cluster, name, { ...options, waitMs }));
-    waitMs = Math.ceil((options.waitMs ?? 0) - (performance.now() - began));
-    if (!keeper.ended || waitMs <= 0) return keeper;
-    warn("a lease had run out when it arrived, so the wait goes on", keeper.ended);
-    await keeper.release();
+function checkTransaction(operations: readonly Operation[], options: Abortable, log: Log): void {
+  checkOptions("txn", options, OPTIONS.txn, log);
+  for (const operation of operations) checkOptions("an operation of txn", operation, OPTIONS.operation, log);
+}
+
+export async function getLease(cluster: Cluster, name: string, signal?: AbortSignal): Promise<LeaseInfo | undefined> {
+  try {
+    const call = { method: "GET", path: `/v1/leases/${escape(name)}`, what: `get lease ${name}`, key: null } as const;
+    return (await cluster.call<LeaseInfo>({ ...call, expect: "last_token", signals: [signal] })).document;
+  } catch (error) {
+    if (refusedAs(error, "not_found")) return undefined;
+    throw error;
   }
 }
 
+function listener(lease: Lease, hooks: HookQueue, log: Log): Listener {
+  return {
+    renewalFailed: (error) => hooks.call("renewalFailed", lease, error),
+    lost: (error) => {
+      log.warn(`lease lost: ${describe(error)}`);
+      hooks.call("lost", lease, error);
+    },
+    released: () => hooks.call("released", lease),
+  };
+}
+
 /** Runs work under a lease, and releases it when the work and its writes have ended. */
-export async function hold<T>(cluster: Cluster, name: string, options: LeaseOptions, work: Work<T>): Promise<T> {
-  if (typeof work !== "function") throw new TypeError("the arguments are a name, options, and a function");
-  const keeper = await keep(cluster, name, options);
+export async function hold<T>(renewer: Renewer, name: string, options: LeaseOptions, work: Work<T>): Promise<T> {
+  const { cluster } = renewer;
+  const { log } = cluster.settings;
+  const hooks = new HookQueue([cluster.settings.hooks, options.hooks], log);
+  const acquisition = new Acquisition(cluster, name, options);
+  const keeper = new Keeper(renewer, await acquisition.run(hooks));
   const scope = new Scope(keeper.signal, options.signal);
   const signal = keeper.checking(scope.signal);
   const writes = new Set<Promise<unknown>>();
+  const lease = new Lease(cluster, keeper, writes);
   const release = async () => {
     if (writes.size > 0) await Promise.allSettled(writes);
     return keeper.release();
@@ -105,8 +165,11 @@ export async function hold<T>(cluster: Cluster, name: string, options: LeaseOpti
 
   let result: T;
   try {
-    signal.throwIfAborted(); // the grant may have run out on its way
-    result = await work(new Lease(cluster, keeper, writes), signal);
+    lease.check(); // the grant may have run out on its way
+    keeper.listener = listener(lease, hooks, log);
+    hooks.call("acquired", lease, acquisition.elapsedMs);
+    signal.throwIfAborted();
+    result = await inside(keeper, () => work(lease, signal));
   } catch (error) {
     // Node's own functions wrap the reason of a signal.
     const aborted = signal.aborted && error instanceof Error && error.name === "AbortError";

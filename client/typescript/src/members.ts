@@ -1,10 +1,10 @@
 import { authorization } from "./credentials.js";
 import { Endpoint } from "./endpoint.js";
-import type { Answer, Node } from "./node.js";
+import { type Answer, NetworkError, type Node } from "./node.js";
 import type { Pool } from "./pool.js";
 import { Scope } from "./scope.js";
 import { baseUrl, type Settings } from "./settings.js";
-import { sleep } from "./time.js";
+import { now, sleep } from "./time.js";
 import { parse, type Schemas } from "./wire.js";
 
 const MAX_MEMBERS = 64;
@@ -21,7 +21,7 @@ class Schedule {
 
   advance(): void {
     this.#pauseMs = Math.min(2 * this.#pauseMs, this.maxMs);
-    this.next = performance.now() + this.#pauseMs;
+    this.next = now() + this.#pauseMs;
   }
 }
 
@@ -35,7 +35,8 @@ export class Members {
   #anyLeft = false;
   #users = 0;
   #polling: Scope | undefined;
-  #linger: NodeJS.Timeout | undefined;
+  #lastUsed = 0;
+  #lingering = false;
 
   constructor(pool: Pool, settings: Settings) {
     this.#pool = pool;
@@ -45,24 +46,33 @@ export class Members {
   /** Polls until the returned function is called. An idle client sends nothing. */
   follow(): () => void {
     this.#users++;
-    clearTimeout(this.#linger);
     if (!this.#polling) {
       this.#polling = new Scope();
-      this.#polls.next ||= performance.now() + SHORT_USE_MS;
+      this.#polls.next ||= now() + SHORT_USE_MS;
       void this.#run(this.#polling.signal);
     }
     return () => {
-      if (--this.#users > 0) return;
-      this.#linger = setTimeout(() => {
-        this.#polling?.abort();
-        this.#polling = undefined;
-      }, SHORT_USE_MS).unref();
+      this.#users--;
+      this.#lastUsed = now();
+      if (this.#users === 0 && !this.#lingering) void this.#linger();
     };
+  }
+
+  /** Stops the polling, unless the client is used again soon. */
+  async #linger(): Promise<void> {
+    this.#lingering = true;
+    while (this.#users === 0 && now() < this.#lastUsed + SHORT_USE_MS) {
+      await sleep(this.#lastUsed + SHORT_USE_MS - now(), undefined, { ref: false });
+    }
+    this.#lingering = false;
+    if (this.#users > 0) return;
+    this.#polling?.abort();
+    this.#polling = undefined;
   }
 
   async #run(signal: AbortSignal): Promise<void> {
     for (;;) {
-      await sleep(this.#polls.next - performance.now(), signal, { ref: false });
+      await sleep(this.#polls.next - now(), signal, { ref: false });
       if (signal.aborted) return;
       await this.#poll(signal).catch(() => undefined); // the next poll may go better
       this.#polls.advance();
@@ -100,7 +110,7 @@ export class Members {
       endpoint.nodes.filter((n) => !urls.includes(endpoint.base) && !urls.includes(addressUrl(n))),
     );
     const gateways = configured.length > 1 && strangers.length === configured.flatMap((endpoint) => endpoint.nodes).length;
-    if ((gateways && !this.#anyLeft) || performance.now() < this.#probes.next) return;
+    if ((gateways && !this.#anyLeft) || now() < this.#probes.next) return;
     const [members] = await Promise.all([
       Promise.all(urls.map((url) => this.#meet(url, signal))),
       ...(this.#anyLeft ? strangers : []).map((stranger) => this.#demoteIfGone(stranger, signal)),
@@ -127,8 +137,14 @@ export class Members {
   }
 }
 
-function ask(node: Node, path: string, signal: AbortSignal, headers = {}): Promise<Answer | undefined> {
-  return node.exchange({ method: "GET", path, headers }, REQUEST_MS, signal).catch(() => undefined);
+/** The result is undefined if the node doesn't answer. It throws if the fault is this process's. */
+async function ask(node: Node, path: string, signal: AbortSignal, headers = {}): Promise<Answer | undefined> {
+  try {
+    return await node.exchange({ method: "GET", path, headers, purpose: "check" }, REQUEST_MS, signal);
+  } catch (error) {
+    if (error instanceof NetworkError && error.local) throw error;
+    return undefined;
+  }
 }
 
 function addressUrl({ url, address }: Node): string {

@@ -2,9 +2,10 @@
 // without a dependency, or tell whether a failed request was sent.
 import * as http from "node:http";
 import * as https from "node:https";
-import { isIP } from "node:net";
+import { isIP, type Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import type { Credentials } from "./credentials.js";
+import { isShared, isShortage, makeRoom, mayConnect, type Purpose, track } from "./descriptors.js";
 import { describe } from "./errors.js";
 import { Scope } from "./scope.js";
 
@@ -14,6 +15,8 @@ export interface Message {
   path: string;
   headers?: http.OutgoingHttpHeaders;
   body?: Buffer;
+  /** Default: "call". */
+  purpose?: Purpose;
   /** Called when the request has a connection, so that the node may read it. */
   onConnected?: () => void;
 }
@@ -32,6 +35,8 @@ export class NetworkError extends Error {
     readonly sent: boolean,
     /** We gave up on it, as opposed to being refused or reset. */
     readonly silent: boolean,
+    /** The fault is this process's, and says nothing about the node. */
+    readonly local = false,
   ) {
     super(message);
   }
@@ -42,10 +47,17 @@ const IDLE_MS = 30_000;
 // With TLS 1.3, a server refuses our certificate after our side of the handshake, but before it reads the request.
 const CERTIFICATE_REFUSED = /^ERR_SSL_.*ALERT_.*(CERTIFICATE|UNKNOWN_CA)/;
 
+/** Waits and other calls never get a connection of `reserved`. */
+interface Agents {
+  shared: http.Agent;
+  reserved: http.Agent;
+  tls: SecureContext | undefined;
+}
+
 /** One address of an endpoint, with its connections. Idle ones don't keep the process alive. */
 export class Node {
   readonly #credentials: Credentials;
-  #connections: { agent: http.Agent; tls: SecureContext | undefined } | undefined;
+  #agents: Agents | undefined;
   readonly #secure: boolean;
 
   constructor(
@@ -57,16 +69,25 @@ export class Node {
     this.#secure = url.protocol === "https:";
   }
 
-  /** A new TLS context gets a new agent, so that no request uses a connection or session that a removed CA vouched for. */
-  #agent(): http.Agent {
+  /** A new TLS context gets new agents, so that no request uses a connection or session that a removed CA vouched for. */
+  #currentAgents(): Agents {
     const { tls } = this.#credentials;
-    if (this.#connections && this.#connections.tls === tls) return this.#connections.agent;
+    if (this.#agents && this.#agents.tls === tls) return this.#agents;
     this.closeIdleConnections(); // the busy ones time out once they are idle
     const options = { keepAlive: true, timeout: IDLE_MS };
-    const servername = isIP(hostOf(this.url)) ? "" : this.url.hostname; // the certificate is checked against this
-    const agent = this.#secure ? new https.Agent({ ...options, servername, secureContext: tls }) : new http.Agent(options);
-    this.#connections = { agent, tls };
-    return agent;
+    // The certificate is checked against this name. TLS forbids a dot at its end.
+    const servername = isIP(hostOf(this.url)) ? "" : this.url.hostname.replace(/\.$/, "");
+    const agent = () =>
+      this.#secure ? new https.Agent({ ...options, servername, secureContext: tls }) : new http.Agent(options);
+    this.#agents = { shared: agent(), reserved: agent(), tls };
+    return this.#agents;
+  }
+
+  /** Checks keep a reserved connection open. Until there is one, a renewal or release takes a shared one that is idle. */
+  #agent(purpose: Purpose): http.Agent {
+    const { shared, reserved } = this.#currentAgents();
+    if (isShared(purpose)) return shared;
+    return purpose !== "check" && !hasIdle(reserved) && hasIdle(shared) ? shared : reserved;
   }
 
   toString(): string {
@@ -84,12 +105,15 @@ export class Node {
   }
 
   /** Sends a request, and waits for the head of its answer. The signal also ends the body. */
-  open({ method, path, headers, body, onConnected }: Message, signal: AbortSignal): Promise<http.IncomingMessage> {
+  open(message: Message, signal: AbortSignal): Promise<http.IncomingMessage> {
+    const { method, path, headers, body, purpose = "call", onConnected } = message;
     return new Promise((resolve, reject) => {
       if (signal.aborted) return reject(this.failure(signal.reason, false, signal));
+      const agent = this.#agent(purpose);
+      if (!mayConnect(purpose) && !hasIdle(agent)) return reject(shortage(false));
       let sent = false;
       const request = (this.#secure ? https : http).request({
-        agent: this.#agent(),
+        agent,
         host: this.address,
         port: this.url.port,
         method,
@@ -104,10 +128,15 @@ export class Node {
         onConnected?.();
       };
       request.on("socket", (socket) => {
+        track(socket, request, purpose);
         if (request.reusedSocket) connected();
         else socket.once(this.#secure ? "secureConnect" : "connect", connected);
       });
       request.on("error", (error: NodeJS.ErrnoException) => {
+        if (isShortage(error)) {
+          if (error.syscall) makeRoom(purpose); // else this request was closed to make room
+          return reject(shortage(sent));
+        }
         reject(this.failure(error, sent && !CERTIFICATE_REFUSED.test(error.code ?? ""), signal));
       });
       request.on("response", resolve);
@@ -120,7 +149,12 @@ export class Node {
     let bytes = 0;
     try {
       for await (const chunk of response as AsyncIterable<Buffer>) {
-        if ((bytes += chunk.length) > MAX_ANSWER_BYTES) throw new Error("the answer is too long to be fencepost's");
+        bytes += chunk.length;
+        if (bytes > MAX_ANSWER_BYTES) {
+          throw new Error(
+            `the answer is too long to be fencepost's: it has at least ${bytes} bytes, and the limit is ${MAX_ANSWER_BYTES}`,
+          );
+        }
         chunks.push(chunk);
       }
     } catch (error) {
@@ -138,8 +172,26 @@ export class Node {
   }
 
   closeIdleConnections(): void {
-    for (const socket of Object.values(this.#connections?.agent.freeSockets ?? {}).flat()) socket?.destroy();
+    if (!this.#agents) return;
+    for (const socket of [this.#agents.shared, this.#agents.reserved].flatMap(idleSockets)) socket.destroy();
   }
+}
+
+function idleSockets(agent: http.Agent): Socket[] {
+  return Object.values(agent.freeSockets).flatMap((sockets) => sockets ?? []);
+}
+
+function hasIdle(agent: http.Agent): boolean {
+  return idleSockets(agent).some((socket) => !socket.destroyed);
+}
+
+function shortage(sent: boolean): NetworkError {
+  return new NetworkError(
+    "too many open files (EMFILE): this process has no descriptor left; raise ulimit -n",
+    sent,
+    false,
+    true,
+  );
 }
 
 /** The name or address in a URL, without the brackets of IPv6. */

@@ -5,6 +5,7 @@ import { describe, FencepostError, NotRecordedError } from "./errors.js";
 import { get } from "./keys.js";
 import { hold, type Lease } from "./lease.js";
 import { find, forgot, MAX_VALUES, parseRecord, rfc3339, type Run, type RunRecord, withRun } from "./record.js";
+import type { Renewer } from "./renewer.js";
 import { duration } from "./time.js";
 
 interface PerPeriod {
@@ -35,6 +36,7 @@ export type Job<T> = (lease: Lease, signal: AbortSignal, run: Run) => T | Promis
 export type OnceResult<T> = { ran: true; run: Run; result: T } | { ran: false; run: Run };
 
 const DAY_MS = 86_400_000;
+const MAX_VALUE_BYTES = 128;
 
 /** One machine's attempt at a run. The period depends on when it was made, not on how long the lease takes to get. */
 class Turn {
@@ -56,9 +58,11 @@ class Turn {
       return;
     }
     if (zone !== undefined) throw new TypeError("a zone needs perMs");
-    if (typeof value !== "string" || !/^[^\p{Cc}\p{Cs}]+$/u.test(value) || Buffer.byteLength(value) > 128) {
-      throw new TypeError("for must be text of 1 to 128 bytes, without control characters");
+    if (typeof value !== "string" || !/^[^\p{Cc}\p{Cs}]+$/u.test(value)) {
+      throw new TypeError(`for must be text of 1 to ${MAX_VALUE_BYTES} bytes, without control characters`);
     }
+    const bytes = Buffer.byteLength(value);
+    if (bytes > MAX_VALUE_BYTES) throw new TypeError(`for has ${bytes} bytes, and the limit is ${MAX_VALUE_BYTES}`);
     this.#when = value;
   }
 
@@ -108,16 +112,15 @@ class Turn {
 }
 
 /** Runs a job under its lease, unless another run counts. */
-export async function once<T>(cluster: Cluster, name: string, options: OnceOptions, job: Job<T>): Promise<OnceResult<T>> {
-  if (typeof job !== "function") throw new TypeError("the arguments are a name, options, and a function");
-  const turn = new Turn(cluster, name, options);
+export async function once<T>(renewer: Renewer, name: string, options: OnceOptions, job: Job<T>): Promise<OnceResult<T>> {
+  const turn = new Turn(renewer.cluster, name, options);
   const early = await turn.check(options.signal);
   if ("state" in early) return { ran: false, run: early };
 
   let settled: OnceResult<T> | undefined;
   try {
     return await hold(
-      cluster,
+      renewer,
       name,
       { ...options, slots: 1, take: 1, waitMs: options.waitMs ?? options.perMs ?? DAY_MS },
       async (lease, signal) => {

@@ -3,7 +3,7 @@ import { describe } from "./errors.js";
 import { NetworkError, type Node } from "./node.js";
 import { Scope } from "./scope.js";
 import type { Settings } from "./settings.js";
-import { sleep } from "./time.js";
+import { now, timeout } from "./time.js";
 
 const LOOKUP_EVERY_MS = 30_000;
 const LOOKUP_AFTER_FAILURE_MS = 1000;
@@ -37,7 +37,7 @@ export class Pool {
     );
     if (!this.#current && this.nodes.length === 0 && lookups.length > 0) {
       const waiting = new Scope(signal);
-      await Promise.race([...lookups, sleep(LOOKUP_WAIT_MS, waiting.signal)]);
+      await Promise.race([...lookups, timeout(LOOKUP_WAIT_MS, waiting.signal)]);
       waiting.abort();
     }
     const rank = (node: Node) => this.#failures.get(node)?.until ?? 0;
@@ -55,7 +55,7 @@ export class Pool {
   failed(node: Node, silent: boolean): void {
     const before = this.#failures.get(node)?.penaltyMs ?? 0;
     const penaltyMs = silent ? Math.min(2 * before || 1000, MAX_PENALTY_MS) : 0;
-    this.#failures.set(node, { until: performance.now() + penaltyMs, penaltyMs });
+    this.#failures.set(node, { until: now() + penaltyMs, penaltyMs });
     if (silent) node.closeIdleConnections(); // they would hang, too
     if (this.#current === node) this.#current = undefined;
     for (const endpoint of this.#endpoints) void endpoint.refresh(LOOKUP_AFTER_FAILURE_MS);

@@ -1,6 +1,7 @@
-import { ATTEMPT_MS, MAX_STRETCH } from "./cluster.js";
+import { ATTEMPT_MS } from "./cluster.js";
 import { type Credentials, REREAD_MS } from "./credentials.js";
 import type { Answer, Message, Node } from "./node.js";
+import { whenHung } from "./prober.js";
 import { Scope } from "./scope.js";
 import { sleep } from "./time.js";
 
@@ -8,8 +9,6 @@ import { sleep } from "./time.js";
 const RESEND_MS = 22_000;
 // The old request stays open for this long, so the waiter is never disconnected.
 const OVERLAP_MS = 3000;
-// Two missed probes are noticed before a new leader gives up on the waiters that have not come back.
-const PROBE_MS = 1000;
 
 /**
  * Sends an acquire that waits. The result is undefined when it is time to send it again. The old request's
@@ -29,10 +28,13 @@ export async function stand(
   const answer = node
     .exchange(message, long ? RESEND_MS + OVERLAP_MS : waitMs + stretch * ATTEMPT_MS, request.signal)
     .finally(() => request.abort());
-  void abortIfHung(node, request, stretch * PROBE_MS, watching.signal);
+  whenHung(node, stretch, watching.signal, () => request.abort(new Error("the node has stopped answering")));
   try {
     // If the request ends first, it aborts the sleep, and its answer counts.
-    const due = [newToken(credentials, watching.signal), ...(long ? [sleep(RESEND_MS, watching.signal)] : [])];
+    const due = [
+      ...(credentials.tokenCanChange ? [newToken(credentials, watching.signal)] : []),
+      ...(long ? [sleep(RESEND_MS, watching.signal)] : []),
+    ];
     return await Promise.race([answer, Promise.race(due).then(() => (watching.signal.aborted ? answer : undefined))]);
   } finally {
     watching.abort();
@@ -46,35 +48,4 @@ async function newToken(credentials: Credentials, signal: AbortSignal): Promise<
     await sleep(REREAD_MS, signal);
     if (!signal.aborted) await credentials.refresh();
   }
-}
-
-/** A waiting request is silent as long as all is well, so only another request can tell whether the node hangs. */
-async function abortIfHung(node: Node, request: Scope, limitMs: number, signal: AbortSignal): Promise<void> {
-  await sleep(PROBE_MS, signal);
-  for (let missed = 0; !signal.aborted;) {
-    const pause = sleep(PROBE_MS, signal);
-    const tookMs = await probe(node, limitMs, signal);
-    missed = tookMs === undefined ? missed + 1 : 0;
-    if (tookMs !== undefined) limitMs = Math.min(Math.max(PROBE_MS, 2 * tookMs), MAX_STRETCH * PROBE_MS);
-    if (missed === 2 && !signal.aborted) request.abort(new Error("the node has stopped answering"));
-    await pause;
-  }
-}
-
-// All waiters at a node share what one probe has found.
-const lastAlive = new WeakMap<Node, { at: number; tookMs: number }>();
-
-/** How long the node took to answer, if it did. */
-async function probe(node: Node, limitMs: number, signal: AbortSignal): Promise<number | undefined> {
-  const began = performance.now();
-  const last = lastAlive.get(node);
-  if (last && began - last.at < PROBE_MS / 2) return last.tookMs;
-  try {
-    await node.exchange({ method: "GET", path: "/livez" }, limitMs, signal);
-  } catch {
-    return undefined;
-  }
-  const at = performance.now();
-  lastAlive.set(node, { at, tookMs: at - began });
-  return at - began;
 }

@@ -1,4 +1,5 @@
 import { setMaxListeners } from "node:events";
+import { timeout } from "./time.js";
 
 // All scopes under a signal share one listener, since Node warns of a leak from the eleventh.
 const children = new WeakMap<AbortSignal, Set<Scope>>();
@@ -20,7 +21,7 @@ export class Scope {
   readonly #controller = new AbortController();
   readonly signal: AbortSignal = this.#controller.signal;
   readonly #parents: AbortSignal[];
-  #timer: NodeJS.Timeout | undefined;
+  #timer: AbortController | undefined;
 
   constructor(...parents: (AbortSignal | undefined)[]) {
     setMaxListeners(0, this.signal);
@@ -32,15 +33,18 @@ export class Scope {
 
   /** Replaces the timeout. Infinity is none. */
   timeout(ms: number): this {
-    clearTimeout(this.#timer);
-    if (ms < Infinity && !this.signal.aborted) {
-      this.#timer = setTimeout(() => this.abort(new Error(`no answer within ${Math.round(ms)} ms`)), Math.max(0, ms));
-    }
+    this.#timer?.abort("replaced");
+    if (ms === Infinity || this.signal.aborted) return this;
+    this.#timer = new AbortController();
+    const { signal } = this.#timer;
+    void timeout(ms, signal).then(() => {
+      if (!signal.aborted) this.abort(new Error(`no answer within ${Math.round(ms)} ms`));
+    });
     return this;
   }
 
   abort(reason: unknown = "ended"): void {
-    clearTimeout(this.#timer);
+    this.#timer?.abort("ended");
     for (const parent of this.#parents) children.get(parent)?.delete(this);
     this.#controller.abort(reason);
   }

@@ -1,6 +1,9 @@
 import type { SecureContextOptions } from "node:tls";
 import { Credentials, type Sources } from "./credentials.js";
 import { caFile, pairFiles, tokenFile } from "./files.js";
+import type { Hooks } from "./hooks.js";
+import { Log, type Logger } from "./log.js";
+import { checkHooks, checkOptions, OPTIONS } from "./options.js";
 import { duration } from "./time.js";
 
 export interface ClientOptions {
@@ -16,12 +19,18 @@ export interface ClientOptions {
   tlsFiles?: { ca?: string | undefined; cert?: string | undefined; key?: string | undefined } | undefined;
   /** How long a call is retried, beyond its wait. Default: 30 seconds. */
   patienceMs?: number | undefined;
+  /** Are told what happens to this client's leases. */
+  hooks?: Hooks | undefined;
+  /** Takes all warnings, such as that a lease is lost. Default: the console, and process warnings. */
+  logger?: Logger | undefined;
 }
 
 export interface Settings {
   endpoints: string[];
   credentials: Credentials;
   patienceMs: number;
+  hooks: Hooks | undefined;
+  log: Log;
 }
 
 // The cluster remembers an Idempotency-Key for ten minutes. A later retry would be applied again.
@@ -30,6 +39,11 @@ const LOCAL_NODES = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003";
 
 /** Checks the options, and fills them in from the environment. No error repeats a secret. */
 export function settings(options: ClientOptions): Settings {
+  const log = new Log(options.logger);
+  checkOptions("new Client", options, OPTIONS.client, log);
+  checkOptions("tlsFiles", options.tlsFiles ?? undefined, OPTIONS.tlsFiles, log);
+  checkHooks(options.hooks, log);
+
   const { env } = process;
   const listed = [options.endpoints ?? (env.FENCEPOST_ENDPOINTS?.trim() || LOCAL_NODES)].flat().join(",");
   if (listed.includes("@")) throw new TypeError("an endpoint must not have a user or password; use a bearer token");
@@ -43,8 +57,10 @@ export function settings(options: ClientOptions): Settings {
   const secure = endpoints.some((url) => url.startsWith("https:"));
   return {
     endpoints: [...new Set(endpoints)],
-    credentials: new Credentials({ ...tokenSources(options), ...(secure && tlsSources(options)) }),
+    credentials: new Credentials({ ...tokenSources(options), ...(secure && tlsSources(options)) }, log),
     patienceMs: duration("patienceMs", options.patienceMs ?? 30_000, 0, MAX_PATIENCE_MS),
+    hooks: options.hooks,
+    log,
   };
 }
 

@@ -25,7 +25,11 @@ export class StreamParser {
         this.#message = {};
       }
     }
-    if (this.#rest.length + (this.#message.data?.length ?? 0) > MAX_MESSAGE_LENGTH)
-      throw new Error("an event is too long to be fencepost's");
+    const length = this.#rest.length + (this.#message.data?.length ?? 0);
+    if (length > MAX_MESSAGE_LENGTH) {
+      throw new Error(
+        `an event is too long to be fencepost's: it has at least ${length} characters, and the limit is ${MAX_MESSAGE_LENGTH}`,
+      );
+    }
   }
 }

@@ -13,15 +13,27 @@ export type Verdict =
 const NOT_ACCEPTED: readonly string[] = ["no_leader", "shutting_down", "overloaded", "not_ready", "not_live"] satisfies Code[];
 
 /** Judges an answer that is not the document that was asked for. The error quotes no foreign page, which could show our credentials. */
-export function judge(what: string, node: Node, { status, headers, body }: Answer): { verdict: Verdict; error: Error } {
+export function judge(
+  what: string,
+  node: Node,
+  { status, headers, body }: Answer,
+  sentBytes = 0,
+): { verdict: Verdict; error: Error } {
   const problem = headers["content-type"]?.startsWith("application/problem+json") ? parse<Problem>(body, "code") : undefined;
   const ours = status >= 400 && problem && (status !== 503 || NOT_ACCEPTED.includes(problem.code)) ? problem : undefined;
   const text = ours
-    ? `${ours.code}: ${ours.detail ?? ours.title}`
-    : `${status} ${STATUS_CODES[status] ?? ""} from a proxy or other server at ${node.toString()}, not from fencepost`;
+    ? `${ours.code}: ${ours.detail ?? ours.title}${sizes(ours, sentBytes)}`
+    : `${status} ${STATUS_CODES[status] ?? ""} from a proxy or other server at ${node.toString()}, not from fencepost` +
+      (status === 413 ? ` (the request has ${sentBytes} bytes)` : "");
   if (status < 300 || status >= 500 || ours?.code === "key_expired") {
     return { verdict: ours && status === 503 ? "unavailable" : "unknown", error: new Error(text) };
   }
   const verdict = ours && [404, 409, 412, 422].includes(status) ? "refused" : "rejected";
   return { verdict, error: new RefusedError(`${what}: ${text}`, status, ours) };
+}
+
+/** Older nodes leave the size and the limit out of their text. */
+function sizes(problem: Problem, sentBytes: number): string {
+  if (problem.code !== "too_large" || !problem.detail?.endsWith("larger than allowed")) return "";
+  return ` (the request has ${sentBytes} bytes, and the limit for ${problem.field} is ${problem.limit_bytes})`;
 }

@@ -2,9 +2,10 @@ import type { Cluster } from "./cluster.js";
 import { authorization } from "./credentials.js";
 import { describe, refusedAs, RefusedError, UnavailableError } from "./errors.js";
 import { NetworkError, type Node } from "./node.js";
+import { Outage } from "./outage.js";
 import { Scope } from "./scope.js";
 import { type StreamMessage, StreamParser } from "./stream.js";
-import { backoffMs, sleep } from "./time.js";
+import { backoffMs, now, sleep } from "./time.js";
 import { judge } from "./verdict.js";
 import { parse, type Schemas, type WatchEvent, wellFormed } from "./wire.js";
 
@@ -75,7 +76,8 @@ async function* follow(
   const position = new Position();
   if (from) position.done = from - 1;
 
-  const began = performance.now();
+  const began = now();
+  const outage = new Outage(cluster, "a watch");
   const scope = new Scope(signal);
   const unfollow = cluster.members.follow();
   try {
@@ -93,12 +95,15 @@ async function* follow(
           if (++compactions >= cluster.pool.nodes.length) throw error;
         } else if (error instanceof RefusedError && error.status !== 429 && !cluster.awaitsToken(error)) {
           throw error;
-        } else if (position.messages === 0 && performance.now() - began >= cluster.settings.patienceMs) {
+        } else if (position.messages === 0 && now() - began >= cluster.settings.patienceMs) {
           throw error instanceof RefusedError
             ? error
             : new UnavailableError(`watch: unavailable: ${describe(error)}`, { cause: error });
         }
-        if (node) cluster.pool.failed(node, error instanceof NetworkError && error.silent);
+        if (position.messages > before) outage.end();
+        outage.failed(error);
+        const local = error instanceof NetworkError && error.local;
+        if (node && !local) cluster.pool.failed(node, error instanceof NetworkError && error.silent);
       }
       await sleep(backoffMs(failures), scope.signal);
     }
@@ -127,7 +132,7 @@ async function* stream(
     ...(position.done !== undefined && { "last-event-id": position.done }),
   };
   try {
-    const response = await node.open({ method: "GET", path, headers }, scope.signal);
+    const response = await node.open({ method: "GET", path, headers, purpose: "wait" }, scope.signal);
     await credentials.note(token, response.statusCode);
     if (response.statusCode !== 200 || !response.headers["content-type"]?.startsWith("text/event-stream")) {
       throw judge("watch", node, await node.read(response, scope.signal)).error;
@@ -137,13 +142,14 @@ async function* stream(
     scope.timeout(SILENCE_MS);
     for await (const text of response.setEncoding("utf8") as AsyncIterable<string>) {
       if (credentials.tls !== tls && position.done !== undefined) throw new Error("the TLS files have changed");
+      const before = position.messages;
       for (const message of parser.push(text)) {
         scope.timeout(Infinity); // a slow consumer is no silent node
         const event = position.take(message);
         if (event) yield event;
         signal.throwIfAborted();
-        scope.timeout(SILENCE_MS);
       }
+      if (position.messages > before) scope.timeout(SILENCE_MS);
     }
     throw new Error(`${node.toString()}: the stream has ended`);
   } catch (error) {

@@ -52,17 +52,21 @@ func TestThePackage(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		s.WriteExamples("../../../docs/guide/typescript.md", "ts", "pay.ts", "report.ts")
+		s.WriteExamples("../../../docs/guide/typescript.md", "ts", "pay.ts", "report.ts", "move.ts", "hooks.ts")
 		s.Write("required.cts", `
 			import fencepost = require("fencepost");
 			// @ts-expect-error: the package has types
 			const unused: fencepost.Code = "no_such_code";
 			void import("fencepost").then((imported) => console.log(imported.RefusedError === fencepost.RefusedError));`)
-		s.Run(built.Dir+"/node_modules/.bin/tsc", "--strict", "--module", "nodenext", "--lib", "es2022", "--types", "node", "pay.ts", "report.ts", "required.cts")
+		s.Run(built.Dir+"/node_modules/.bin/tsc", "--strict", "--module", "nodenext", "--lib", "es2022", "--types", "node", "pay.ts", "report.ts", "move.ts", "hooks.ts", "required.cts")
 
 		s.Env = append(s.Env, clusterVariables(t, nodes.Config{TLS: true, Permissions: true})...)
 		s.Pay("node", "pay.js")
 		s.Expect("put done", "node", "report.js")
+		s.Expect("mover\nqueues/running/7 resize", "node", "move.js")
+		if out := s.Run("node", "hooks.js"); !strings.HasPrefix(out, "acquired invoices after ") || !strings.Contains(out, "released invoices") {
+			t.Errorf("the hooks printed %q, want acquired and released", out)
+		}
 		s.Expect("true", "node", "required.cjs")
 	})
 
@@ -70,12 +74,16 @@ func TestThePackage(t *testing.T) {
 		install(t).OnceAgreesWithGo("node", "--input-type=module", "--eval", starts)
 	})
 
-	t.Run("the client's own tests", func(t *testing.T) {
-		t.Parallel()
-		s := clienttest.NewShell(t)
-		s.Dir, s.Env = built.Dir, append(s.Env, clusterVariables(t, nodes.Config{Count: 1})...)
-		s.Run("sh", "-c", "node --test dist/test/*.test.js")
-	})
+	// FENCEPOST_TEST_NODEJS lists further versions of Node, like a PATH of programs.
+	for _, node := range append([]string{"node"}, filepath.SplitList(os.Getenv("FENCEPOST_TEST_NODEJS"))...) {
+		version := strings.TrimSpace(built.Run(node, "--version"))
+		t.Run("the client's own tests on "+version, func(t *testing.T) {
+			t.Parallel()
+			s := clienttest.NewShell(t)
+			s.Dir, s.Env = built.Dir, append(s.Env, clusterVariables(t, nodes.Config{Count: 1})...)
+			s.Run("sh", "-c", `"$0" --test dist/test/*.test.js`, node)
+		})
+	}
 }
 
 // clusterVariables starts a cluster, and returns the environment variables that lead a client to it.

@@ -1,0 +1,23 @@
+// Tells a call that waits for a lease inside that lease's own work from an unrelated one.
+import { AsyncLocalStorage } from "node:async_hooks";
+import type { Keeper } from "./keeper.js";
+
+const enclosing = new AsyncLocalStorage<Keeper[]>();
+
+function held(): Keeper[] {
+  return enclosing.getStore()?.filter((keeper) => !keeper.ended) ?? [];
+}
+
+/** Runs the work of a lease. */
+export function inside<T>(keeper: Keeper, work: () => T): T {
+  return enclosing.run([...held(), keeper], work);
+}
+
+/** The tokens under which the caller holds this lease: in its work, or as the command of `fencepost lock`. */
+export function enclosingTokens(name: string): number[] {
+  const tokens = held()
+    .filter(({ granted }) => granted.name === name)
+    .map(({ granted }) => granted.token);
+  const { FENCEPOST_LEASE, FENCEPOST_TOKEN } = process.env;
+  return FENCEPOST_LEASE === name ? [...tokens, Number(FENCEPOST_TOKEN)] : tokens;
+}

@@ -1,0 +1,70 @@
+import { MAX_STRETCH } from "./cluster.js";
+import { NetworkError, type Node } from "./node.js";
+import { Scope } from "./scope.js";
+import { now, sleep } from "./time.js";
+
+// Two missed probes are noticed before a new leader gives up on the waiters that have not come back.
+const PROBE_MS = 1000;
+
+const probers = new WeakMap<Node, Prober>();
+
+/**
+ * Calls `onHung` if the node stops answering before the signal aborts. A waiting request is silent as long as
+ * all is well, so only another request can tell. `stretch` multiplies the time that the next probe may take.
+ */
+export function whenHung(node: Node, stretch: number, signal: AbortSignal, onHung: () => void): void {
+  if (signal.aborted) return;
+  const prober = probers.get(node) ?? new Prober(node);
+  probers.set(node, prober);
+  prober.add(stretch, signal, onHung);
+}
+
+/** Probes one node for all who wait there. It ends with the last of them. */
+class Prober {
+  readonly #node: Node;
+  readonly #waiters = new Set<() => void>();
+  readonly #life = new Scope();
+  #limitMs = PROBE_MS;
+
+  constructor(node: Node) {
+    this.#node = node;
+    void this.#run(this.#life.signal);
+  }
+
+  add(stretch: number, signal: AbortSignal, onHung: () => void): void {
+    this.#limitMs = Math.max(this.#limitMs, stretch * PROBE_MS);
+    this.#waiters.add(onHung);
+    signal.addEventListener("abort", () => {
+      this.#waiters.delete(onHung);
+      if (this.#waiters.size === 0) this.#end();
+    });
+  }
+
+  #end(): void {
+    if (probers.get(this.#node) === this) probers.delete(this.#node);
+    this.#life.abort();
+  }
+
+  async #run(signal: AbortSignal): Promise<void> {
+    let pause = sleep(PROBE_MS, signal);
+    for (let missed = 0; missed < 2;) {
+      await pause;
+      if (signal.aborted) return;
+      pause = sleep(PROBE_MS, signal);
+      missed = (await this.#misses(signal)) ? missed + 1 : 0;
+    }
+    this.#end();
+    for (const onHung of [...this.#waiters]) onHung();
+  }
+
+  async #misses(signal: AbortSignal): Promise<boolean> {
+    const began = now();
+    try {
+      await this.#node.exchange({ method: "GET", path: "/livez", purpose: "check" }, this.#limitMs, signal);
+    } catch (error) {
+      return !(error instanceof NetworkError && error.local);
+    }
+    this.#limitMs = Math.min(Math.max(PROBE_MS, 2 * (now() - began)), MAX_STRETCH * PROBE_MS);
+    return false;
+  }
+}

@@ -1,0 +1,193 @@
+import { ATTEMPT_MS, type Cluster, post } from "./cluster.js";
+import { FencepostError, refusedAs } from "./errors.js";
+import { Hedge } from "./hedge.js";
+import type { Keeper } from "./keeper.js";
+import { Scope } from "./scope.js";
+import { backoffMs, now, sleep, type Stopwatch } from "./time.js";
+import type { Schemas } from "./wire.js";
+
+// What a node takes in one request.
+const MAX_BATCH_LEASES = 1000;
+const MAX_BATCH_BYTES = 1_000_000;
+const MAX_OPEN_RENEWALS = 16;
+
+/** Renews the leases of a client in batches, and watches their deadlines. */
+export class Renewer {
+  readonly cluster: Cluster;
+  readonly #batches = new Set<Batch>();
+  readonly #batchOf = new Map<Keeper, Batch>();
+
+  constructor(cluster: Cluster) {
+    this.cluster = cluster;
+  }
+
+  /**
+   * Leases share a batch if their TTLs are of the same order, so that a short one doesn't set the pace of all.
+   * A node refuses a whole batch for one lease without permission, so those are `denied`, and kept apart.
+   */
+  add(keeper: Keeper, denied = false): void {
+    const group = `${Math.floor(Math.log2(keeper.granted.ttl_ms))} ${denied}`;
+    if (this.#batchOf.get(keeper)?.group === group) return;
+    this.remove(keeper);
+    const batch = [...this.#batches].find((batch) => batch.group === group && batch.fits(keeper)) ?? new Batch(this, group);
+    this.#batches.add(batch);
+    this.#batchOf.set(keeper, batch);
+    batch.add(keeper);
+  }
+
+  remove(keeper: Keeper): void {
+    const batch = this.#batchOf.get(keeper);
+    this.#batchOf.delete(keeper);
+    batch?.remove(keeper);
+    if (batch?.empty) this.#batches.delete(batch);
+  }
+}
+
+/** Leases that are all renewed when one of them is due. It ends with its last lease. */
+class Batch {
+  readonly group: string;
+  readonly #renewer: Renewer;
+  readonly #keepers = new Set<Keeper>();
+  readonly #life = new Scope();
+  readonly #hedge = new Hedge(MAX_OPEN_RENEWALS, this.#life.signal);
+  #bytes = 0;
+  #shortestTtlMs = Infinity;
+  #renewing = false;
+  #failures = 0;
+  #alarm: { at: number; scope: Scope } | undefined;
+
+  constructor(renewer: Renewer, group: string) {
+    this.#renewer = renewer;
+    this.group = group;
+    this.#life.signal.addEventListener("abort", renewer.cluster.members.follow());
+  }
+
+  get empty(): boolean {
+    return this.#keepers.size === 0;
+  }
+
+  fits(keeper: Keeper): boolean {
+    return this.#keepers.size < MAX_BATCH_LEASES && this.#bytes + bytesOf(keeper) <= MAX_BATCH_BYTES;
+  }
+
+  add(keeper: Keeper): void {
+    this.#keepers.add(keeper);
+    this.#bytes += bytesOf(keeper);
+    this.#shortestTtlMs = Math.min(this.#shortestTtlMs, keeper.granted.ttl_ms);
+    this.#stepWithin(keeper.term.dueInMs);
+  }
+
+  remove(keeper: Keeper): void {
+    this.#keepers.delete(keeper);
+    this.#bytes -= bytesOf(keeper);
+    if (this.empty) this.#life.abort();
+  }
+
+  /** Ends the leases whose deadline has passed, and starts a renewal if one is due. */
+  #step(): void {
+    let leftMs = Infinity;
+    let dueInMs = Infinity;
+    for (const keeper of this.#keepers) {
+      if (keeper.ended) continue;
+      leftMs = Math.min(leftMs, keeper.term.leftMs);
+      dueInMs = Math.min(dueInMs, keeper.term.dueInMs);
+    }
+    if (!this.#renewing) {
+      if (dueInMs > 0) this.#hedge.close();
+      else void this.#renew();
+    }
+    this.#stepWithin(this.#renewing ? leftMs : dueInMs);
+  }
+
+  /** Timers stand still while the machine sleeps, and the lease's time doesn't. So the clocks are read at least every second. */
+  #stepWithin(ms: number): void {
+    const delayMs = Math.min(ms, Math.max(this.#shortestTtlMs / 20, 10), 1000);
+    const at = now() + delayMs;
+    if (this.empty || (this.#alarm && this.#alarm.at <= at)) return;
+    this.#alarm?.scope.abort();
+    const scope = new Scope(this.#life.signal);
+    this.#alarm = { at, scope };
+    void sleep(delayMs, scope.signal).then(() => {
+      if (scope.signal.aborted) return;
+      scope.abort();
+      this.#alarm = undefined;
+      this.#step();
+    });
+  }
+
+  async #renew(): Promise<void> {
+    this.#renewing = true;
+    const asked = [...this.#keepers];
+    let succeeded = false;
+    try {
+      const leases = asked.map(({ granted }) => ({ name: granted.name, token: granted.token }));
+      const { document, sent } = await this.#renewer.cluster.call<Schemas["RenewedMany"]>({
+        ...post("/v1/renew", { leases }),
+        ...this.#retries(),
+        what: "renew",
+        expect: "results",
+        hedge: this.#hedge,
+      });
+      succeeded = this.#settle(document.results, sent);
+    } catch (error) {
+      await this.#fail(asked, error as Error);
+    }
+    this.#failures = succeeded ? 0 : this.#failures + 1;
+    if (!succeeded) await sleep(backoffMs(this.#failures - 1, Math.min(this.#shortestTtlMs / 12, 500)), this.#life.signal);
+    this.#renewing = false;
+    this.#step();
+  }
+
+  /** A call returns after each failure, so that the next one has the leases of that moment. */
+  #retries() {
+    // Renewals begin after a third of the TTL. So two nodes may hang for a sixth each, and a third still has time.
+    const maxAttemptMs = Math.min(this.#shortestTtlMs / 6, ATTEMPT_MS);
+    return { purpose: "renewal" as const, key: null, signals: [this.#life.signal], patienceMs: 0, maxPauseMs: 0, maxAttemptMs };
+  }
+
+  /** The results may be those of an earlier attempt, which had other leases. It returns false if a retry has to pause. */
+  #settle(results: Schemas["RenewResult"][], sent: Stopwatch): boolean {
+    const byToken = new Map(results.map((result) => [result.token, result]));
+    let answered = 0;
+    let refused = 0;
+    for (const keeper of this.#keepers) {
+      const result = byToken.get(keeper.granted.token);
+      if (result?.name !== keeper.granted.name) continue;
+      answered++;
+      if (result.code === "lease_lost") {
+        keeper.end(result.reason ?? "ended");
+      } else if (result.code) {
+        refused++;
+        keeper.renewalFailed(new FencepostError(`renew: ${result.code}`));
+      } else {
+        keeper.extend(result.expires_in_ms ?? 0, sent);
+      }
+    }
+    return answered > 0 && refused === 0;
+  }
+
+  async #fail(asked: Keeper[], error: Error): Promise<void> {
+    const lost = refusedAs(error, "lease_lost") && error.problem?.code === "lease_lost" ? error.problem : undefined;
+    for (const keeper of asked) {
+      if (lost?.token === keeper.granted.token) keeper.end(lost.reason);
+      else keeper.renewalFailed(error);
+    }
+    if (refusedAs(error, "forbidden") && asked.length > 1) await this.#separateDenied();
+  }
+
+  /** Asks which names the caller may still renew. After a failure, the next refusal asks again. */
+  async #separateDenied(): Promise<void> {
+    const call = { ...this.#retries(), method: "GET", path: "/v1/whoami", what: "whoami", expect: "principal" } as const;
+    const reply = await this.#renewer.cluster.call<Schemas["Caller"]>(call).catch(() => undefined);
+    if (!reply) return;
+    for (const keeper of [...this.#keepers]) {
+      const permitted = reply.document.acquire?.some((prefix) => keeper.granted.name.startsWith(prefix));
+      this.#renewer.add(keeper, !permitted);
+    }
+  }
+}
+
+/** No character of a name takes more than twice its bytes in JSON. */
+function bytesOf({ granted }: Keeper): number {
+  return 2 * Buffer.byteLength(granted.name) + 64;
+}
