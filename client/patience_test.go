@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -156,4 +157,61 @@ func TestASlowRestoreIsStillRetried(t *testing.T) {
 			t.Errorf("%d attempts, want 2", got)
 		}
 	})
+}
+
+func TestASlowRestoreIsRetriedAfterAQuickFailure(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes)
+		var attempts atomic.Int32
+		net.set(only("/restore", func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+			switch attempts.Add(1) {
+			case 1:
+				noLeader(w, r)
+			case 2:
+				late(2*time.Minute)(w, r, http.HandlerFunc(unknown))
+			default:
+				ok(`{"restored":true}`)(w, r)
+			}
+		}))
+		if _, err := c.Restore(withoutDeadline(t), 6, openBackup, RestoreOptions{}); err != nil {
+			t.Errorf("after %d attempts: %v", attempts.Load(), err)
+		}
+	})
+}
+
+// A proxy that is draining takes no new connection, and serves the open ones to their end.
+func TestARestoreThatMakesProgressOutlastsFailedProbes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, net := connect(t, nodes)
+		net.set(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			if !strings.HasSuffix(r.URL.Path, "/restore") {
+				reset(w, r, next)
+				return
+			}
+			io.Copy(io.Discard, r.Body)
+			ok(`{"restored":true}`)(w, r)
+		})
+		const size = 120
+		opened := 0
+		open := func() (io.ReadCloser, error) {
+			opened++
+			return io.NopCloser(io.LimitReader(bytePerSecond{}, size)), nil
+		}
+		_, err := c.Restore(withoutDeadline(t), size, open, RestoreOptions{})
+		if err != nil || opened != 1 {
+			t.Errorf("after %d attempts: %v", opened, err)
+		}
+		if len(net.requests("/livez")) == 0 {
+			t.Error("no probe was sent")
+		}
+	})
+}
+
+type bytePerSecond struct{}
+
+func (bytePerSecond) Read(p []byte) (int, error) {
+	time.Sleep(time.Second)
+	return copy(p, "x"), nil
 }

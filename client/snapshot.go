@@ -54,7 +54,7 @@ type RestoreOptions struct {
 // tokens are refused from then on. Restore calls open for each attempt, and closes what that returns.
 //
 // It is retried like other changes, and applied only once. An upload may take as long as ctx allows, while the
-// node is alive. The limit of [WithPatience] counts from the end of the first attempt.
+// node is alive. The time of the longest attempt does not count towards [WithPatience].
 func (c *Client) Restore(ctx context.Context, size int64, open func() (io.ReadCloser, error), o RestoreOptions) (*Restored, error) {
 	path := fmt.Sprintf("/v1/snapshot/restore?force=%t&above=%d&confirm_jump=%t", o.Force, o.Above, o.ConfirmJump)
 	restored, err := c.caller.Restore(ctx, call.Upload{Path: path, Key: ownKey(ctx), Size: size, Open: open})

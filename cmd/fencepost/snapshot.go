@@ -167,6 +167,7 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 			if !yes && !restoreConfirmed(cmd.Context(), env, backupInfoOf(args[0], b.Backup)) {
 				return errors.New("not restored, and nothing was changed: the answer was not yes")
 			}
+			env.patience = client.Forever // the nodes may still be starting, so only --timeout ends the attempts to connect
 			c, ctx, done, err := env.connect(cmd.Context(), time.Duration(1+b.Bytes/slowestBytes)*time.Second)
 			if err != nil {
 				return err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -65,8 +66,8 @@ func TestSnapshotCommandsRefuseDamage(t *testing.T) {
 	}
 }
 
-// A restore ends all leases, so it asks first. No answer, any other answer and Ctrl-C are a no.
-func TestRestoreAsksFirst(t *testing.T) {
+func emptyBackupFile(t *testing.T) string {
+	t.Helper()
 	file := filepath.Join(t.TempDir(), "backup")
 	f, err := os.Create(file)
 	if err != nil {
@@ -76,6 +77,27 @@ func TestRestoreAsksFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.Close()
+	return file
+}
+
+// A script may start empty nodes and restore at once, before they listen.
+func TestSaveAndRestoreWaitForNodesThatAreStarting(t *testing.T) {
+	t.Parallel()
+	closed := fmt.Sprintf("127.0.0.1:%d", testtools.BasePort(t, 0))
+	for _, args := range [][]string{{"restore", "--yes", emptyBackupFile(t)}, {"save", filepath.Join(t.TempDir(), "backup")}} {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*connectTimeout)
+		var stderr strings.Builder
+		run(ctx, append([]string{"snapshot", "--endpoints", closed}, args...), strings.NewReader(""), io.Discard, &stderr)
+		if ctx.Err() == nil {
+			t.Errorf("%s gave up before its timeout: %s", args[0], &stderr)
+		}
+		cancel()
+	}
+}
+
+// A restore ends all leases, so it asks first. No answer, any other answer and Ctrl-C are a no.
+func TestRestoreAsksFirst(t *testing.T) {
+	file := emptyBackupFile(t)
 	n := newFakeNode(t, map[string]http.HandlerFunc{"POST /v1/snapshot/restore": jsonAnswer(wire.Restored{Restored: true, Index: 9, ClusterID: "c"})})
 	restore := []string{"snapshot", "restore", file, "--endpoints", n.URL}
 	for _, answer := range []string{"", "y\n", "no\nyes\n"} {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -118,13 +119,13 @@ func (c *Caller) Restore(ctx context.Context, upload Upload) (*wire.Restored, er
 	} else {
 		loop.Outcome = retry.MaybeAppliedEarlier
 	}
+	patience := min(loop.Limits.Patience, Forever/2)
 	var restored *wire.Restored
 	err := c.Retry(ctx, &loop, func(node *endpoints.Endpoint) (r retry.Result) {
-		first := loop.Attempts == 1
+		began := time.Now()
 		restored, r = c.upload(ctx, node, upload)
-		if first { // an upload can take longer than the patience, and still deserves a retry
-			loop.Limits.Patience = min(loop.Limits.Patience, Forever/2) + loop.Elapsed()
-		}
+		// An upload can take longer than the patience, and still deserves a retry.
+		loop.Limits.Patience = max(loop.Limits.Patience, patience+time.Since(began))
 		return r
 	})
 	return restored, withKey(err, upload.Key)
@@ -149,8 +150,7 @@ func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Up
 	req.Header.Set("Content-Type", wire.ContentTypeBackup)
 	req.Header.Set(wire.HeaderIdempotencyKey, upload.Key)
 
-	probeTimeout := max(minProbeTimeout, c.Config.Patience/maxMissedProbes)
-	stop := c.probe(open, node, probeTimeout, probeTimeout, func() { cancel(errors.New("the node no longer answers")) })
+	stop := c.watchUpload(open, node, body, func() { cancel(errors.New("the node no longer answers")) })
 	defer stop()
 	resp, err := node.HTTP.Send(req)
 	if err == nil && resp.StatusCode == http.StatusOK {
@@ -169,6 +169,37 @@ func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Up
 		r.Verdict = retry.Unavailable
 	}
 	return nil, r
+}
+
+// watchUpload calls giveUp once the node has neither taken bytes nor answered a probe for as long as
+// the patience. A proxy that is draining refuses probes, and still serves the upload.
+func (c *Caller) watchUpload(ctx context.Context, node *endpoints.Endpoint, body *countingReader, giveUp func()) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	limit := max(c.Config.Patience, maxMissedProbes*minProbeTimeout)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		ticker := time.NewTicker(probeEvery)
+		defer ticker.Stop()
+		var sent int64
+		for alive := time.Now(); time.Since(alive) < limit; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticker.C:
+			}
+			_, err := node.Ping(ctx, "/livez", limit/maxMissedProbes)
+			sentNow := body.count.Load()
+			if err == nil || sentNow > sent {
+				alive = time.Now()
+			}
+			sent = sentNow
+		}
+		giveUp()
+	})
+	return func() {
+		cancel()
+		watching.Wait()
+	}
 }
 
 func (c *Caller) readRestored(node *endpoints.Endpoint, resp *http.Response) (*wire.Restored, retry.Result) {
