@@ -35,7 +35,7 @@ func CheckName(name string, limit int) error {
 		return errors.New("must not be empty")
 	}
 	if len(name) > limit {
-		return fmt.Errorf("must not be longer than %d bytes", limit)
+		return fmt.Errorf("has %d bytes, and the limit is %d", len(name), limit)
 	}
 	if !utf8.ValidString(name) {
 		return errors.New("must be UTF-8")

@@ -112,8 +112,12 @@ func writeBodyError(w http.ResponseWriter, r *http.Request, err error) {
 	if _, ours := errors.AsType[*os.PathError](err); ours {
 		slog.ErrorContext(r.Context(), "storing a request's body failed", "error", err)
 		WriteError(w, err)
-	} else if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		writeProblem(w, problem{Status: http.StatusRequestEntityTooLarge, Code: "too_large", Title: "the body is too large"})
+	} else if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		detail := fmt.Sprintf("body has more than %d bytes, which is the limit", large.Limit)
+		if r.ContentLength > large.Limit {
+			detail = fmt.Sprintf("body has %d bytes, and the limit is %d", r.ContentLength, large.Limit)
+		}
+		writeProblem(w, problem{Status: http.StatusRequestEntityTooLarge, Code: "too_large", Title: "the body is too large", Detail: detail})
 	} else {
 		writeProblem(w, problem{Status: http.StatusBadRequest, Code: "invalid_request", Title: "the body is incomplete"})
 	}

@@ -84,10 +84,10 @@ func (q *query) set(name, value string, l *service.Limits) error {
 		return must(q.stale || value == "linearizable", `must be "stale" or "linearizable"`)
 	case "prefix":
 		q.prefix = value
-		return must(len(value) <= l.NameBytes, "must not be longer than a name")
+		return service.CheckLength(name, value, l.NameBytes)
 	case "after":
 		q.after = value
-		return must(len(value) <= l.NameBytes, "must not be longer than a name")
+		return service.CheckLength(name, value, l.NameBytes)
 	case "limit":
 		q.limit = int(n)
 		return must(isNumber && n >= 1 && n <= uint64(l.PageItems), "must be a whole number from 1 to "+strconv.Itoa(l.PageItems))

@@ -119,9 +119,8 @@ func (rt *router) find(r *http.Request, answer http.Header, l *service.Limits) (
 	if err != nil {
 		return route, "", problem.Invalid(p.field, "must be percent-encoded UTF-8")
 	}
-	err = l.CheckName(p.field, name)
-	if err == nil && p.prefix == terraformPath && len(name) > l.NameBytes-len("/10.8") { // its keys are longer
-		err = problem.Invalid(p.field, "is too long")
+	if limit := l.NameBytes - len("/10.8"); p.prefix == terraformPath && len(name) > limit { // its keys are longer
+		return route, name, problem.TooLong(p.field, len(name), limit)
 	}
-	return route, name, err
+	return route, name, l.CheckName(p.field, name)
 }

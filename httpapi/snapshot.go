@@ -137,11 +137,12 @@ func notSpooled(x *exchange, err, broken error) error {
 	case errors.Is(err, cluster.ErrOutcomeUnknown): // another attempt's
 		return closing(x, err)
 	case errors.As(err, &large):
-		detail := "the backup is larger than --max-data-bytes allows, and nothing was changed"
+		p := problem.TooLarge("body", x.r.ContentLength, large.Limit)
+		p.Detail += ": the backup is larger than --max-data-bytes allows, and nothing was changed"
 		if large.DataBytes > 0 {
-			detail += fmt.Sprintf(". Every node needs --max-data-bytes %d or more", large.DataBytes)
+			p.Detail += fmt.Sprintf(". Every node needs --max-data-bytes %d or more", large.DataBytes)
 		}
-		return closing(x, &problem.Error{Code: wire.CodeTooLarge, Field: "body", LimitBytes: uint64(large.Limit), Detail: detail})
+		return closing(x, p)
 	case errors.Is(err, backup.ErrDiskFull):
 		need := fmt.Sprintf("%d MiB", backup.DiskNeeded(uint64(max(x.r.ContentLength, 0)))>>20+1)
 		if x.r.ContentLength < 0 {

@@ -117,7 +117,7 @@ func (s *operationStream) Accept(line []byte) (multiplex.Operation, error) {
 func (s *operationStream) Farewell(ctx context.Context, why error) []byte {
 	switch {
 	case errors.Is(why, multiplex.ErrLineTooLong):
-		why = problem.TooLarge("line", wire.MaxStreamLine)
+		why = problem.TooLarge("line", problem.UnknownSize, wire.MaxStreamLine)
 	case errors.Is(why, multiplex.ErrIdle):
 		why = problem.Invalid("line", "did not arrive within "+multiplex.IdleBound.String())
 	case errors.Is(why, multiplex.ErrClosed):

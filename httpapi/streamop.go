@@ -33,7 +33,8 @@ func (o *streamedOperation) answer(ctx context.Context, b []byte) []byte {
 	result, err := o.run(ctx, route, &ticket)
 	if err == nil {
 		if b = s.appendAnswer(b, o.ID, o.index, `,"result":`, result); read && len(b) > wire.MaxStreamRead {
-			b, err = b[:0], problem.TooLarge("result", wire.MaxStreamRead)
+			err = problem.TooLarge("result", int64(len(b)), wire.MaxStreamRead)
+			b = b[:0]
 		}
 	}
 	if err != nil {
@@ -128,7 +129,7 @@ func (o *streamedOperation) call(ctx context.Context, h *Handler, a service.Atte
 	case wire.StreamOpGet:
 		r, err := h.service.GetKey(ctx, &o.caller, service.Read{Attempt: a, Name: o.Name})
 		if err == nil && len(r.Value.Value) > wire.MaxStreamRead {
-			err = problem.TooLarge("result", wire.MaxStreamRead)
+			err = problem.TooLarge("result", int64(len(r.Value.Value)), wire.MaxStreamRead)
 		}
 		if err != nil {
 			return o.result(r.Meta, nil, err)

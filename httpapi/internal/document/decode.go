@@ -71,11 +71,21 @@ func atMost[T any](field string, limit int, begin func(i int, element *T)) *json
 	return json.UnmarshalFromFunc(func(d *jsontext.Decoder, element *T) error {
 		_, i := d.StackIndex(d.StackDepth())
 		if i == int64(limit) {
-			return problem.Invalid(field, "must not have more than "+strconv.Itoa(limit)+" elements")
+			return problem.TooMany(field, limit+skipElements(d), limit)
 		}
 		begin(int(i), element)
 		return errors.ErrUnsupported // the library goes on with the element
 	})
+}
+
+// skipElements counts the rest of an array without decoding it. It returns 0 if the array is malformed.
+func skipElements(d *jsontext.Decoder) (count int) {
+	for ; d.PeekKind() != ']'; count++ {
+		if d.SkipValue() != nil {
+			return 0
+		}
+	}
+	return count
 }
 
 // notDecoded turns the library's error into one that names the field and says what it must be.

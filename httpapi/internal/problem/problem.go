@@ -26,11 +26,6 @@ func Invalid(field, detail string) error {
 	return &Error{Code: wire.CodeInvalidRequest, Field: field, Detail: field + " " + detail}
 }
 
-// TooLarge names the field that has more bytes than the limit.
-func TooLarge(field string, limit int) error {
-	return &Error{Code: wire.CodeTooLarge, Field: field, LimitBytes: uint64(limit), Detail: field + " is larger than allowed"}
-}
-
 // InElement puts the element of an array before the field that err names.
 func InElement(array string, i int, err error) error {
 	if e, ok := errors.AsType[*Error](err); ok {

@@ -128,7 +128,7 @@ func (l *Limits) CheckAcquire(q *wire.AcquireRequest) error {
 		size += len(name) + len(value)
 	}
 	if err == nil && size > l.MetadataBytes {
-		return problem.TooLarge("metadata", l.MetadataBytes)
+		return problem.TooLarge("metadata", int64(size), int64(l.MetadataBytes))
 	}
 	return err
 }

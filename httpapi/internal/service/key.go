@@ -39,7 +39,10 @@ func Unremembered() Key { return Key{unremembered: true} }
 
 // ParseKey checks a key that a client has sent.
 func ParseKey(text string) (Key, error) {
-	if text == "" || len(text) > wire.MaxIdempotencyKey {
+	if err := CheckLength(wire.HeaderIdempotencyKey, text, wire.MaxIdempotencyKey); err != nil {
+		return Key{}, err
+	}
+	if text == "" {
 		return Key{}, problem.Invalid(wire.HeaderIdempotencyKey, "must have 1 to 128 characters")
 	}
 	if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }) {

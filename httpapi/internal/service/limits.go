@@ -50,7 +50,7 @@ func (l *Limits) CheckName(field, name string) error {
 	detail := err.Error()
 	switch {
 	case len(name) > l.NameBytes:
-		return problem.Invalid(field, detail)
+		return problem.TooLong(field, len(name), l.NameBytes)
 	case strings.HasPrefix(name, "/"):
 		detail = `must not begin with "/"`
 	case strings.HasSuffix(name, "/"):
@@ -67,6 +67,14 @@ func (l *Limits) CheckName(field, name string) error {
 		detail += ": did you mean " + strconv.Quote(meant) + "?"
 	}
 	return problem.Invalid(field, detail)
+}
+
+// CheckLength refuses a text that has more bytes than the limit.
+func CheckLength(field, text string, limit int) error {
+	if len(text) > limit {
+		return problem.TooLong(field, len(text), limit)
+	}
+	return nil
 }
 
 // DefaultLimits are those of the API's contract.
@@ -128,7 +136,9 @@ func storable(s string) bool {
 // CheckHolder says what is wrong with the label of a holder.
 func (l *Limits) CheckHolder(field, holder string) error {
 	switch {
-	case holder == "" || len(holder) > l.HolderBytes:
+	case len(holder) > l.HolderBytes:
+		return problem.TooLong(field, len(holder), l.HolderBytes)
+	case holder == "":
 		return problem.Invalid(field, "must have 1 to "+strconv.Itoa(l.HolderBytes)+" bytes")
 	case fsm.HasControl(holder):
 		return problem.Invalid(field, "must not contain control characters")

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"slices"
-	"strconv"
 	"time"
 
 	"fencepost/cluster"
@@ -111,10 +110,7 @@ func checkID(field, id string) error {
 }
 
 func checkLength(field, s string) error {
-	if len(s) > maxIDBytes {
-		return problem.Invalid(field, "must not be longer than "+strconv.Itoa(maxIDBytes)+" bytes")
-	}
-	return nil
+	return CheckLength(field, s, maxIDBytes)
 }
 
 func checkAddress(field, s string) error {

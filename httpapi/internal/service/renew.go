@@ -51,7 +51,10 @@ type RenewMany struct {
 
 // RenewMany answers each renewal by itself.
 func (s *Service) RenewMany(ctx context.Context, c *Caller, q RenewMany) (r Result[*wire.RenewedMany], err error) {
-	if len(q.Leases) == 0 || len(q.Leases) > s.limits.BatchRenewals {
+	if len(q.Leases) > s.limits.BatchRenewals {
+		return r, problem.TooMany("leases", len(q.Leases), s.limits.BatchRenewals)
+	}
+	if len(q.Leases) == 0 {
 		return r, problem.Invalid("leases", "must have 1 to "+strconv.Itoa(s.limits.BatchRenewals)+" elements")
 	}
 	all, rs := make([]fsmpb.Renewal, len(q.Leases)), make([]*fsmpb.Renewal, len(q.Leases))

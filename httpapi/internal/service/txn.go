@@ -53,7 +53,9 @@ func (l *Limits) txnCommand(q *document.Txn) (*fsmpb.Write, error) {
 		return nil, err
 	case !ok:
 		return nil, problem.Invalid("guard", `must be "latest" or "held"`)
-	case len(q.Ops) == 0 || len(q.Ops) > l.TxnOps:
+	case len(q.Ops) > l.TxnOps:
+		return nil, problem.TooMany("ops", len(q.Ops), l.TxnOps)
+	case len(q.Ops) == 0:
 		return nil, problem.Invalid("ops", "must have 1 to "+strconv.Itoa(l.TxnOps)+" elements")
 	}
 	c := &fsmpb.Write{Tokens: tokens, Guard: guard, Ops: make([]*fsmpb.WriteOp, len(q.Ops))}
@@ -68,7 +70,7 @@ func (l *Limits) txnCommand(q *document.Txn) (*fsmpb.Write, error) {
 			return nil, problem.InElement("ops", i, err)
 		}
 		if len(op.Value) > l.ValueBytes && large == nil {
-			large = problem.InElement("ops", i, problem.TooLarge("value_base64", l.ValueBytes))
+			large = problem.InElement("ops", i, problem.TooLarge("value_base64", int64(len(op.Value)), int64(l.ValueBytes)))
 		}
 		c.Ops[i], seen[op.Key] = op, true
 	}
@@ -83,7 +85,7 @@ func (l *Limits) tokensOf(q *document.Txn) ([]*fsmpb.LeaseToken, error) {
 	one := q.Token != nil
 	switch {
 	case len(q.Tokens) > l.TxnOps:
-		return nil, problem.Invalid("tokens", "must not have more than "+strconv.Itoa(l.TxnOps)+" elements")
+		return nil, problem.TooMany("tokens", len(q.Tokens), l.TxnOps)
 	case q.Tokens != nil && (one || q.Lease != nil):
 		return nil, problem.Invalid("tokens", "takes the place of token and lease")
 	case one:
@@ -106,7 +108,7 @@ func (l *Limits) writeOp(q *document.TxnOp, tokens []*fsmpb.LeaseToken, several 
 	kind := fsmpb.WriteOp_Kind(fsmpb.WriteOp_Kind_value["KIND_"+strings.ToUpper(q.Op)])
 	put, check, move := kind == fsmpb.WriteOp_KIND_PUT, kind == fsmpb.WriteOp_KIND_CHECK, kind == fsmpb.WriteOp_KIND_MOVE
 	op := &fsmpb.WriteOp{Kind: kind, Key: q.Key, ContentType: q.ContentType, IfVersion: q.IfVersion, Open: q.Open, Force: q.Force}
-	if e := l.CheckName("key", q.Key); e != nil {
+	if e := cmp.Or(l.CheckName("key", q.Key), CheckLength("content_type", q.ContentType, MaxContentType)); e != nil {
 		return op, e
 	}
 	place := func(lease *string) int {

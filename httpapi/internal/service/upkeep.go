@@ -69,11 +69,11 @@ func (l *Limits) checkDeletePrefix(q DeletePrefix) error {
 	case q.Prefix == "":
 		return problem.Invalid("prefix", "must not be empty: that would delete all keys")
 	case len(q.Prefix) > l.NameBytes:
-		return problem.Invalid("prefix", "must not be longer than a name")
+		return problem.TooLong("prefix", len(q.Prefix), l.NameBytes)
 	case fsm.HasControl(q.Prefix):
 		return problem.Invalid("prefix", "must not contain control characters: no key has them")
 	case len(q.After) > l.NameBytes:
-		return problem.Invalid("after", "must not be longer than a name")
+		return problem.TooLong("after", len(q.After), l.NameBytes)
 	case q.AsOfGiven:
 		return within("as_of", q.AsOf, 1, wire.MaxNumber)
 	}

@@ -23,6 +23,9 @@ type KeyWrite struct {
 
 // CheckContentType says what is wrong with the Content-Types of a put.
 func CheckContentType(given ...string) error {
+	if len(given) == 1 && len(given[0]) > MaxContentType {
+		return problem.TooLong("Content-Type", len(given[0]), MaxContentType)
+	}
 	if len(given) > 1 || len(given) == 1 && !storable(given[0]) {
 		return problem.Invalid("Content-Type", "must be given once, and "+notStorable)
 	}
@@ -32,7 +35,7 @@ func CheckContentType(given ...string) error {
 // Put writes a value.
 func (s *Service) Put(ctx context.Context, c *Caller, q KeyWrite) (Result[*wire.Put], error) {
 	if len(q.Value) > s.limits.ValueBytes {
-		return Result[*wire.Put]{}, problem.TooLarge("body", s.limits.ValueBytes)
+		return Result[*wire.Put]{}, problem.TooLarge("body", int64(len(q.Value)), int64(s.limits.ValueBytes))
 	}
 	if err := CheckContentType(q.ContentType); err != nil {
 		return Result[*wire.Put]{}, err

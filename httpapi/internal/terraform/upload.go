@@ -39,9 +39,9 @@ func newUpload(w writer, have *inventory, size int) (*upload, error) {
 	switch {
 	case !u.compress && size > PlainStateBytes:
 		w.backend.log.Warn("a Terraform state is too large until all members are upgraded", "name", w.Name, "bytes", size, "limit", PlainStateBytes)
-		return nil, &problem.Error{
-			Code: wire.CodeTooLarge, Field: "body", LimitBytes: PlainStateBytes, Detail: "body is larger than older members can read: upgrade all members first",
-		}
+		p := problem.TooLarge("body", int64(size), PlainStateBytes)
+		p.Detail += ", because older members can't read more: upgrade all members first"
+		return nil, p
 	case u.slot == nil:
 		i := slices.IndexFunc(have.slots[:], func(t slot) bool { return t.foreign != "" })
 		return nil, &problem.Error{
