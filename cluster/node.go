@@ -110,10 +110,12 @@ func newNode(settings Config) *Node {
 	n.closeOnce = sync.OnceValue(n.shutDown)
 	lead := newLeadership(life, cfg.LeaderLease)
 	var waiting *waits.Waits // made last: it needs the machine and the proposer, which both tell it of decisions
-	m := machine.New(func(term uint64, grant *machine.Grant) {
-		if lead.committed(term) && grant != nil {
+	m := machine.New(func(term uint64, grant *machine.Grant) bool {
+		led := lead.committed(term)
+		if led && grant != nil {
 			waiting.NoteGrant(grant.Cancel, grant.Token, grant.Waited)
 		}
+		return led
 	}, cfg.broken, feed.New(cfg.WatchHistory, cfg.MaxWatchers), n.newHistory())
 	p := &proposer{cfg: cfg, life: life, machine: m, lead: lead, gate: gate.New(gate.Slots), schema: ownSchema(), commitSeconds: n.metrics.commit}
 	waiting = waits.New(cfg.WaiterGrace, m.View, p.submit)
@@ -144,7 +146,7 @@ func newNode(settings Config) *Node {
 		cfg: cfg, identity: id, life: life, machine: m, lead: lead, propose: p.propose, room: n.quotas.room, askPeer: n.peers.ask,
 		wall: time.Now, backups: make(chan struct{}, backupsAtOnce),
 	}
-	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.usages))
+	n.metrics.registry.MustRegister(collectorFunc(n.report.collect), UsageCollector(n.quotas.usages), m.Times)
 	return n
 }
 

@@ -14,6 +14,7 @@ import (
 	"fencepost/cluster/feed"
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/history"
+	"fencepost/cluster/internal/leasetime"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -27,7 +28,8 @@ type Machine struct {
 
 	// committed is called after each entry, with its term and its grant, if that has an idempotency key.
 	// mu is held, so that nobody knows of the entry yet. It must not block, nor use the Machine.
-	committed func(term uint64, grant *Grant)
+	// It reports whether this node has led in that term since it started.
+	committed func(term uint64, grant *Grant) (led bool)
 	// WaitWritten waits until a committed entry is on a majority's disks.
 	WaitWritten func(index uint64) error
 	// broken ends the node: it could not apply an entry, and would differ from the others.
@@ -47,6 +49,7 @@ type Machine struct {
 
 	Feed    *feed.Feed // the events, for watchers
 	History *history.Store
+	Times   *leasetime.Meter // of waiting and holding
 
 	// What every request looks at, readable without the lock.
 	Index atomic.Uint64                 // public, of the last entry applied
@@ -68,9 +71,9 @@ type Grant struct {
 	Waited bool // it went to the head of a queue
 }
 
-func New(committed func(uint64, *Grant), broken func(error), feed *feed.Feed, past *history.Store) *Machine {
+func New(committed func(uint64, *Grant) bool, broken func(error), feed *feed.Feed, past *history.Store) *Machine {
 	return &Machine{
-		replica: fsm.NewReplica(fsm.New()), committed: committed, broken: broken, Feed: feed, History: past,
+		replica: fsm.NewReplica(fsm.New()), committed: committed, broken: broken, Feed: feed, History: past, Times: leasetime.New(),
 		WaitWritten: func(uint64) error { return nil },
 		Wake:        make(chan struct{}, 1), nextExpiry: math.MaxUint64,
 	}
@@ -107,7 +110,8 @@ func (m *Machine) apply(l *raft.Log) (Applied, error) {
 	}
 	index := m.replica.Index()
 	decided := decisions(events)
-	m.committed(l.Term, grantOf(index, c, o, decided))
+	led := m.committed(l.Term, grantOf(index, c, o, decided))
+	m.Times.Record(index, m.replica.ClockMS(), events, led)
 	m.noteDeadlines()
 	m.Index.Store(index)
 	m.Clock.Store(m.replica.ClockMS())
@@ -231,6 +235,7 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 	m.Clock.Store(s.ClockMS())
 	m.Feed.Reset(s.Index())
 	m.History.Skip(s.Index())
+	m.Times.Forget()
 	m.nodes.Store(new(m.replica.Nodes()))
 	m.Restored.Add(1)
 	m.LastSnapshot.Store(in.n)

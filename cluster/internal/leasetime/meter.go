@@ -1,0 +1,87 @@
+// Package leasetime measures how long leases are waited for and held.
+//
+// A ticket is the index of the entry that queued a request, and a token that of the entry that
+// granted it. So it is enough to know when past entries were applied, and nothing is kept per lease.
+package leasetime
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"fencepost/fsm"
+)
+
+// Meter is a Prometheus collector. Record and Forget must not be called concurrently.
+type Meter struct {
+	starts timeline
+
+	waited            prometheus.Histogram
+	held              *prometheus.HistogramVec
+	released, expired prometheus.Observer // of held
+}
+
+// New returns a Meter that knows of no entry.
+func New() *Meter {
+	buckets := []float64{.001, .005, .025, .1, .25, 1, 2.5, 10, 30, 60, 300, 900, 3600, 6 * 3600, 24 * 3600}
+	m := &Meter{
+		waited: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name: "fencepost_lease_wait_seconds", Buckets: buckets,
+			Help: "Time that a granted request spent in the queue; 0 if the lease was free. Only the leader counts, so sum over the nodes.",
+		}),
+		held: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name: "fencepost_lease_held_seconds", Buckets: buckets,
+			Help: "Time from a grant until the lease was released or expired. Only the leader counts, so sum over the nodes.",
+		}, []string{"end"}),
+	}
+	m.released = m.held.WithLabelValues("released")
+	m.expired = m.held.WithLabelValues("expired")
+	return m
+}
+
+// Record takes the events of an entry, and the cluster clock after it. Every node records every
+// entry, so that a new leader knows when the leases began. Only the node that led in the entry's
+// term counts it, so that no entry is counted twice.
+func (m *Meter) Record(index, clockMS uint64, events []fsm.Event, led bool) {
+	for i := range events {
+		e := &events[i]
+		if e.Kind == fsm.EventQueued || e.Kind == fsm.EventGranted {
+			m.starts.add(index, clockMS)
+		}
+		if led {
+			m.count(e, clockMS)
+		}
+	}
+}
+
+func (m *Meter) count(e *fsm.Event, clockMS uint64) {
+	switch {
+	case e.Kind == fsm.EventGranted && e.Ticket == 0:
+		m.waited.Observe(0)
+	case e.Kind == fsm.EventGranted:
+		m.observeSince(m.waited, e.Ticket, clockMS)
+	case e.Kind == fsm.EventReleased:
+		m.observeSince(m.released, e.PreviousToken, clockMS)
+	case e.Kind == fsm.EventExpired:
+		m.observeSince(m.expired, e.PreviousToken, clockMS)
+	}
+}
+
+func (m *Meter) observeSince(histogram prometheus.Observer, index, clockMS uint64) {
+	if startMS, known := m.starts.at(index); known {
+		histogram.Observe(float64(clockMS-startMS) / 1000)
+	}
+}
+
+// Forget is for a node that skips entries by loading a snapshot. What began before is not counted.
+func (m *Meter) Forget() { m.starts = nil }
+
+// Describe implements [prometheus.Collector].
+func (m *Meter) Describe(ch chan<- *prometheus.Desc) {
+	m.waited.Describe(ch)
+	m.held.Describe(ch)
+}
+
+// Collect implements [prometheus.Collector].
+func (m *Meter) Collect(ch chan<- prometheus.Metric) {
+	m.waited.Collect(ch)
+	m.held.Collect(ch)
+}
