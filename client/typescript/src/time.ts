@@ -37,7 +37,7 @@ export class Stopwatch {
   }
 }
 
-/** Resolves after the time, or when the signal aborts. With `ref: false`, the process may exit meanwhile. */
+/** Resolves after the time, or when the signal aborts. With `ref: false`, all but early versions of Node 20 may exit meanwhile. */
 export async function sleep(ms: number, signal: AbortSignal | undefined, { ref = true } = {}): Promise<void> {
   await wait(Math.min(Math.max(0, ms), MAX_TIMER_MS), { signal, ref }).catch(() => undefined);
 }
