@@ -35,7 +35,10 @@ export class FakeNode {
     const node = new FakeNode();
     node.#server.keepAliveTimeout = 0;
     await once(node.#server.listen(0, "127.0.0.1"), "listening");
-    t.after(() => node.#server.close().closeAllConnections());
+    t.after(() => {
+      node.#server.close();
+      node.#server.closeAllConnections();
+    });
     return node;
   }
 
