@@ -34,6 +34,9 @@ class Blocking:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251 - there is no event loop
 
+    async def pace(self, urgent: bool) -> None:
+        pass  # the system shares the processor among threads
+
     def alarm(self) -> Alarm:
         return _Alarm()
 

@@ -108,6 +108,7 @@ class Call:
     async def _attempt(self, address: Address) -> Answer | None:
         """None: the call is not decided."""
         self._attempts += 1
+        await self._nodes.driver.pace(self._request.priority is Priority.HOLDER)
         credentials = self._nodes.credentials
         await credentials.refresh()
         self._token = credentials.token

@@ -39,6 +39,9 @@ class Driver(Protocol):
 
     async def sleep(self, seconds: float) -> None: ...
 
+    async def pace(self, urgent: bool) -> None:
+        """Precedes an attempt. It holds back a burst of them, which would keep answers and renewals waiting."""
+
     def alarm(self) -> Alarm: ...
 
     def spawn(self, work: Work[None], name: str) -> Job | None:

@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import collections
 import concurrent.futures
 import os
 import socket
 import threading
+import weakref
 from collections.abc import Sequence
 from typing import Any
 
 from ._driver import Alarm, Job, T, Work, poll
 
 _POLL_SECONDS = 0.015  # between looks at a socket, on a loop that can't watch one
+_ATTEMPTS_PER_TURN = 8  # that start in one iteration of an event loop
+
+_pacers: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Pacer] = weakref.WeakKeyDictionary()
 
 
 class EventLoop:
@@ -60,6 +65,11 @@ class EventLoop:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
+    async def pace(self, urgent: bool) -> None:
+        loop = asyncio.get_running_loop()
+        pacer = _pacers.get(loop) or _pacers.setdefault(loop, _Pacer())
+        await pacer.wait(loop, urgent)
+
     def alarm(self) -> Alarm:
         return _Alarm()
 
@@ -105,6 +115,35 @@ class _Job:
 
     async def wait(self, seconds: float) -> None:
         await asyncio.wait([self._task], timeout=seconds)
+
+
+class _Pacer:
+    """Keeps the iterations of one loop short. If 3,000 tasks sent an acquire in the same iteration, the
+    first grants could run out before the loop looked at a socket again."""
+
+    def __init__(self) -> None:
+        self._started = 0  # in this iteration
+        self._waiting: collections.deque[asyncio.Future[bool]] = collections.deque()
+
+    async def wait(self, loop: asyncio.AbstractEventLoop, urgent: bool) -> None:
+        if self._started == 0:
+            loop.call_soon(self._next_turn, loop)
+        if self._started < _ATTEMPTS_PER_TURN:
+            self._started += 1
+            return
+        turn: asyncio.Future[bool] = loop.create_future()
+        if urgent:
+            self._waiting.appendleft(turn)
+        else:
+            self._waiting.append(turn)
+        await turn
+
+    def _next_turn(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._started = min(len(self._waiting), _ATTEMPTS_PER_TURN)
+        for _ in range(self._started):
+            _settle(self._waiting.popleft(), True)
+        if self._started:
+            loop.call_soon(self._next_turn, loop)
 
 
 class _Alarm:
