@@ -44,7 +44,7 @@ databases: ## the guard with PostgreSQL, MariaDB, MySQL and SQLite: 10,000 trans
 	cd guard/databases && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_TRANSACTIONS=$${TRANSACTIONS:-10000} FENCEPOST_TEST_FAULTS=$${FAULTS:-100} $(GO) test -v -timeout 60m
 
 integrations: build ## the Python and TypeScript packages, Kubernetes controllers, gocron, goose, storage recipes, Terraform, the web page and the packages
-	cd client/python && FENCEPOST_TEST_TOOLS=all python3 -m unittest
+	scripts/pythons.sh
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags integrations -vet=off -count 1 -timeout 20m ./scripts/tests/python ./scripts/tests/typescript
 	cd integrations && FENCEPOST_TEST_TOOLS=all $(GO) test -vet=off -count 1 ./...
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags integrations -vet=off -count 1 -timeout 20m ./scripts/tests/terraform ./scripts/tests/packaging

@@ -110,6 +110,20 @@ class Disturbed(unittest.TestCase):
         asyncio.run(main())
         self.assertEqual((len(relay.seen), other.sockets), (1, []))
 
+    def test_a_burst_of_requests_is_spread_over_iterations_of_the_loop(self):
+        be_patient(self)
+        relay = Relay(self)
+
+        async def main():
+            client = AsyncClient(relay.url)
+            reads = asyncio.gather(*(client.get("absent") for _ in range(30)))
+            with unittest.mock.patch.object(client._nodes, "connection", wraps=client._nodes.connection) as connection:
+                await asyncio.sleep(0)
+            self.assertEqual(connection.call_count, 8)
+            self.assertEqual(await reads, [None] * 30)
+
+        asyncio.run(main())
+
     def test_freezegun_stops_no_wait_and_ends_no_lease(self):
         need(self, "freezegun")
         program = """
