@@ -1,0 +1,99 @@
+"""A node in a child process, 'fencepost dev --control', and the requests that it takes on its stdin."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import selectors
+import shutil
+import subprocess
+import tempfile
+import threading
+from typing import Any
+
+_ANSWER_SECONDS = 120  # ends a test that hangs; a busy machine stays far below it
+_EXIT_USAGE = 2
+_HOW_TO_GET_IT = (
+    "Install fencepost 0.3.0 or newer, or run 'make build' in its sources. "
+    "Then put the program on the PATH, or set FENCEPOST_BIN to its path."
+)
+
+
+def is_setting(variable: str) -> bool:
+    """Whether an environment variable could configure a client or a node."""
+    return variable.startswith("FENCEPOST_") and variable != "FENCEPOST_BIN"
+
+
+def _find_program() -> str:
+    given = os.environ.get("FENCEPOST_BIN")
+    if program := shutil.which(given or "fencepost"):
+        return program
+    problem = f"FENCEPOST_BIN is {given}, which is not a program" if given else "the program fencepost is not on the PATH"
+    raise RuntimeError(f"{problem}. {_HOW_TO_GET_IT}")
+
+
+class DevProcess:
+    """The node ends, and removes its data, when this process does."""
+
+    def __init__(self) -> None:
+        self._program = _find_program()
+        self._lock = threading.Lock()  # held from a request to its answer
+        self._files = contextlib.ExitStack()
+        self._log = self._files.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
+        try:
+            self._process = subprocess.Popen(
+                [self._program, "dev", "--control", "--nodes", "1", "--port", "0", "-o", "json"],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=self._log,
+                env={name: value for name, value in os.environ.items() if not is_setting(name)},
+                start_new_session=True,  # so that it can clean up after our process group is killed
+            )
+        except OSError as e:
+            self._files.close()
+            raise RuntimeError(f"could not start {self._program}: {e}. {_HOW_TO_GET_IT}") from e
+        assert self._process.stdin and self._process.stdout
+        self._requests, self._answers = self._process.stdin, self._files.enter_context(self._process.stdout)
+        try:
+            self.endpoint: str = self._read()["endpoints"][0]
+        except BaseException:
+            self.stop()
+            raise
+
+    def ask(self, op: str, name: str, token: int | None) -> Any:
+        request = json.dumps({"op": op, "name": name, "token": token or 0}).encode() + b"\n"
+        with self._lock:
+            if self._requests.closed:
+                raise RuntimeError(f"{op}: the test's server has been stopped")
+            with contextlib.suppress(BrokenPipeError):  # _read says why
+                self._requests.write(request)
+                self._requests.flush()
+            answer = self._read()
+        if "error" in answer:
+            raise RuntimeError(f"{op}: {answer['error']}")
+        return answer
+
+    def stop(self) -> None:
+        with contextlib.suppress(BrokenPipeError):
+            self._requests.close()
+        self._process.terminate()  # a child of os.fork() may keep the pipe open
+        try:
+            self._process.wait(_ANSWER_SECONDS)
+        finally:
+            self._process.kill()
+            self._files.close()
+
+    def _read(self) -> Any:
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._answers, selectors.EVENT_READ)
+            if not selector.select(_ANSWER_SECONDS):
+                raise RuntimeError(f"{self._program} dev has not answered within {_ANSWER_SECONDS} seconds")
+        if line := self._answers.readline():
+            return json.loads(line)
+        status = self._process.wait()
+        self._log.seek(0)
+        log = self._log.read().decode(errors="replace").strip()
+        if status == _EXIT_USAGE and "unknown flag" in log:
+            raise RuntimeError(f"{self._program} is too old for this fixture. {_HOW_TO_GET_IT}")
+        raise RuntimeError(f"{self._program} dev has exited with status {status}: {log}")
