@@ -1,0 +1,104 @@
+import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
+import type { Socket } from "node:net";
+import { createInterface } from "node:readline";
+import { sleep } from "./time.js";
+
+const ANSWER_MS = 120_000; // ends a test that hangs; a busy machine stays far below it
+const MAX_LOG_CHARACTERS = 16_384;
+const EXIT_USAGE = 2;
+const HOW_TO_GET_IT =
+  "Install fencepost 0.3.0 or newer, or run 'make build' in its sources. " +
+  "Then put the program on the PATH, or set FENCEPOST_BIN to its path.";
+
+/** The answer to a request. Only that to "replace" has a successor. */
+export interface Answer {
+  tokens: number[];
+  successor?: { holder: string; slots: number; take: number };
+}
+
+/** Whether an environment variable could configure a client or a node. */
+export function isSetting(variable: string): boolean {
+  return variable.startsWith("FENCEPOST_") && variable !== "FENCEPOST_BIN";
+}
+
+/** A node in a child process, `fencepost dev --control`. It ends, and removes its data, when this process does. */
+export class DevProcess {
+  readonly #program = process.env.FENCEPOST_BIN || "fencepost";
+  readonly #child: ChildProcessWithoutNullStreams;
+  readonly #lines: AsyncIterator<string>;
+  /** Resolves when the process has ended, with an error for whoever still needs it. */
+  readonly #ended: Promise<Error>;
+  #log = "";
+
+  constructor() {
+    this.#child = spawn(this.#program, ["dev", "--control", "--nodes", "1", "--port", "0", "-o", "json"], {
+      env: Object.fromEntries(Object.entries(process.env).filter(([name]) => !isSetting(name))),
+      detached: true, // so that it can clean up after our process group is killed
+    });
+    const { stdin, stdout, stderr } = this.#child;
+    this.#ended = new Promise((resolve) => {
+      this.#child.on("error", (error) => resolve(this.#notStarted(error)));
+      this.#child.on("close", (status, signal) => resolve(this.#exited(status ?? signal)));
+    });
+    stdin.on("error", () => {}); // #ended says why
+    stderr.setEncoding("utf8").on("data", (text: string) => (this.#log = (this.#log + text).slice(-MAX_LOG_CHARACTERS)));
+    this.#lines = createInterface({ input: stdout })[Symbol.asyncIterator]();
+    // A server that nobody stops must not keep the test runner alive.
+    for (const handle of [this.#child, stdin as Socket, stdout as Socket, stderr as Socket]) handle.unref();
+  }
+
+  /** Waits until the node is ready, and returns its URL. */
+  async ready(): Promise<string> {
+    return (await this.#read<{ endpoints: [string] }>()).endpoints[0];
+  }
+
+  async ask(op: "revoke" | "replace", name: string, token = 0): Promise<Answer> {
+    if (this.#child.stdin.writableEnded) throw new Error(`${op}: the test's server has been stopped`);
+    this.#child.stdin.write(JSON.stringify({ op, name, token }) + "\n");
+    const answer = await this.#read<Answer & { error?: string }>();
+    if (answer.error) throw new Error(`${op}: ${answer.error}`);
+    return answer;
+  }
+
+  async stop(): Promise<void> {
+    this.#child.stdin.end();
+    await this.#within(this.#ended);
+  }
+
+  async #read<T>(): Promise<T> {
+    const line = this.#lines.next().then<string | Error>((next) => (next.done ? this.#ended : next.value));
+    const result = await this.#within(Promise.race([line, this.#ended]));
+    if (typeof result !== "string") throw result;
+    return JSON.parse(result) as T;
+  }
+
+  /** Waits for the process. Its timer keeps the event loop alive meanwhile. */
+  async #within<T>(outcome: Promise<T>): Promise<T> {
+    const done = new AbortController();
+    const timeout = sleep(ANSWER_MS, done.signal).then((): Promise<T> => {
+      if (done.signal.aborted) return outcome;
+      this.#child.kill("SIGKILL");
+      throw new Error(`${this.#program} dev has not answered within ${ANSWER_MS / 1000} seconds`);
+    });
+    try {
+      return await Promise.race([outcome, timeout]);
+    } finally {
+      done.abort();
+    }
+  }
+
+  #notStarted(cause: Error): Error {
+    const problem =
+      this.#program === "fencepost"
+        ? "the program fencepost is not on the PATH"
+        : `FENCEPOST_BIN is ${this.#program}, which is not a program`;
+    return new Error(`${problem} (${cause.message}). ${HOW_TO_GET_IT}`, { cause });
+  }
+
+  #exited(status: number | string | null): Error {
+    if (status === EXIT_USAGE && this.#log.includes("unknown flag")) {
+      return new Error(`${this.#program} is too old for this fixture. ${HOW_TO_GET_IT}`);
+    }
+    return new Error(`${this.#program} dev has exited with status ${status}: ${this.#log.trim()}`);
+  }
+}
