@@ -3,5 +3,5 @@
 //
 //	go test -tags integrations ./scripts/tests/python
 //
-// It needs git, mypy, PostgreSQL, and Debian's python3-build, -pip, -psycopg, -setuptools, -venv and -wheel.
+// It needs git, mypy, PostgreSQL, and Debian's python3-build, -pip, -psycopg, -pytest, -setuptools, -venv and -wheel.
 package python

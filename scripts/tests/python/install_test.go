@@ -28,7 +28,7 @@ func TestTheInstalledClientRunsItsExamples(t *testing.T) {
 	t.Parallel()
 	testtools.Need(t, "git", "mypy", "psql")
 	sources := newShell(t)
-	if out, err := sources.Try(systemPython, "-c", "import setuptools, build, pip, psycopg, venv, wheel"); err != nil {
+	if out, err := sources.Try(systemPython, "-c", "import setuptools, build, pip, psycopg, pytest, venv, wheel"); err != nil {
 		testtools.Missing(t, "needs Debian's Python packages: "+out)
 	}
 	if err := os.CopyFS(filepath.Join(sources.Dir, "client/python"), os.DirFS("../../../client/python")); err != nil {
@@ -49,6 +49,7 @@ func TestTheInstalledClientRunsItsExamples(t *testing.T) {
 			runExamples(s)
 			if name == "wheel" { // a user's type checker
 				s.Run("mypy", "--strict", "--follow-imports=silent", "--python-executable", "venv/bin/python", "pay.py", "report.py")
+				runTestingGuide(s)
 			}
 		})
 	}
@@ -63,12 +64,12 @@ func onlyFile(t *testing.T, pattern string) string {
 	return files[0]
 }
 
-// install makes a virtual environment, which must get the typed package and nothing else.
+// install makes a virtual environment, which must get the typed package, its pytest plugin, and nothing else.
 func install(s *clienttest.Shell, source string) {
 	s.Run(systemPython, "-m", "venv", "--system-site-packages", "--without-pip", "venv")
 	s.Run("venv/bin/python", "-m", "pip", "install", "--no-index", "--no-build-isolation", "--disable-pip-version-check", source)
 	packages := filepath.Dir(filepath.Dir(onlyFile(s.T, s.Dir+"/venv/lib/*/site-packages/fencepost/py.typed")))
-	s.Expect("fencepost", "ls", "--ignore=fencepost-*.dist-info", packages)
+	s.Expect("fencepost", "ls", "--ignore=fencepost-*.dist-info", "--ignore=_fencepost_pytest.py", "--ignore=__pycache__", packages)
 	s.Expect(packages+"/fencepost/__init__.py", "venv/bin/python", "-c", "import fencepost; print(fencepost.__file__)")
 }
 
@@ -78,4 +79,20 @@ func runExamples(s *clienttest.Shell) {
 	s.Env = append(s.Env, "FENCEPOST_ENDPOINTS="+strings.Join(cluster.URLs(), ","))
 	s.Pay("venv/bin/python", "pay.py")
 	s.Expect("put b'done'", "venv/bin/python", "report.py")
+}
+
+// runTestingGuide runs the guide's tests with pytest, which has to find the installed plugin by itself.
+func runTestingGuide(s *clienttest.Shell) {
+	pytest := []string{"venv/bin/python", "-m", "pytest", "-q"}
+	s.Write("test_other.py", "import sys\ndef test_the_plugin_is_inert(): assert 'fencepost' not in sys.modules")
+	s.Run(append(pytest, "test_other.py")...) // without the program
+
+	s.Env = append(s.Env, "FENCEPOST_BIN="+testtools.Program(s.T))
+	s.WriteExamples("../../../docs/guide/testing.md", "python", "test_report.py")
+	s.Run(append(pytest, "test_report.py")...)
+
+	s.Run("sed", "-i", "s/WHERE token <= ?/WHERE 0 <= ?/", "test_report.py")
+	if out, _ := s.Try(append(pytest, "test_report.py")...); !strings.Contains(out, "1 failed, 1 passed") {
+		s.T.Errorf("with storage that ignores the token, got:\n%s", out)
+	}
 }

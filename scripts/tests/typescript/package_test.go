@@ -70,6 +70,17 @@ func TestThePackage(t *testing.T) {
 		s.Expect("true", "node", "required.cjs")
 	})
 
+	t.Run("the testing guide's example", func(t *testing.T) {
+		s := install(t)
+		s.Env = append(s.Env, "FENCEPOST_BIN="+testtools.Program(t))
+		s.WriteExamples("../../../docs/guide/testing.md", "ts", "report.test.ts")
+		s.Run(built.Dir+"/node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "--lib", "es2022",
+			"--typeRoots", built.Dir+"/node_modules/@types", "--types", "node", "report.test.ts")
+		if out := s.Run("node", "--test", "--test-reporter=tap", "report.test.js"); !strings.Contains(out, "# pass 2") {
+			t.Errorf("got:\n%s", out)
+		}
+	})
+
 	t.Run("once agrees with Go", func(t *testing.T) {
 		install(t).OnceAgreesWithGo("node", "--input-type=module", "--eval", starts)
 	})
@@ -81,6 +92,7 @@ func TestThePackage(t *testing.T) {
 			t.Parallel()
 			s := clienttest.NewShell(t)
 			s.Dir, s.Env = built.Dir, append(s.Env, clusterVariables(t, nodes.Config{Count: 1})...)
+			s.Env = append(s.Env, "FENCEPOST_BIN="+testtools.Program(t))
 			s.Run("sh", "-c", `"$0" --test dist/test/*.test.js`, node)
 		})
 	}
