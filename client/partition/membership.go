@@ -54,6 +54,7 @@ func (w *worker) participate(ctx context.Context) error {
 
 	changed := make(chan struct{}, 1)
 	watching.Go(func() { end(w.watchMembers(ctx, changed)) })
+	watching.Go(func() { w.renewWhileNew(ctx, member) })
 	if err = w.group.agreeOnLayout(ctx, member); err == nil {
 		err = w.followMembers(&membership{member, ctx, end}, changed)
 	}

@@ -15,7 +15,7 @@ const (
 	groupRequests = 1000
 	// workerRequests is how many connections the client keeps for reuse.
 	workerRequests = 64
-	// longestWait is below the second after which the client probes the node, for each wait.
+	// longestWait is below the second after which the client probes the node.
 	longestWait    = 900 * time.Millisecond
 	releaseTimeout = 10 * time.Second
 )
@@ -56,6 +56,7 @@ func newWorker(g group, s settings, work Func) *worker {
 // run joins the group again and again, until ctx ends or an error is permanent.
 func (w *worker) run(ctx context.Context) (fatal error) {
 	defer w.running.Wait()
+	w.awaitNewMembers(ctx)
 	loop := requestLoop()
 	loop.Until(ctx, func() bool {
 		if ctx.Err() != nil {
