@@ -22,6 +22,9 @@ import (
 // A waiter loses its place if it reaches no node for several seconds, or if the cluster is restored from a backup.
 // And an answer can take so long that its lease has already run out. In these cases, Acquire queues again for
 // the rest of the wait. If none is left, it returns [ErrCancelled] or [ErrLost].
+//
+// Leases are not reentrant. If ctx comes from the same lease, as inside [Client.Do], a waiting Acquire logs a
+// warning, and waits until that lease is released.
 func (c *Client) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Lease, error) {
 	if c.caller.Tasks.Stopped() {
 		return nil, callError("acquire "+name, ErrClosed)
@@ -30,6 +33,10 @@ func (c *Client) Acquire(ctx context.Context, name string, opts ...AcquireOption
 	if err != nil {
 		return nil, err
 	}
+	if asked.wait > 0 {
+		c.warnIfNested(ctx, name, &asked)
+	}
+	asked.began = time.Now()
 	var l *Lease
 	err = asked.untilGranted(ctx, func() (err error) {
 		l, err = c.acquire(ctx, name, &asked)
@@ -78,6 +85,11 @@ func (c *Client) acquire(ctx context.Context, name string, asked *acquisition) (
 		return nil, err
 	}
 	l := newLease(ctx, c, g, sent)
+	if asked.wait > 0 {
+		c.renewIfNearlyOver(ctx, l)
+	}
+	l.hooks = asked.hooks
+	l.waited = time.Since(asked.began)
 	err = c.keeper.add(l)
 	if err != nil {
 		asked.futile = l.margin >= l.ttl
@@ -85,6 +97,27 @@ func (c *Client) acquire(ctx context.Context, name string, asked *acquisition) (
 		return nil, callError("acquire "+name, err)
 	}
 	return l, nil
+}
+
+// renewIfNearlyOver renews a grant that has little time left, as after the process was frozen in the queue.
+// Work that started under it might be stopped at once. If the renewal fails, the grant counts as run out.
+func (c *Client) renewIfNearlyOver(ctx context.Context, l *Lease) {
+	left := c.caller.Now().Until(l.deadline)
+	if left <= 0 || left > (l.ttl-l.margin)/renewParts {
+		return
+	}
+	bounded, cancel := context.WithTimeout(WithIdempotencyKey(ctx, ""), left)
+	defer cancel()
+	req := call.Post(call.LeasePath(l.Name()) + "/renew")
+	var renewed wire.Renewed
+	answer, err := c.post(bounded, "renew "+l.Name(), &req, wire.RenewRequest{Token: l.Token()}, &renewed)
+	switch {
+	case err == nil:
+		l.granted(answer.Sent, duration(renewed.ExpiresInMS))
+	case ctx.Err() == nil:
+		l.deadline = c.caller.Now()
+		l.renewal.lastErr = err
+	}
 }
 
 func newLease(ctx context.Context, c *Client, g *Grant, sent clock.Instant) *Lease {

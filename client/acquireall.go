@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"fencepost/client/internal/retry"
 )
 
 // releasesAtOnce bounds the requests of one LeaseSet.Release.
@@ -26,7 +28,8 @@ type LeaseSet struct {
 //
 // It returns all leases or none. If one is refused, if ctx ends, or if an earlier one is lost
 // during the wait, it releases those that it has before it returns the error. That takes at most
-// five seconds; a lease that it can't release ends by its TTL.
+// five seconds; a lease that it can't release ends by its TTL. If an earlier lease has only run out, as in an
+// outage or while the process was frozen, AcquireAll starts again for the rest of the wait.
 // It makes several requests, so it refuses a context with [WithIdempotencyKey].
 func (c *Client) AcquireAll(ctx context.Context, names []string, opts ...AcquireOption) (*LeaseSet, error) {
 	if len(names) == 0 {
@@ -40,15 +43,35 @@ func (c *Client) AcquireAll(ctx context.Context, names []string, opts ...Acquire
 	if err != nil {
 		return nil, err
 	}
+	var s *LeaseSet
+	loop := retry.Loop{Backoff: retry.DefaultBackoff()}
+	loop.Until(ctx, func() bool {
+		s, err = c.acquireSet(ctx, names, max(asked.wait-loop.Elapsed(), 0), opts)
+		return err == nil || !ranOut(s.Err()) || loop.Elapsed() >= asked.wait
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// ranOut reports whether a lease was lost because it was not renewed in time.
+func ranOut(err error) bool {
+	lost, ok := errors.AsType[*LostError](err)
+	return ok && (lost.Reason == LostDeadline || lost.Reason == ReasonExpired)
+}
+
+// acquireSet makes one attempt to get all leases, and releases them if it fails. It always returns the set.
+func (c *Client) acquireSet(ctx context.Context, names []string, wait time.Duration, opts []AcquireOption) (*LeaseSet, error) {
 	s := new(LeaseSet)
 	s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
-	if err := s.acquire(ctx, c, names, asked.wait, opts); err != nil {
+	if err := s.acquire(ctx, c, names, wait, opts); err != nil {
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseBound)
 		defer cancel()
 		if failed := s.Release(bounded); failed != nil {
 			c.config.log.Warn("releasing after a failed AcquireAll failed, so the leases end by their TTL", "error", failed)
 		}
-		return nil, err
+		return s, err
 	}
 	return s, nil
 }

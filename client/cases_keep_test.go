@@ -243,10 +243,11 @@ func TestSlowHookStopsNoRenewal(t *testing.T) {
 }
 
 func TestPanicsAreNotSilence(t *testing.T) {
-	t.Run("of a hook: its lease is lost, the others are kept", func(t *testing.T) {
+	t.Run("of a hook: it is logged, and all leases are kept", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			_, nodes := newCluster(t)
-			c, _ := connect(t, nodes, WithHooks(Hooks{Renewed: func(l *Lease) {
+			var lines told
+			c, _ := connect(t, nodes, logTo(&lines), WithHooks(Hooks{Renewed: func(l *Lease) {
 				if l.Name() == "bad" {
 					panic("mine")
 				}
@@ -257,7 +258,10 @@ func TestPanicsAreNotSilence(t *testing.T) {
 				good = append(good, mustAcquire(t, c, fmt.Sprint("good", i)))
 			}
 			sleep(time.Minute)
-			checkLost(t, bad, LostPanic)
+			mustHold(t, bad)
+			if !strings.Contains(lines.all(), "panic=mine") {
+				t.Errorf("logged %q", lines.all())
+			}
 			for _, l := range good {
 				mustHold(t, l)
 			}

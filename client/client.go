@@ -14,6 +14,7 @@ import (
 	"fencepost/client/internal/call"
 	"fencepost/client/internal/clock"
 	"fencepost/client/internal/credentials"
+	"fencepost/client/internal/defaultlog"
 	"fencepost/client/internal/endpoints"
 	"fencepost/client/internal/fixture"
 	"fencepost/client/internal/transport"
@@ -109,7 +110,7 @@ func defaultConfig() config {
 	return config{
 		calls:  call.Config{AttemptTimeout: DefaultAttemptTimeout, ConnectTimeout: DefaultConnectTimeout, Patience: DefaultPatience},
 		holder: defaultHolder(),
-		log:    slog.New(slog.DiscardHandler),
+		log:    defaultlog.New(),
 	}
 }
 

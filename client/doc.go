@@ -86,6 +86,15 @@
 // A busy client sends its short calls to the leader over one multiplexed connection, which is faster.
 // It uses ordinary HTTP requests if a proxy does not allow that, and with [WithTransport].
 //
+// Each waiting acquire and each watch has a connection of its own. They leave the last eighth of the process's
+// file descriptors, up to 64, to renewals, releases and other calls. A waiter that gets no descriptor keeps trying
+// for as long as its wait lasts, and has no place in the queue meanwhile.
+//
+// # Logs and metrics
+//
+// The client logs a lost lease as a warning, to [log/slog.Default] unless you pass [WithLogger]. It also warns if a
+// wait reaches no node, and if work waits for a lease that it holds itself. For metrics, see [Hooks].
+//
 // # Credentials
 //
 // You can replace the files of [WithBearerTokenFile] and [WithTLSFiles] while the client runs. A client in use
@@ -103,7 +112,9 @@
 // The clocks of client and cluster are never compared. The client counts a TTL from when it sent the
 // request. It uses both the monotonic clock, which may stand still while a laptop sleeps, and the wall clock,
 // which can be set back, and believes the one that runs out first. It reports the lease as lost a tenth
-// of the TTL before that ([WithMargin]), so that your work can stop in time.
+// of the TTL before that ([WithMargin]), so that your work can stop in time. After a shorter sleep, it renews
+// within a second of waking. A virtual machine that is paused may stop both clocks. Then the client learns of
+// the loss only at its next renewal, and until then only the fencing token protects your data.
 //
 // The client renews a lease after a third of its TTL. If it has no answer after a sixth of the TTL, or after
 // the attempt timeout if that is shorter, it also asks another node. So with three nodes, a lease survives two

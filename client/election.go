@@ -118,6 +118,9 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 		loop := retry.Loop{Backoff: retry.DefaultBackoff()}
 		loop.Until(ctx, func() bool {
 			err = o.followAcrossGaps(ctx)
+			if failure, ok := errors.AsType[*OutcomeError](err); ok && failure.Last != nil && ctx.Err() == nil {
+				e.c.caller.WarnOfOutage(failure.Last)
+			}
 			return !e.outlasts(err)
 		})
 		if err != nil {

@@ -2,15 +2,23 @@ package client
 
 import (
 	"fmt"
+	"log/slog"
 	"runtime/debug"
+	"sync"
 )
 
 // Hooks are functions that the client calls when something happens to a [Lease], such as for metrics. Any may be nil.
+// A lease gets Acquired, and in the end either Lost or Released.
 //
-// The hooks of one lease run one at a time, in order, in a goroutine of their own. So a slow hook delays neither
-// renewals nor the report of a loss. If a hook panics, the client recovers, and reports that lease as lost.
+// The hooks of one lease run one at a time, in order, in a goroutine of their own. So a hook that is slow or blocks
+// delays neither renewals nor the report of a loss. If a hook panics, the client logs that, and keeps the lease.
+// While 10,000 hooks have not returned, the client skips those of other leases, and logs a warning.
 type Hooks struct {
-	// Acquired is called when the client has acquired a lease.
+	// Waiting is called once for an acquire with a [Wait] that has to queue. To find that out, the client first asks
+	// without waiting, so an acquire that queues takes one more request. With [WithIdempotencyKey] it can't,
+	// and calls Waiting only when the wait is over.
+	Waiting func(name string)
+	// Acquired is called when the client has acquired a lease. [Lease.Waited] tells how long that took.
 	Acquired func(*Lease)
 	// Renewed is called after a renewal. It is skipped while an earlier hook of the lease is still running.
 	Renewed func(*Lease)
@@ -23,62 +31,102 @@ type Hooks struct {
 	Released func(*Lease)
 }
 
-// hookQueue has the hooks of a lease that are still to be called. Guarded by the
-// keeper's mutex.
+// maxBlockedHooks bounds the goroutines that hooks can hold up.
+const maxBlockedHooks = 10_000
+
+// A hookRunner calls the application's functions away from the client's own work. It is safe for concurrent use.
+type hookRunner struct {
+	log        *slog.Logger
+	maxBlocked int
+
+	mu      sync.Mutex // guards what follows, and each hookQueue
+	blocked int        // calls that have not returned
+	warned  bool       // since no call was blocked
+}
+
+// A hookQueue has the hooks of one lease that are still to be called.
 type hookQueue struct {
 	waiting []func()
 	running bool
 }
 
-// hook has f called after the hooks before it. The caller has the mutex. skip
-// leaves it out if others are waiting.
-func (k *keeper) hook(l *Lease, f func(), skip bool) {
-	if skip && (l.hooks.running || len(l.hooks.waiting) > 0) {
-		return
-	}
-	l.hooks.waiting = append(l.hooks.waiting, f)
-	if !l.hooks.running {
-		l.hooks.running = true
-		go k.runHooks(l) // not waited for: it may be what calls Close
+// add has f called after the hooks before it.
+func (r *hookRunner) add(q *hookQueue, f func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case q.running:
+		q.waiting = append(q.waiting, f)
+	case r.blocked < r.maxBlocked:
+		q.waiting = append(q.waiting, f)
+		q.running = true
+		go r.run(q) // not waited for: it may be what calls Close
+	case !r.warned:
+		r.warned = true
+		go r.log.Warn("hooks are skipped, because too many have not returned", "limit", r.maxBlocked)
 	}
 }
 
-func (k *keeper) runHooks(l *Lease) {
+// busy reports whether a hook of the queue is running, or about to.
+func (r *hookRunner) busy(q *hookQueue) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return q.running
+}
+
+func (r *hookRunner) run(q *hookQueue) {
 	done := false
 	defer func() {
 		if !done { // a hook has ended this goroutine
-			go k.runHooks(l)
+			go r.run(q)
 		}
 	}()
-	for {
-		k.mu.Lock()
-		if len(l.hooks.waiting) == 0 {
-			l.hooks.running, done = false, true
-			k.mu.Unlock()
-			return
+	for f := r.next(q); f != nil; f = r.next(q) {
+		r.call(f)
+	}
+	done = true
+}
+
+// next takes the next hook, which the caller must call. It returns nil if there is none.
+func (r *hookRunner) next(q *hookQueue) func() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(q.waiting) == 0 {
+		q.running = false
+		return nil
+	}
+	f := q.waiting[0]
+	q.waiting = q.waiting[1:]
+	r.blocked++
+	return f
+}
+
+func (r *hookRunner) call(f func()) {
+	defer func() {
+		if p := recover(); p != nil {
+			r.log.Error("a hook panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		}
-		f := l.hooks.waiting[0]
-		l.hooks.waiting = l.hooks.waiting[1:]
-		k.mu.Unlock()
-		k.runHook(l, f)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.blocked--
+		r.warned = r.warned && r.blocked > 0
+	}()
+	f()
+}
+
+// hook has f called after the lease's earlier hooks. skip leaves it out if one of those has not returned.
+// The caller has the keeper's mutex.
+func (k *keeper) hook(l *Lease, f func(), skip bool) {
+	if l.hooks == nil {
+		l.hooks = new(hookQueue)
+	}
+	if !skip || !k.hookRunner.busy(l.hooks) {
+		k.hookRunner.add(l.hooks, f)
 	}
 }
 
-func (k *keeper) runHook(l *Lease, f func()) {
-	returned := false
-	defer func() {
-		p := recover()
-		if returned {
-			return
-		}
-		if p == nil {
-			p = "runtime.Goexit"
-		}
-		k.mu.Lock()
-		k.lose(l, &LostError{Name: l.Name(), Token: l.Token(), Reason: LostPanic, Last: fmt.Errorf("a hook panicked: %v", p)})
-		k.mu.Unlock()
-		k.caller.Log.Error("a hook panicked, so its lease is given up", "lease", l.Name(), "token", l.Token(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-	}()
-	f()
-	returned = true
+// hookWaiting calls the hook Waiting, and starts the queue for the hooks of the lease to come.
+func (k *keeper) hookWaiting(name string, asked *acquisition) {
+	asked.hooks = new(hookQueue)
+	k.hookRunner.add(asked.hooks, func() { k.hooks.Waiting(name) })
 }

@@ -96,7 +96,7 @@ type blocked struct {
 func (b blocked) Enabled(context.Context, slog.Level) bool  { return true }
 func (b blocked) Handle(context.Context, slog.Record) error { <-b.open; return nil }
 
-// A hook that ends its goroutine, as a failed test in it does, costs its lease, and
+// A hook that ends its goroutine, as a failed test in it does, costs no lease, and
 // the hooks after it are called.
 func TestHookEndsItsGoroutine(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -108,13 +108,15 @@ func TestHookEndsItsGoroutine(t *testing.T) {
 					runtime.Goexit()
 				}
 			},
-			Lost: func(l *Lease, err error) { hooks.add("%s lost", l.Name()) },
+			Released: func(l *Lease) { hooks.add("%s released", l.Name()) },
 		}))
 		l, other := mustAcquire(t, c, "a"), mustAcquire(t, c, "b")
 		synctest.Wait()
-		checkLost(t, l, LostPanic)
+		mustHold(t, l)
 		mustHold(t, other)
-		if got := hooks.all(); got != "a lost" {
+		l.Release(t.Context())
+		synctest.Wait()
+		if got := hooks.all(); got != "a released" {
 			t.Errorf("told %q", got)
 		}
 	})

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"log/slog"
 	"sync"
 	"time"
 
@@ -29,6 +28,9 @@ type keeper struct {
 	hooks  Hooks
 	wake   chan struct{} // room for one
 
+	// Losses are logged apart from hooks, because either can block.
+	hookRunner, logRunner hookRunner
+
 	mu      sync.Mutex // guards what follows and the state of each lease; never held over I/O or user code
 	leases  map[*Lease]struct{}
 	running bool
@@ -36,7 +38,14 @@ type keeper struct {
 }
 
 func newKeeper(caller *call.Caller, hooks Hooks) *keeper {
-	return &keeper{caller: caller, hooks: hooks, wake: make(chan struct{}, 1), leases: make(map[*Lease]struct{})}
+	return &keeper{
+		caller:     caller,
+		hooks:      hooks,
+		wake:       make(chan struct{}, 1),
+		hookRunner: hookRunner{log: caller.Log, maxBlocked: maxBlockedHooks},
+		logRunner:  hookRunner{log: caller.Log, maxBlocked: maxBlockedHooks},
+		leases:     make(map[*Lease]struct{}),
+	}
 }
 
 // add begins to keep a lease; an error, and the lease has ended, if there is
@@ -80,7 +89,11 @@ func (k *keeper) nudge() {
 func (k *keeper) check(l *Lease) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.expire(l, k.caller.Now())
+	now := k.caller.Now()
+	k.expire(l, now)
+	if l.ended == nil && l.renewal.batch == nil && now.Reached(l.renewal.due) {
+		k.nudge() // the machine has slept, and the keeper's timer with it
+	}
 	return l.ended
 }
 
@@ -97,10 +110,12 @@ func (k *keeper) lose(l *Lease, cause error) {
 		return
 	}
 	k.drop(l, cause)
+	l.lossLogged = make(chan struct{})
 	close(l.lost)
-	if log := k.caller.Log; log.Handler() != slog.DiscardHandler { // from where hooks are called: a log can be slow, too
-		k.hook(l, func() { log.Warn("lease lost", "lease", l.Name(), "token", l.Token(), "error", cause) }, false)
-	}
+	k.logRunner.add(new(hookQueue), func() {
+		defer close(l.lossLogged)
+		k.caller.Log.Warn("lease lost", "lease", l.Name(), "token", l.Token(), "error", cause)
+	})
 	if f := k.hooks.Lost; f != nil {
 		k.hook(l, func() { f(l, cause) }, false)
 	}
@@ -205,7 +220,7 @@ func (k *keeper) step() (next time.Duration, more bool) {
 func (l *Lease) idleFor(now clock.Instant) time.Duration {
 	idle := min(now.Until(l.deadline), max(l.ttl/lookParts, minMargin))
 	if l.renewal.batch == nil {
-		idle = min(idle, l.renewal.due.Sub(now.Mono))
+		idle = min(idle, now.Until(l.renewal.due))
 	}
 	return idle
 }

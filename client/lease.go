@@ -22,13 +22,16 @@ type Lease struct {
 	cancel context.CancelCauseFunc
 	lost   chan struct{}
 	writes writes
+	waited time.Duration
+
+	lossLogged chan struct{} // set before lost is closed; nil if the application never got the lease
 
 	// Guarded by the keeper's mutex.
 	ended    error // nil while it is kept
 	deadline clock.Instant
 	renewal  renewalState
-	hooks    hookQueue
-	gone     bool // the cluster has answered that the token holds nothing
+	hooks    *hookQueue // nil before the first hook
+	gone     bool       // the cluster has answered that the token holds nothing
 }
 
 // Name returns the name of the lease.
@@ -53,6 +56,9 @@ func (l *Lease) Holder() string { return l.grant.Holder }
 // TTL returns how long the lease lasts after its last renewal.
 func (l *Lease) TTL() time.Duration { return l.ttl }
 
+// Waited returns how long it took to acquire the lease, including the time in its queue.
+func (l *Lease) Waited() time.Duration { return l.waited }
+
 // Context returns a context that ends with the lease. [context.Cause] then returns a *[LostError], or [ErrReleased].
 // It has the values of the context that was passed to Acquire, but does not end with that.
 // Its Err method checks the time, so a process that was suspended sees the loss at once.
@@ -68,10 +74,17 @@ func (l *Lease) Err() error { return l.c.keeper.check(l) }
 
 // Deadline returns when the lease will be lost, unless it is renewed first. Each renewal moves it.
 // It is the TTL after the last successful request was sent, less the margin of [WithMargin].
+// If the machine sleeps, the deadline comes sooner than a timer that was set for it.
 func (l *Lease) Deadline() time.Time {
 	l.c.keeper.mu.Lock()
 	defer l.c.keeper.mu.Unlock()
-	return l.deadline.Mono
+	now := l.c.caller.Now()
+	// The result is compared by the monotonic clock, which has missed the time that the machine slept.
+	slept := l.deadline.Mono.Sub(now.Mono) - now.Until(l.deadline)
+	if slept < minMargin {
+		return l.deadline.Mono
+	}
+	return l.deadline.Mono.Add(-slept)
 }
 
 // Guard returns a [Write] with the lease's token and name, for [Client.Put], [Client.Delete] and [Client.Fence].
@@ -104,6 +117,7 @@ func (l *Lease) Release(ctx context.Context) error {
 // release is Release. early says that the cluster had ended the lease before, and before
 // its time was up.
 func (l *Lease) release(ctx context.Context) (early bool, err error) {
+	defer l.awaitLossLogged()
 	if l.c.keeper.release(l) {
 		return false, nil
 	}
@@ -123,6 +137,22 @@ func (l *Lease) release(ctx context.Context) (early bool, err error) {
 	}
 	expired := l.c.keeper.released(l)
 	return !released && !expired, nil
+}
+
+// awaitLossLogged gives the warning about a loss a moment to be written, since the program may exit next.
+func (l *Lease) awaitLossLogged() {
+	select {
+	case <-l.lost:
+	default:
+		return
+	}
+	if l.lossLogged == nil {
+		return
+	}
+	select {
+	case <-l.lossLogged:
+	case <-time.After(time.Second):
+	}
 }
 
 type leaseInContext struct{}
@@ -154,14 +184,14 @@ func (c leaseContext) Value(key any) any {
 const (
 	LostDeadline = "deadline" // it could not be renewed in time
 	LostClosed   = "closed"   // the client was closed
-	LostPanic    = "panic"    // a hook panicked
+	LostPanic    = "panic"    // no longer occurs: a hook that panics costs no lease
 )
 
 // A LostError says that a lease was lost, and why. It matches [ErrLost], and after [Client.Close] also [ErrClosed].
 type LostError struct {
 	Name   string // of the lease
 	Token  uint64
-	Reason string // LostDeadline, LostClosed, LostPanic, or one of the cluster's, such as ReasonExpired
+	Reason string // LostDeadline, LostClosed, or one of the cluster's, such as ReasonExpired
 	// Last is the error of the last renewal, if that failed. errors.Is and errors.As don't see it.
 	Last error
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"strconv"
@@ -36,6 +37,9 @@ func (c *Client) Grant(ctx context.Context, name string, opts ...AcquireOption) 
 	if err != nil {
 		return nil, err
 	}
+	if asked.wait > 0 {
+		c.warnIfNested(ctx, name, &asked)
+	}
 	var g *Grant
 	err = asked.untilGranted(ctx, func() (err error) {
 		g, _, err = c.grant(ctx, name, &asked)
@@ -47,9 +51,16 @@ func (c *Client) Grant(ctx context.Context, name string, opts ...AcquireOption) 
 // grant makes one acquire, and returns when its answered attempt was sent.
 func (c *Client) grant(ctx context.Context, name string, asked *acquisition) (*Grant, clock.Instant, error) {
 	req := asked.request(name)
+	tellWaiting := c.keeper.hooks.Waiting != nil && asked.wait > 0 && asked.hooks == nil
+	if tellWaiting && ownKey(ctx) == "" {
+		req.OnQueue = func() { c.keeper.hookWaiting(name, asked) }
+	}
 	g := new(Grant)
 	answer, err := c.post(ctx, "acquire "+name, &req, asked.AcquireRequest, &g.Acquired)
 	asked.stretch = req.Stretch
+	if tellWaiting && ownKey(ctx) != "" && (g.WaitedMS > 0 || errors.Is(err, ErrHeld)) {
+		c.keeper.hookWaiting(name, asked)
+	}
 	if err != nil {
 		return nil, answer.Sent, err
 	}

@@ -50,7 +50,9 @@ func (o Once) check() error {
 		return invalid("", "a time zone needs a period")
 	case o.Zone == time.Local:
 		return invalid("", "the local time zone can differ between machines: name one, such as Europe/Berlin")
-	case len(o.For) > maxOnceValueBytes || !utf8.ValidString(o.For) || strings.ContainsFunc(o.For, unicode.IsControl):
+	case len(o.For) > maxOnceValueBytes:
+		return invalid("", "a value to run once for is at most %d bytes, and this one has %d", maxOnceValueBytes, len(o.For))
+	case !utf8.ValidString(o.For) || strings.ContainsFunc(o.For, unicode.IsControl):
 		return invalid("", "a value to run once for is at most %d bytes of UTF-8, without control characters", maxOnceValueBytes)
 	}
 	return nil

@@ -141,8 +141,10 @@ func WithTransport(rt http.RoundTripper) Option {
 	}
 }
 
-// WithLogger logs lost leases, failed renewals and releases, credential files that can't be used, and
-// panics of hooks. By default, the client logs nothing.
+// WithLogger sets where the client logs. It warns of lost leases, failed releases, waits that reach no node, and
+// credential files that can't be used. Panics of hooks are errors, and failed renewals have the level Info.
+//
+// By default, warnings and errors go to [slog.Default]. To log nothing, pass slog.New(slog.DiscardHandler).
 func WithLogger(l *slog.Logger) Option {
 	return func(c *Client) error {
 		if l == nil {
@@ -153,7 +155,7 @@ func WithLogger(l *slog.Logger) Option {
 	}
 }
 
-// WithHooks sets functions that are called when a lease is acquired, renewed, lost or released.
+// WithHooks sets functions that are called when a lease is waited for, acquired, renewed, lost or released.
 func WithHooks(h Hooks) Option {
 	return func(c *Client) error {
 		c.config.hooks = h

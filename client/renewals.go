@@ -37,13 +37,13 @@ const (
 
 // renewalState is the part of a Lease that concerns its renewals. The keeper's mutex guards it.
 type renewalState struct {
-	due      time.Time // of the next batch
-	batch    *batch    // that is renewing the lease; nil: none
-	open     []*round  // whose answers could extend it, the oldest first
-	awaited  *round    // the newest, until it ends or is overdue
-	failures int       // attempts in a row
-	lastErr  error     // of those
-	denied   bool      // its permission is missing, so it is renewed apart from the others
+	due      clock.Instant // of the next batch
+	batch    *batch        // that is renewing the lease; nil: none
+	open     []*round      // whose answers could extend it, the oldest first
+	awaited  *round        // the newest, until it ends or is overdue
+	failures int           // attempts in a row
+	lastErr  error         // of those
+	denied   bool          // its permission is missing, so it is renewed apart from the others
 }
 
 // A batch is some leases that are renewed together.
@@ -76,7 +76,7 @@ func (l *Lease) granted(sent clock.Instant, left time.Duration) {
 	if l.deadline.Mono.IsZero() || end.Mono.After(l.deadline.Mono) {
 		l.deadline = end
 	}
-	l.renewal.due = sent.Mono.Add(max(left-l.ttl+l.ttl/renewParts, l.ttl/pauseParts))
+	l.renewal.due = sent.Add(max(left-l.ttl+l.ttl/renewParts, l.ttl/pauseParts))
 	l.renewal.failures = 0
 	l.renewal.lastErr = nil
 	l.renewal.denied = false
@@ -107,13 +107,13 @@ func (s *renewalState) closeRounds(i, j int) {
 func (k *keeper) startBatches(now clock.Instant) {
 	due := make(map[int]bool)
 	for l := range k.leases {
-		if l.renewal.batch == nil && !l.renewal.due.After(now.Mono) {
+		if l.renewal.batch == nil && now.Reached(l.renewal.due) {
 			due[l.band()] = true
 		}
 	}
 	filling := make(map[int]*batch) // by band
 	for l := range k.leases {
-		if l.renewal.batch != nil || !due[l.band()] || l.renewal.due.Sub(now.Mono) > l.ttl/pullParts {
+		if l.renewal.batch != nil || !due[l.band()] || now.Until(l.renewal.due) > l.ttl/pullParts {
 			continue
 		}
 		b := filling[l.band()]
@@ -162,10 +162,14 @@ func (k *keeper) makeRound(b *batch) (failures int) {
 		k.logFailure(r, failures, got.err)
 		ended <- failures
 	})
-	select {
-	case failures = <-ended:
-		return failures
-	case <-time.After(r.timeout):
+	timer := clock.NewTimer(r.timeout)
+	defer timer.Stop()
+	for waiting := true; waiting; waiting = timer.Extend() {
+		select {
+		case failures = <-ended:
+			return failures
+		case <-timer.C:
+		}
 	}
 	overdue := call.Overdue(node, r.timeout)
 	failures = k.noteOverdue(r, overdue)

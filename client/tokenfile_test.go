@@ -266,7 +266,7 @@ func TestBadCredentialFilesAreRefusedAtOnce(t *testing.T) {
 		"blank is empty":         {WithBearerTokenFile(file("blank", "\ufeff\r\n"))},
 		"lines: bearer token":    {WithBearerTokenFile(file("lines", "SECRET\r\nX-Other: SECRET"))},
 		"utf16: bearer token":    {WithBearerTokenFile(file("utf16", "\xff\xfeS\x00"))},
-		"more than 16 KiB":       {WithBearerTokenFile(file("long", strings.Repeat("SECRET", 3000)))},
+		"18000 bytes, and the limit is 16384":       {WithBearerTokenFile(file("long", strings.Repeat("SECRET", 3000)))},
 		"not both":               {WithBearerTokenFile(good), WithBearerToken("SECRET")},
 		"token file: a token or": {WithBearerTokenFile("fp_SECRET")},
 		"TLS files: a token or":  {WithTLSFiles("", junk, "-----BEGIN SECRET")},

@@ -89,6 +89,7 @@ type call struct {
 	lane   wire.Lane // of key, unless that is the application's
 	hedge  hedge
 	queued bool // it has waited for so long that it surely has a place in the queue
+	trying bool // it asks without waiting, for the request's OnQueue
 }
 
 // Do sends a request until it is decided, and decodes the answer into document.
@@ -110,6 +111,7 @@ func (c *Caller) Do(ctx context.Context, req *Request, document any) (Answer, er
 func (c *call) run(ctx context.Context) (Answer, error) {
 	c.loop.ReadOnly = c.req.ReadOnly
 	c.loop.Check = c.req.Check
+	c.trying = c.req.OnQueue != nil
 	switch {
 	case c.req.ReadOnly:
 	case c.req.Key != "":
@@ -161,6 +163,13 @@ func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
 		c.req.Stretch.After(r.Err)
 	}
 	refusal, ok := r.Err.(*Refusal)
+	if ok && c.trying && refusal.Code == wire.CodeLeaseHeld && c.loop.Elapsed() < c.req.Wait {
+		c.trying = false
+		c.req.OnQueue()
+		c.useLane(ctx, c.lane) // the last key would get the same refusal again
+		r.Next = retry.AtOnce
+		return r
+	}
 	if !ok || r.Verdict != retry.Rejected {
 		return r
 	}

@@ -47,7 +47,7 @@ type Config struct {
 	CustomTransport bool
 }
 
-// A Caller makes calls. Set all fields but Keys before its first use. It is safe for concurrent use.
+// A Caller makes calls. Set all exported fields but Keys before its first use. It is safe for concurrent use.
 type Caller struct {
 	Config      Config
 	Nodes       *endpoints.Set
@@ -58,6 +58,9 @@ type Caller struct {
 	Now         func() clock.Instant
 
 	Keys idempotency.Keys
+
+	probers probers
+	outages outageLog
 }
 
 // Pick returns the node for the next attempt, and keeps the list of nodes current.
@@ -81,15 +84,29 @@ func (c *Caller) NewLoop(wait time.Duration) retry.Loop {
 }
 
 // Retry runs a loop from NewLoop, and picks a node for each attempt. It outlasts a token rotation.
+// If a wait or a watch keeps failing, it logs why.
 func (c *Caller) Retry(ctx context.Context, loop *retry.Loop, attempt func(*endpoints.Endpoint) retry.Result) error {
+	var streak failureStreak
 	return loop.Run(ctx, func() retry.Result {
 		node := c.Pick()
+		var began time.Time
+		if loop.Limits.Wait > 0 {
+			began = time.Now()
+		}
 		result := attempt(node)
 		if result.Verdict == retry.Answered || result.Next != retry.AfterBackoff {
+			streak = failureStreak{}
 			return result
 		}
 		loop.Spare = c.Nodes.Spare()
 		result.Temporary = c.awaitsToken(result.Err)
+		goesOn := result.Verdict == retry.Unavailable || result.Verdict == retry.Unknown || result.Temporary
+		if loop.Limits.Wait > 0 && goesOn && ctx.Err() == nil {
+			lasting := streak.add(began)
+			if lasting {
+				c.WarnOfOutage(result.Err)
+			}
+		}
 		// Even a client without retries tries each address of a name, until one takes the connection.
 		if c.Config.NoRetry && (result.Sent || loop.Attempts > c.Nodes.Siblings(node)) {
 			result.Next = retry.Never

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"time"
 
+	"fencepost/client/internal/clock"
 	"fencepost/client/internal/retry"
 )
 
@@ -63,7 +63,7 @@ func (c *call) sendHedged(ctx context.Context, a *attempt) result {
 	overdueAfter := a.timeout
 	a.timeout *= retry.MaxStretch
 	cancel := c.startHedged(ctx, a)
-	timer := time.NewTimer(overdueAfter)
+	timer := clock.NewTimer(overdueAfter)
 	defer timer.Stop()
 	var overdue error
 	for {
@@ -77,6 +77,10 @@ func (c *call) sendHedged(ctx context.Context, a *attempt) result {
 				return r.result
 			}
 		case <-timer.C:
+			extended := timer.Extend()
+			if extended {
+				continue
+			}
 			c.Nodes.MarkSilent(a.node)
 			overdue = Overdue(a.node, overdueAfter)
 			if c.wasSent(a) {

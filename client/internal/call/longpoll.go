@@ -26,7 +26,11 @@ const (
 // newWaitAttempt returns an attempt that asks for what is left of the wait.
 func (c *call) newWaitAttempt(node *endpoints.Endpoint) (*attempt, error) {
 	left := max(0, c.req.Wait-c.loop.Elapsed())
+	if c.trying {
+		left = 0
+	}
 	a := c.newAttempt(node)
+	a.waits = true
 	a.probeTimeout = c.req.Stretch.Of(minProbeTimeout)
 	a.partOfWait = left > PollTime
 	if a.partOfWait {

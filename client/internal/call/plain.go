@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fencepost/client/internal/clock"
 	"fencepost/client/internal/endpoints"
 	"fencepost/client/internal/retry"
 	"fencepost/client/internal/transport"
@@ -27,6 +28,7 @@ type attempt struct {
 
 	probeTimeout time.Duration // if set, the node is probed while the request is open
 	partOfWait   bool          // the wait goes on after the timeout
+	waits        bool          // it may stay open for long, so it has a connection of the waiting pool
 
 	// connections counts those that the request was given. Go's transport resends a request that has an
 	// Idempotency-Key when a reused connection breaks. An answer then speaks only for the last copy.
@@ -35,6 +37,13 @@ type attempt struct {
 
 func (c *call) newAttempt(node *endpoints.Endpoint) *attempt {
 	return &attempt{node: node, req: &c.req, key: c.key, body: c.req.Body, timeout: c.req.Stretch.Of(c.Config.AttemptTimeout)}
+}
+
+func (a *attempt) pool() *transport.Pool {
+	if a.waits {
+		return a.node.HTTP.Waiting
+	}
+	return a.node.HTTP
 }
 
 // trace returns a context that counts the attempt's connections.
@@ -61,8 +70,8 @@ func (c *Caller) Once(ctx context.Context, node *endpoints.Endpoint, req *Reques
 
 // sendPlain sends a request, and reads its whole response.
 func (c *Caller) sendPlain(ctx context.Context, a *attempt) result {
-	bounded, cancel := context.WithTimeout(ctx, a.timeout)
-	defer cancel()
+	bounded, timeout := clock.WithTimeout(ctx, a.timeout)
+	defer timeout.Cancel(nil)
 	method, path := a.req.route()
 	req, err := a.node.HTTP.NewRequest(a.trace(bounded), method, a.node.URL+path, bytes.NewReader(a.body))
 	if err != nil {
@@ -73,14 +82,18 @@ func (c *Caller) sendPlain(ctx context.Context, a *attempt) result {
 		req.Header.Set(wire.HeaderIdempotencyKey, a.key)
 	}
 	if a.probeTimeout > 0 {
-		stop := c.probe(bounded, a.node, a.probeTimeout, minProbeTimeout, cancel)
+		stop := c.probe(a, timeout.Cancel)
 		defer stop()
 	}
 
 	sent := c.Now()
-	resp, body, err := a.node.HTTP.Exchange(req)
+	resp, body, err := a.pool().Exchange(req)
 	if err != nil {
-		return c.noResponse(ctx, a, bounded.Err(), err)
+		interruption := context.Cause(bounded)
+		if interruption != nil && ctx.Err() == nil && errors.Is(err, context.Canceled) && !errors.Is(err, interruption) {
+			err = fmt.Errorf("%s: %w", a.node.URL, interruption) // the application's transport does not tell the cause
+		}
+		return c.noResponse(ctx, a, interruption, err)
 	}
 	if resp.StatusCode != http.StatusOK {
 		refusal := readRefusal(a.node, resp, body)
@@ -103,7 +116,13 @@ func (c *Caller) noResponse(ctx context.Context, a *attempt, interruption, err e
 		r.Next = retry.AtOnce
 		return r
 	}
+	local := transport.OutOfDescriptors(err)
 	switch {
+	case local:
+		// That is not the node's fault. Idle connections give up their descriptors, but not for a waiter.
+		if !a.waits {
+			c.Nodes.CloseIdle()
+		}
 	case errors.Is(ctx.Err(), context.Canceled):
 		// That is not the node's fault. A deadline may be, and short ones must not keep the client at a silent node.
 	case !sent || interruption != nil:
@@ -112,7 +131,9 @@ func (c *Caller) noResponse(ctx context.Context, a *attempt, interruption, err e
 		c.Nodes.MarkFailed(a.node, "")
 	}
 	if !sent || a.connections.Load() == 1 && transport.CertificateRefused(err) {
-		return failed(retry.Unavailable, sent, err)
+		r := failed(retry.Unavailable, sent, err)
+		r.Local = local
+		return r
 	}
 	return failed(retry.Unknown, true, err)
 }

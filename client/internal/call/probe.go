@@ -2,10 +2,13 @@ package call
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"time"
 
 	"fencepost/client/internal/endpoints"
 	"fencepost/client/internal/retry"
+	"fencepost/client/internal/transport"
 )
 
 const (
@@ -16,36 +19,114 @@ const (
 	maxMissedProbes = 2
 )
 
+// errNodeHangs ends the requests at a node that has missed its probes.
+var errNodeHangs = fmt.Errorf("the node no longer answers: %w", context.Canceled)
+
+// A probeTarget says how to probe a node. The first probe may take timeout. Later ones may take twice as
+// long as the last response did, but at least minProbeTimeout. The timeout has only a few values.
+type probeTarget struct {
+	node    *endpoints.Endpoint
+	timeout time.Duration
+}
+
+// probers has one prober for each target that a request is open at. The zero value is ready for use.
+type probers struct {
+	mu      sync.Mutex // guards running, and the requests of each prober
+	running map[probeTarget]*prober
+}
+
+// A prober checks that a node is alive, for all requests that are open at it.
+type prober struct {
+	requests map[*attempt]context.CancelCauseFunc
+	cancel   context.CancelFunc
+	ended    chan struct{}
+}
+
 // probe checks that a node is alive while a request is open that is silent by design. It calls giveUp when
-// two probes in a row get no response at all. The first probe may take timeout. Later ones may take twice as
-// long as the last response did, but at least minTimeout. The returned function ends the probing.
-func (c *Caller) probe(ctx context.Context, node *endpoints.Endpoint, timeout, minTimeout time.Duration, giveUp func()) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		ticker := time.NewTicker(probeEvery)
-		defer ticker.Stop()
-		for missed := 0; missed < maxMissedProbes; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-ticker.C:
-			}
-			c.Discovery.Refresh()
-			began := time.Now()
-			_, err := node.Ping(ctx, "/livez", timeout)
-			if err != nil {
-				missed++
-				continue
-			}
-			missed = 0
-			timeout = max(minTimeout, min(2*time.Since(began), retry.MaxStretch*minProbeTimeout))
-		}
-		giveUp()
-	}()
+// two probes in a row get no response at all. The caller must call stop when the request has ended.
+func (c *Caller) probe(a *attempt, giveUp context.CancelCauseFunc) (stop func()) {
+	target := probeTarget{a.node, a.probeTimeout}
+	c.probers.mu.Lock()
+	defer c.probers.mu.Unlock()
+	p := c.probers.running[target]
+	if p == nil {
+		p = c.startProber(target)
+	}
+	p.requests[a] = giveUp
 	return func() {
-		cancel()
-		<-ended
+		last := c.probers.leave(target, p, a)
+		if last {
+			p.cancel()
+			<-p.ended
+		}
+	}
+}
+
+// startProber needs the mutex.
+func (c *Caller) startProber(target probeTarget) *prober {
+	ctx, cancel := context.WithCancel(context.Background())
+	p := &prober{requests: make(map[*attempt]context.CancelCauseFunc), cancel: cancel, ended: make(chan struct{})}
+	if c.probers.running == nil {
+		c.probers.running = make(map[probeTarget]*prober)
+	}
+	c.probers.running[target] = p
+	go func() {
+		defer close(p.ended)
+		c.probeUntilSilent(ctx, target)
+		c.probers.giveUp(target, p)
+	}()
+	return p
+}
+
+// probeUntilSilent returns when the node has missed too many probes, or ctx has ended.
+func (c *Caller) probeUntilSilent(ctx context.Context, target probeTarget) {
+	ticker := time.NewTicker(probeEvery)
+	defer ticker.Stop()
+	timeout := target.timeout
+	for missed := 0; missed < maxMissedProbes; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		c.Discovery.Refresh()
+		began := time.Now()
+		_, err := target.node.Ping(ctx, "/livez", timeout)
+		switch {
+		case err == nil:
+			missed = 0
+			timeout = max(minProbeTimeout, min(2*time.Since(began), retry.MaxStretch*minProbeTimeout))
+		case !transport.OutOfDescriptors(err):
+			missed++
+		}
+	}
+}
+
+// leave removes a request from its prober, and reports whether it was the last.
+func (ps *probers) leave(target probeTarget, p *prober, a *attempt) (last bool) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	delete(p.requests, a)
+	if len(p.requests) > 0 {
+		return false
+	}
+	ps.forget(target, p)
+	return true
+}
+
+// giveUp ends the requests of a prober that has stopped. Cancelling calls nobody, it only wakes.
+func (ps *probers) giveUp(target probeTarget, p *prober) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.forget(target, p)
+	for _, cancel := range p.requests {
+		cancel(errNodeHangs)
+	}
+}
+
+// forget needs the mutex.
+func (ps *probers) forget(target probeTarget, p *prober) {
+	if ps.running[target] == p {
+		delete(ps.running, target)
 	}
 }

@@ -38,7 +38,10 @@ type Request struct {
 	// Only for an acquire:
 	Wait     time.Duration                            // how long it may wait in the queue
 	WaitBody func(left time.Duration) ([]byte, error) // replaces Body if Wait is set
-	Stretch  retry.Stretch                            // of its timeouts; Do updates it
+	// OnQueue, if set, is called before the acquire queues. To find out that it has to, the call first asks
+	// without waiting, under a key of its own. So OnQueue needs a Wait, and does not go with Key.
+	OnQueue func()
+	Stretch retry.Stretch // of its timeouts; Do updates it
 }
 
 // Short describes an operation that can go on a stream. It only gets a path and headers if it doesn't.

@@ -27,7 +27,7 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 	open, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(timeout, cancel)
 	defer timer.Stop()
-	a := &attempt{node: node}
+	a := &attempt{node: node, waits: true}
 	req, err := node.HTTP.NewRequest(a.trace(open), http.MethodGet, node.URL+path, nil)
 	if err != nil {
 		cancel()
@@ -35,7 +35,7 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 	}
 	maps.Copy(req.Header, header)
 
-	resp, err := node.HTTP.Send(req)
+	resp, err := a.pool().Send(req)
 	var refusal *Refusal
 	if err == nil && resp.StatusCode != http.StatusOK {
 		refusal, err = readTransferRefusal(node, resp)

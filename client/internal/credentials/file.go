@@ -59,7 +59,11 @@ func (f *file) read() ([]byte, error) {
 		return nil, err
 	}
 	if len(content) > maxFileBytes {
-		return nil, fmt.Errorf("%s is larger than %d MiB", f.path, maxFileBytes>>20)
+		size := fmt.Sprintf("more than %d", maxFileBytes) // a pipe does not tell
+		if info, err := r.Stat(); err == nil && info.Size() > maxFileBytes {
+			size = fmt.Sprint(info.Size())
+		}
+		return nil, fmt.Errorf("%s is too large: it has %s bytes, and the limit is %d", f.path, size, maxFileBytes)
 	}
 	info, err := r.Stat()
 	f.once = f.content == nil && err == nil && !info.Mode().IsRegular()

@@ -73,7 +73,7 @@ func (t *tokenFile) read() (string, error) {
 	case token == "":
 		return "", fmt.Errorf("token file %s is empty", t.file.path)
 	case len(token) > maxTokenBytes:
-		return "", fmt.Errorf("token file %s has more than %d KiB", t.file.path, maxTokenBytes>>10)
+		return "", fmt.Errorf("token file %s is too large: its token has %d bytes, and the limit is %d", t.file.path, len(token), maxTokenBytes)
 	}
 	return token, nil
 }

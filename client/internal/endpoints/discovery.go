@@ -11,6 +11,7 @@ import (
 
 	"fencepost/client/internal/background"
 	"fencepost/client/internal/retry"
+	"fencepost/client/internal/transport"
 	"fencepost/httpapi/wire"
 )
 
@@ -108,6 +109,9 @@ func (d *Discovery) poll() {
 	cluster, err := node.Cluster(ctx)
 	if status, ok := errors.AsType[statusError](err); ok && status < http.StatusInternalServerError {
 		return // we may not ask
+	}
+	if transport.OutOfDescriptors(err) {
+		return
 	}
 	if err != nil || cluster.Removed {
 		d.set.MarkFailed(node, "") // between renewals, nothing else would move on from this node

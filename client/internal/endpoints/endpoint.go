@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"fencepost/client/internal/clock"
 	"fencepost/client/internal/retry"
 	"fencepost/client/internal/stream"
 	"fencepost/client/internal/transport"
@@ -44,8 +45,8 @@ func newEndpoint(base string, pool *transport.Pool) *Endpoint {
 
 // Ping sends a GET without credentials, as to /livez, and returns the response without its body.
 func (e *Endpoint) Ping(ctx context.Context, path string, timeout time.Duration) (*http.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+	ctx, limit := clock.WithTimeout(ctx, timeout)
+	defer limit.Cancel(nil)
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, e.URL+path, nil)
 	if err != nil {
 		return nil, err

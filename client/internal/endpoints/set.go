@@ -84,7 +84,9 @@ func (s *Set) MarkFailed(e *Endpoint, leader string) {
 func (s *Set) MarkSilent(e *Endpoint) {
 	s.mu.Lock()
 	now := time.Now()
-	e.avoidUntil = now.Add(e.penalty.Next())
+	if !e.avoidUntil.After(now) { // one stall counts once, however many requests it has hit
+		e.avoidUntil = now.Add(e.penalty.Next())
+	}
 	s.moveOn(e, "", now)
 	s.mu.Unlock()
 	s.CloseIdle()

@@ -65,6 +65,9 @@ func (l *Loop) Run(ctx context.Context, attempt func() Result) error {
 		if result.Verdict == Answered {
 			return nil
 		}
+		if !result.Sent && ctx.Err() != nil && l.last.Err != nil {
+			result.Err = l.last.Err // the end of ctx says less than the failure before it
+		}
 		l.record(result)
 
 		switch {
@@ -162,6 +165,9 @@ func (l *Loop) exceeded(limit time.Duration) bool {
 // unreachable reports whether each node was tried, and none took a connection within the connect timeout.
 func (l *Loop) unreachable() bool {
 	if l.last.Sent || l.Attempts <= l.Spare || l.Limits.ConnectTimeout == 0 {
+		return false
+	}
+	if l.last.Local && l.Elapsed() < l.Limits.Wait {
 		return false
 	}
 	return l.Elapsed() >= l.Limits.ConnectTimeout

@@ -62,4 +62,6 @@ type Result struct {
 	Next    Next
 	// Temporary says that the reason for a refusal or rejection may pass, so it is retried while the patience lasts.
 	Temporary bool
+	// Local says that this process lacked the means to send the attempt. A call that waits anyway waits for them, too.
+	Local bool
 }

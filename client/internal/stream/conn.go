@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"fencepost/client/internal/clock"
 	"fencepost/httpapi/wire"
 )
 
@@ -50,6 +51,7 @@ type Conn struct {
 	writing  bool
 	lastUsed time.Time
 	watchdog *time.Timer // finds overdue answers
+	checkAt  time.Time   // when the watchdog is due; zero during a grace
 	retired  bool        // it takes no more, and closes when all is answered or overdue
 	closed   bool
 }
@@ -98,6 +100,7 @@ func newConn(socket io.ReadWriteCloser, timeout time.Duration, header http.Heade
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.checkAt = time.Now().Add(timeout)
 	c.watchdog = time.AfterFunc(timeout, c.failOverdue)
 	return c
 }
@@ -265,6 +268,12 @@ func (op *operation) fail(err error) {
 // failOverdue fails the operations that are overdue, and retires a stream that has any, or is idle.
 func (c *Conn) failOverdue() {
 	c.mu.Lock()
+	if grace := clock.Grace(c.checkAt, c.timeout); grace > 0 && !c.checkAt.IsZero() && !c.closed {
+		c.checkAt = time.Time{}
+		c.watchdog.Reset(grace)
+		c.mu.Unlock()
+		return
+	}
 	next := c.timeout
 	retire := time.Since(c.lastUsed) >= idleTimeout
 	for _, op := range c.pending {
@@ -278,6 +287,7 @@ func (c *Conn) failOverdue() {
 		retire = true
 	}
 	if !c.closed {
+		c.checkAt = time.Now().Add(next)
 		c.watchdog.Reset(next)
 	}
 	c.mu.Unlock()

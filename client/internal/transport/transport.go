@@ -14,9 +14,11 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+	"syscall"
 	"time"
 	"unicode"
 
+	"fencepost/client/internal/clock"
 	"fencepost/client/internal/credentials"
 )
 
@@ -25,7 +27,10 @@ const (
 	maxAnswerBytes = 1 << 30
 	// maxShownBytes is how much of a name or URL an error repeats. It has room for every valid name.
 	maxShownBytes = 1 << 10
+	dialTimeout   = time.Second
 )
+
+var errDialTimeout = fmt.Errorf("no connection within %s: %w", dialTimeout, context.DeadlineExceeded)
 
 // Config says how to connect.
 type Config struct {
@@ -42,6 +47,10 @@ type Pool struct {
 	config Config
 	client http.Client
 	proxy  func(*http.Request) (*url.URL, error) // nil: it uses no proxy
+
+	// Waiting is for requests that stay open for long. Its connections are apart from this pool's,
+	// and leave some file descriptors free. It has no Waiting of its own.
+	Waiting *Pool
 }
 
 // New returns a pool that connects to any host, through the environment's proxy if there is one.
@@ -54,6 +63,12 @@ func New(config Config, lookup Lookup) *Pool {
 func (p *Pool) Direct(lookup Lookup) *Pool { return newPool(p.config, lookup, nil) }
 
 func newPool(config Config, lookup Lookup, proxy func(*http.Request) (*url.URL, error)) *Pool {
+	p := newSinglePool(config, dialer{lookup: lookup}, proxy)
+	p.Waiting = newSinglePool(config, dialer{lookup: lookup, control: leaveReserve}, proxy)
+	return p
+}
+
+func newSinglePool(config Config, dialer dialer, proxy func(*http.Request) (*url.URL, error)) *Pool {
 	p := &Pool{config: config}
 	// Nodes don't redirect our requests. So a redirect comes from something else, which must not get the token.
 	p.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -64,7 +79,7 @@ func newPool(config Config, lookup Lookup, proxy func(*http.Request) (*url.URL, 
 	p.proxy = proxy
 	p.client.Transport = config.Credentials.Transport(&http.Transport{
 		Proxy:               proxy,
-		DialContext:         lookup.dial,
+		DialContext:         dialer.dial,
 		TLSClientConfig:     config.TLS,
 		TLSHandshakeTimeout: 2 * time.Second,
 		MaxIdleConnsPerHost: 64,
@@ -74,25 +89,41 @@ func newPool(config Config, lookup Lookup, proxy func(*http.Request) (*url.URL, 
 	return p
 }
 
+// A dialer makes the connections of a pool.
+type dialer struct {
+	lookup  Lookup
+	control func(network, address string, socket syscall.RawConn) error // may be nil
+}
+
 // dial connects to an IP address, or to the first address of a name that accepts.
-func (lookup Lookup) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (d dialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
 	ips := []string{host}
 	if isName(host) {
-		ips, err = lookup(ctx, host)
+		ips, err = d.lookup(ctx, host)
 	}
-	dialer := net.Dialer{Timeout: time.Second, KeepAlive: 15 * time.Second}
 	for _, ip := range ips {
-		conn, dialErr := dialer.DialContext(ctx, network, net.JoinHostPort(ip, port))
+		conn, dialErr := d.connect(ctx, network, net.JoinHostPort(ip, port))
 		if dialErr == nil {
 			return conn, nil
 		}
 		err = cmp.Or(err, dialErr)
 	}
 	return nil, err
+}
+
+func (d dialer) connect(ctx context.Context, network, address string) (net.Conn, error) {
+	bounded, timeout := clock.WithTimeout(ctx, dialTimeout)
+	defer timeout.Cancel(nil)
+	dialer := net.Dialer{KeepAlive: 15 * time.Second, Control: d.control}
+	conn, err := dialer.DialContext(bounded, network, address)
+	if failure, ok := err.(*net.OpError); ok && context.Cause(bounded) == context.DeadlineExceeded {
+		failure.Err = errDialTimeout
+	}
+	return conn, err
 }
 
 func isName(host string) bool {
@@ -170,7 +201,12 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // CloseIdle closes the connections that carry no request.
-func (p *Pool) CloseIdle() { p.client.CloseIdleConnections() }
+func (p *Pool) CloseIdle() {
+	p.client.CloseIdleConnections()
+	if p.Waiting != nil {
+		p.Waiting.CloseIdle()
+	}
+}
 
 // Abbreviate returns the beginning of a name or URL that is too long for an error message.
 func Abbreviate(s string) string {

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"log"
-	"log/slog"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -23,9 +22,12 @@ type request struct {
 	Op, Name, Holder, For  string
 	Key, Prefix, Endpoints string
 	Text                   *string
-	From                   uint64
+	From, Slots, Take      uint64
+	Hooks                  string
+	Metadata               map[string]string
+	Also                   []int
 	Fail                   bool
-	Ops                    []client.TxnOp
+	Ops                    []txnOp
 	AuthToken              string  `json:"auth_token"`
 	TokenFile              string  `json:"auth_token_file"`
 	CA                     string  `json:"tls_ca"`
@@ -36,9 +38,16 @@ type request struct {
 	Wait                   millis  `json:"wait_ms"`
 	Per                    millis  `json:"per_ms"`
 	AtMostOnce             bool    `json:"at_most_once"`
+	Block                  millis  `json:"block_ms"`
 	BlockUntil             string  `json:"block_until"`
 	Value                  []byte  `json:"value_base64"`
 	IfVersion              *uint64 `json:"if_version"`
+}
+
+// txnOp is an operation, and the hold whose lease writes its key; 0: that of the transaction.
+type txnOp struct {
+	client.TxnOp
+	Call int
 }
 
 type millis int64
@@ -58,6 +67,8 @@ type call struct {
 	cancel context.CancelFunc
 	finish chan error
 	lease  atomic.Pointer[client.Lease]
+	nested chan func(context.Context) // to run inside the work
+	others map[int]*call              // those of Also
 }
 
 type adapter struct {
@@ -70,7 +81,7 @@ func main() {
 	a, calls := new(adapter), map[int]*call{}
 	for in := json.NewDecoder(os.Stdin); ; {
 		ctx, cancel := context.WithCancel(context.Background())
-		c := &call{cancel: cancel, finish: make(chan error, 1)}
+		c := &call{cancel: cancel, finish: make(chan error, 1), nested: make(chan func(context.Context)), others: map[int]*call{}}
 		if err := in.Decode(&c.request); errors.Is(err, io.EOF) {
 			return
 		} else if err != nil {
@@ -78,6 +89,9 @@ func main() {
 		}
 		calls[c.ID] = c
 		earlier := calls[c.Call]
+		for _, id := range c.Also {
+			c.others[id] = calls[id]
+		}
 		go func() {
 			result, err := a.run(ctx, c, earlier)
 			if err != nil || result == nil {
@@ -127,11 +141,27 @@ func describe(ctx context.Context, result fields, err error) {
 func (a *adapter) run(ctx context.Context, c, earlier *call) (fields, error) {
 	cl := a.client.Load()
 	options := []client.AcquireOption{client.TTL(c.TTL.duration()), client.Wait(c.Wait.duration()), client.Holder(c.Holder)}
+	options = append(options, client.Slots(max(c.Slots, 1)), client.Take(max(c.Take, 1)), client.Metadata(c.Metadata))
 	switch c.Op {
 	case "connect":
-		return nil, a.connect(c)
+		return fields{"abilities": []string{"hooks", "nested", "busy", "slots", "lease", "list", "several"}}, a.connect(c)
 	case "hold":
-		return nil, cl.Do(ctx, c.Name, func(ctx context.Context, l *client.Lease) error { return a.work(ctx, c, l) }, options...)
+		hold := func(ctx context.Context) error {
+			return cl.Do(ctx, c.Name, func(ctx context.Context, l *client.Lease) error { return a.work(ctx, c, l) }, options...)
+		}
+		if earlier == nil {
+			return nil, hold(ctx)
+		}
+		ended := make(chan error)
+		earlier.nested <- func(ctx context.Context) { ended <- hold(ctx) }
+		return nil, <-ended
+	case "busy":
+		a.block(c, c.Block.duration())
+		return nil, nil
+	case "lease":
+		return readLease(ctx, cl, c.Name)
+	case "list":
+		return listKeys(ctx, cl, c.Prefix)
 	case "once":
 		once := client.Once{Per: c.Per.duration(), For: c.For, AtMostOnce: c.AtMostOnce}
 		_, ran, err := cl.DoOnce(ctx, c.Name, once, func(ctx context.Context, l *client.Lease, _ client.OnceRun) error { return a.work(ctx, c, l) }, options...)
@@ -147,10 +177,7 @@ func (a *adapter) run(ctx context.Context, c, earlier *call) (fields, error) {
 		return nil, nil
 	case "check":
 		if c.BlockUntil != "" {
-			a.send(c, fields{"event": "blocked"})
-			for _, err := os.Stat(c.BlockUntil); err != nil; _, err = os.Stat(c.BlockUntil) {
-				time.Sleep(10 * time.Millisecond)
-			}
+			a.block(c, 10*time.Millisecond)
 		}
 		return nil, earlier.lease.Load().Err()
 	case "get":
@@ -175,7 +202,7 @@ func (a *adapter) run(ctx context.Context, c, earlier *call) (fields, error) {
 }
 
 func (a *adapter) connect(c *call) error {
-	cl, err := client.New([]string{c.Endpoints}, client.WithPatience(c.Patience.duration()), client.WithLogger(slog.Default()),
+	cl, err := client.New([]string{c.Endpoints}, client.WithPatience(c.Patience.duration()), client.WithHooks(a.hooks(c.Hooks)),
 		client.WithBearerToken(c.AuthToken), client.WithBearerTokenFile(c.TokenFile), client.WithTLSFiles(c.CA, c.Cert, c.CertKey))
 	a.client.Store(cl)
 	a.patience.Store(int64(c.Patience.duration()))
@@ -185,12 +212,108 @@ func (a *adapter) connect(c *call) error {
 func (a *adapter) work(ctx context.Context, c *call, l *client.Lease) error {
 	c.lease.Store(l)
 	a.send(c, fields{"event": "held", "token": l.Token()})
-	select {
-	case err := <-c.finish:
-		return err
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	for {
+		select {
+		case run := <-c.nested:
+			run(ctx)
+		case err := <-c.finish:
+			return err
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	}
+}
+
+// block returns when the call's file exists.
+func (a *adapter) block(c *call, step time.Duration) {
+	a.send(c, fields{"event": "blocked"})
+	for _, err := os.Stat(c.BlockUntil); err != nil; _, err = os.Stat(c.BlockUntil) {
+		time.Sleep(step)
+	}
+}
+
+// hooks report each call, and then return, panic or block, as mode says.
+func (a *adapter) hooks(mode string) client.Hooks {
+	if mode == "" {
+		return client.Hooks{}
+	}
+	report := func(kind, name string, line fields) {
+		line["event"], line["kind"], line["name"] = "hook", kind, name
+		a.send(new(call), line)
+		switch mode {
+		case "throw":
+			panic("the hook has failed")
+		case "block":
+			select {}
+		}
+	}
+	withError := func(kind string) func(*client.Lease, error) {
+		return func(l *client.Lease, err error) {
+			report(kind, l.Name(), fields{"token": l.Token(), "message": err.Error()})
+		}
+	}
+	return client.Hooks{
+		Waiting: func(name string) { report("waiting", name, fields{}) },
+		Acquired: func(l *client.Lease) {
+			report("acquired", l.Name(), fields{"token": l.Token(), "waited_ms": l.Waited().Milliseconds()})
+		},
+		RenewFailed: withError("renewal_failed"),
+		Lost:        withError("lost"),
+		Released:    func(l *client.Lease) { report("released", l.Name(), fields{"token": l.Token()}) },
+	}
+}
+
+func readLease(ctx context.Context, cl *client.Client, name string) (fields, error) {
+	holders := []fields{}
+	l, err := cl.GetLease(ctx, name)
+	if errors.Is(err, client.ErrNotFound) {
+		return fields{"holders": holders}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	for _, h := range l.Holders {
+		holders = append(holders, fields{"holder": h.Holder, "token": h.Token, "metadata": h.Metadata})
+	}
+	return fields{"holders": holders}, nil
+}
+
+func listKeys(ctx context.Context, cl *client.Client, prefix string) (fields, error) {
+	keys := []string{}
+	for page := (client.Page{Prefix: prefix}); ; {
+		list, next, err := cl.List(ctx, page, false)
+		if err != nil {
+			return nil, err
+		}
+		for _, k := range list {
+			keys = append(keys, k.Key)
+		}
+		if next == "" {
+			return fields{"keys": keys}, nil
+		}
+		page.After = next
+	}
+}
+
+// transact runs a transaction under the lease l, and those of the call's other holds.
+func transact(ctx context.Context, cl *client.Client, c *call, l *client.Lease) (*client.TxnDone, error) {
+	var ops []client.TxnOp
+	for _, op := range c.Ops {
+		if len(c.others) > 0 {
+			op.Lease = l.Name()
+		}
+		if other := c.others[op.Call]; other != nil {
+			op.Lease = other.Name
+		}
+		ops = append(ops, op.TxnOp)
+	}
+	if len(c.others) == 0 {
+		return l.Txn(ctx, client.Held, ops...)
+	}
+	tokens := map[string]uint64{l.Name(): l.Token()}
+	for _, other := range c.others {
+		tokens[other.Name] = other.lease.Load().Token()
+	}
+	return cl.Txn(ctx, client.TxnRequest{Tokens: tokens, Guard: string(client.Held), Ops: ops})
 }
 
 func write(ctx context.Context, cl *client.Client, c *call, l *client.Lease) (fields, error) {
@@ -201,7 +324,7 @@ func write(ctx context.Context, cl *client.Client, c *call, l *client.Lease) (fi
 		_, err := cl.Delete(ctx, c.Key, guard)
 		return nil, err
 	case "txn":
-		done, err := l.Txn(ctx, client.Held, c.Ops...)
+		done, err := transact(ctx, cl, c, l)
 		if err != nil {
 			return nil, err
 		}
