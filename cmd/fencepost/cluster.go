@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 
@@ -74,7 +75,7 @@ func (e *environment) stillMembers(ctx context.Context, removed *wire.Cluster) (
 		return s, "" // which the client that brought s would have met
 	}
 	for _, url := range e.endpoints {
-		c, err := client.New([]string{url}, append(opts, client.WithoutRetry())...)
+		c, err := client.New([]string{url}, append(opts, client.WithoutRetry(), client.WithLogger(slog.New(slog.DiscardHandler)))...)
 		if err != nil {
 			continue
 		}

@@ -46,6 +46,7 @@ With -o token, only the token is printed:
 			}
 			defer done()
 			want.Holder = cmp.Or(want.Holder, defaultHolder())
+			lock.WarnIfNested(ctx, env.stderr, c, args[0], want)
 			told := lock.TellWaiting(ctx, env.stderr, c, args[0], want.Wait)
 			g, err := c.Grant(ctx, args[0], append(want.Options(), client.Metadata(metadata))...)
 			told()

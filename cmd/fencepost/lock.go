@@ -80,7 +80,8 @@ FENCEPOST_TTL, are not passed on.
 
 With --wait forever, it waits as a standby. It prints who has the lease, and when it got the
 lease itself. While no node can be reached, it keeps trying for as long as --wait and
---timeout say.
+--timeout say, and prints the cause. A lock inside a job that holds the same lease warns,
+and waits until that job has ended.
 
 ` + onceHelp + `
 
@@ -118,11 +119,13 @@ it goes on. A script without #! is run by /bin/sh.
 
 If the lease can't be renewed, the job gets TERM, and KILL before anybody else can get
 the lease. If fencepost itself is killed, the kernel kills the command (Linux only).
+After the machine has slept, the lease is renewed at once, if it has not run out.
 
 Some processes can't be stopped in time: those of another user (sudo), grandchildren after
 a kill -9 of fencepost, and all of them while fencepost is stopped (kill -STOP) or the
-machine is asleep. Only the token can keep these from doing damage, so write everything
-that matters with it.`
+machine is asleep. A virtual machine that is paused may not even notice the time that has
+passed. Only the token can keep these from doing damage, so write everything that matters
+with it.`
 
 // checkOnce refuses flags that don't go together, and loads the zone.
 func checkOnce(f *pflag.FlagSet, k *lock.Config, zone string) (err error) {

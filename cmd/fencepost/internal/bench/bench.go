@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strconv"
@@ -123,7 +124,7 @@ type benchSetup struct {
 
 // connect makes a Go client. It does not retry, so that what fails is an error of the result.
 func (s benchSetup) connect() (*client.Client, error) {
-	return client.New([]string{s.base}, append(slices.Clone(s.options), client.WithoutRetry(), client.WithAttemptTimeout(benchCallBound))...)
+	return client.New([]string{s.base}, append(slices.Clone(s.options), client.WithoutRetry(), client.WithAttemptTimeout(benchCallBound), client.WithLogger(slog.New(slog.DiscardHandler)))...)
 }
 
 // get is for what the Go client does not do.

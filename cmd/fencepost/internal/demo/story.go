@@ -3,6 +3,7 @@ package demo
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -18,7 +19,7 @@ func (d *demo) story(ctx context.Context) error {
 	if err := d.cast.startServers(ctx); err != nil {
 		return err
 	}
-	c, err := client.New(d.cast.urls)
+	c, err := client.New(d.cast.urls, client.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"fencepost/client"
-	"fencepost/cmd/fencepost/internal/logwriter"
 )
 
 const (
@@ -29,18 +28,39 @@ const (
 	stuckPolls = 10
 	// hintPolls is after how many polls we say that the command waits for the terminal.
 	hintPolls = 30
+	// lookEvery is how often we look at the lease's deadline. Timers stand still while the machine
+	// sleeps, and the deadline comes closer.
+	lookEvery = 250 * time.Millisecond
 )
+
+// A heldLease is the part of *client.Lease that a running command needs.
+type heldLease interface {
+	Name() string
+	Token() uint64
+	TTL() time.Duration
+	Deadline() time.Time
+	Lost() <-chan struct{}
+	Err() error
+}
+
+// A flushWriter writes in the background.
+type flushWriter interface {
+	io.Writer
+	Flush()
+}
 
 // holding is a command that runs under a lease. One goroutine uses it.
 type holding struct {
-	lease          *client.Lease
+	lease          heldLease
 	group          *group
+	send           func(syscall.Signal) error // to the group
 	signals        <-chan os.Signal
 	killAfter, ask time.Duration
-	messages       *logwriter.Writer // for tell
+	messages       flushWriter // for tell
 
 	polls, waited int  // of the terminal; of these, in a row with the command waiting for it
 	refused       bool // a signal could not be sent
+	excused       bool // we were late for TERM, and have waited for a renewal instead
 }
 
 // tell says something without waiting for the reader. A full pipe or Ctrl-S must not delay a KILL.
@@ -63,7 +83,7 @@ func (w backgroundWriter) Write(message []byte) (n int, err error) {
 // deadline, and KILL at it, so the margin is for the KILL to take effect, and for
 // clocks.
 func (h *holding) run() (status syscall.WaitStatus, lost error) {
-	warn := time.NewTimer(h.untilAsked())
+	warn := time.NewTimer(min(h.untilAsked(), lookEvery))
 	defer warn.Stop()
 	var kill <-chan time.Time
 	var poll <-chan time.Time
@@ -92,8 +112,8 @@ func (h *holding) run() (status syscall.WaitStatus, lost error) {
 		case <-poll:
 			h.pollTerminal()
 		case <-warn.C:
-			if left := h.untilAsked(); left > 0 { // renewed since
-				warn.Reset(left)
+			if next := h.nextLook(); next > 0 {
+				warn.Reset(next)
 				continue
 			}
 			lost = fmt.Errorf("lease %s (token %d) could not be renewed, so the command was stopped", h.lease.Name(), h.lease.Token())
@@ -102,11 +122,13 @@ func (h *holding) run() (status syscall.WaitStatus, lost error) {
 			kill = time.After(h.ask) // also if it is renewed after all
 		case <-gone:
 			gone = nil
+			warn.Stop()
+			asked := lost != nil
 			lost = h.lease.Err()
-			if why, ok := errors.AsType[*client.LostError](lost); ok && why.Reason != client.LostDeadline { // the cluster has ended it, and not our clocks
-				h.tell("%v. The command gets TERM, and KILL after %s", lost, toldGrace)
+			if grace := h.graceAfter(lost, asked); grace > 0 {
+				h.tell("%v. The command gets TERM, and KILL after %s", lost, grace)
 				h.end(syscall.SIGTERM)
-				kill = time.After(min(toldGrace, h.killAfter))
+				kill = time.After(min(grace, h.killAfter))
 				continue
 			}
 			h.end(syscall.SIGKILL)
@@ -114,6 +136,41 @@ func (h *holding) run() (status syscall.WaitStatus, lost error) {
 			h.end(syscall.SIGKILL)
 		}
 	}
+}
+
+// nextLook returns when to look at the lease again, or 0 if the command must get TERM now.
+func (h *holding) nextLook() time.Duration {
+	if h.lease.Err() != nil { // this also starts a renewal that a sleep has delayed
+		return lookEvery // Lost tells
+	}
+	left := h.untilAsked()
+	switch {
+	case left > 0:
+		h.excused = false
+		return min(left, lookEvery)
+	case left < -h.ask/10 && !h.excused:
+		// We were asleep or frozen, so no renewal has been tried yet. It gets a part of what is left.
+		h.excused = true
+		return max(0, min(time.Until(h.lease.Deadline())/3, 2*lookEvery))
+	}
+	return 0
+}
+
+// graceAfter returns the time from TERM to KILL once the lease is lost, or 0 for KILL at once.
+// asked says that the command has had its TERM.
+func (h *holding) graceAfter(lost error, asked bool) time.Duration {
+	why, ok := errors.AsType[*client.LostError](lost)
+	if ok && why.Reason != client.LostDeadline { // the cluster has ended it, and not our clocks
+		return toldGrace
+	}
+	if asked {
+		return 0
+	}
+	// We were asleep or frozen. While nobody else can have the lease yet, KILL must still come in time.
+	if margin := time.Until(h.lease.Deadline()) + h.lease.TTL()/10; margin > 0 {
+		return min(toldGrace, margin/2).Truncate(time.Millisecond)
+	}
+	return toldGrace
 }
 
 // untilAsked is how long it is until the command has to be asked to end, unless
@@ -138,7 +195,7 @@ func (h *holding) forward(s os.Signal) {
 }
 
 func (h *holding) end(s syscall.Signal) {
-	if err := h.group.signal(s); err != nil && !h.refused && s != syscall.SIGCONT && s != syscall.SIGWINCH {
+	if err := h.send(s); err != nil && !h.refused && s != syscall.SIGCONT && s != syscall.SIGWINCH {
 		h.refused = s == syscall.SIGKILL // which is repeated
 		h.tell("the command could not be sent %q, and goes on: %v", s, err)
 	}

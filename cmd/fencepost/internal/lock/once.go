@@ -49,7 +49,13 @@ func (k *lock) check(ctx context.Context, c *client.Client, turn *client.OnceTur
 	bounded, cancel := WaitBound(ctx, k.Wait, k.Timeout)
 	defer cancel()
 	defer TellWaiting(bounded, k.Stderr, c, k.Name, k.Wait)()
-	return turn.Check(bounded)
+	for {
+		run, due, err := turn.Check(bounded)
+		// Without a deadline, one call ends with the client's patience.
+		if k.Wait != client.Forever || !errors.Is(err, client.ErrUnavailable) || ctx.Err() != nil {
+			return run, due, err
+		}
+	}
 }
 
 // notRun tells why the command is not started: an error, or else the run that counts.

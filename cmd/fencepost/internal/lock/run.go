@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"fencepost/client"
-	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/logwriter"
 )
@@ -45,7 +44,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return cannotRun(err) // before a lease is taken for nothing
 	}
 	// A standby may start before its cluster does.
-	c, err := k.Connect(client.WithConnectTimeout(client.Forever), client.WithLogger(display.FileWarnings(backgroundWriter{k.Stderr})))
+	c, err := k.Connect(client.WithConnectTimeout(client.Forever), client.WithLogger(newClientLog(backgroundWriter{k.Stderr})))
 	if err != nil {
 		return err
 	}
@@ -63,6 +62,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 
 // acquire waits for the lease, or for a signal to end.
 func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, error) {
+	WarnIfNested(ctx, k.Stderr, c, k.Name, k.Claim)
 	bounded, cancel := WaitBound(ctx, k.Wait, k.Timeout)
 	defer cancel()
 	var l *client.Lease
@@ -128,7 +128,7 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 		k.release(l, releaseBound)
 		return cannotRun(err)
 	}
-	h := &holding{lease: l, group: g, signals: k.signals, killAfter: k.KillAfter, ask: min(k.KillAfter, k.TTL/LossParts)}
+	h := &holding{lease: l, group: g, send: g.signal, signals: k.signals, killAfter: k.KillAfter, ask: min(k.KillAfter, k.TTL/LossParts)}
 	h.messages = logwriter.New(backgroundWriter{k.Stderr}, false)
 	status, lost := h.run()
 	left := h.finish(status.Exited() && lost == nil)
@@ -168,11 +168,14 @@ func (k *lock) release(l *client.Lease, bound time.Duration) {
 // environ is what the command finds in its environment. The flags of this lock are
 // not meant for a fencepost that the command runs.
 func (k *lock) environ(l *client.Lease) []string {
-	drop := append([]string{"FENCEPOST_LEASE", "FENCEPOST_TOKEN", "FENCEPOST_PERIOD", "FENCEPOST_ENDPOINTS", "FENCEPOST_AUTH_TOKEN", "FENCEPOST_AUTH_TOKEN_FILE", "FENCEPOST_TLS_CA", "FENCEPOST_TLS_CERT", "FENCEPOST_TLS_KEY"}, k.Unset...)
+	drop := append([]string{"FENCEPOST_LEASE", "FENCEPOST_TOKEN", "FENCEPOST_PERIOD", "FENCEPOST_ENDPOINTS", "FENCEPOST_AUTH_TOKEN", "FENCEPOST_AUTH_TOKEN_FILE", "FENCEPOST_TLS_CA", "FENCEPOST_TLS_CERT", "FENCEPOST_TLS_KEY", outerLeasesVariable}, k.Unset...)
 	out := slices.DeleteFunc(os.Environ(), func(pair string) bool {
 		name, _, _ := strings.Cut(pair, "=")
 		return slices.Contains(drop, name)
 	})
+	if outer := enclosingLeases(); len(outer) > 0 {
+		out = append(out, outerLeasesVariable+"="+strings.Join(outer, " "))
+	}
 	if k.period != "" {
 		out = append(out, "FENCEPOST_PERIOD="+k.period)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/httpapi/wire"
 )
 
@@ -27,24 +28,40 @@ func TellWaiting(ctx context.Context, w io.Writer, c *client.Client, name string
 			return
 		case <-time.After(tellAfter):
 		}
-		who, err := waitingFor(ctx, c, name)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err != nil:
-			why := "no node has answered yet"
-			var o *client.OutcomeError
-			var refused *client.Error
-			if errors.As(err, &o) && errors.As(o.Last, &refused) && refused.Code == wire.CodeNoLeader {
-				why = "the cluster has no leader right now"
+		for ctx.Err() == nil {
+			who, err := waitingFor(ctx, c, name)
+			switch {
+			case ctx.Err() != nil:
+				return
+			case err == nil && !told:
+				say(w, "waiting for lease %s, %s, %s", name, who, limitOf(wait))
+			case err != nil && !told, err != nil && !timedOut(err):
+				say(w, "%s", whyNoAnswer(name, err))
 			}
-			say(w, "%s: still trying to acquire lease %s", why, name)
-		default:
-			say(w, "waiting for lease %s, %s, %s", name, who, limitOf(wait))
+			told = true
+			if !timedOut(err) { // a timeout may hide the cause, so ask again
+				return
+			}
 		}
-		told = true
 	}()
 	return func() bool { cancel(); <-over; return told }
+}
+
+// timedOut reports whether a call has failed, and its last attempt says no more than that it took too long.
+func timedOut(err error) bool {
+	failure, ok := errors.AsType[*client.OutcomeError](err)
+	return ok && (failure.Last == nil || errors.Is(failure.Last, context.DeadlineExceeded))
+}
+
+// whyNoAnswer explains a wait whose question about the lease has failed.
+func whyNoAnswer(name string, err error) string {
+	if failure, ok := errors.AsType[*client.OutcomeError](err); ok && failure.Last != nil {
+		err = failure.Last
+	}
+	if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.Code == wire.CodeNoLeader {
+		return "the cluster has no leader right now: still trying to acquire lease " + name
+	}
+	return display.Printable(fmt.Sprintf("no node has answered yet: still trying to acquire lease %s: %v", name, err))
 }
 
 func limitOf(wait time.Duration) string {

@@ -73,9 +73,24 @@ func (i Input) Read(ctx context.Context, path string) ([]byte, error) {
 	defer in.Close()
 	b, err := Interruptible(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(in, MaxInputBytes+1)) })
 	if len(b) > MaxInputBytes {
-		return nil, fmt.Errorf("%s is too large: it has more than %s", InputName(path), display.Bytes(MaxInputBytes))
+		return nil, fmt.Errorf("%s is too large: it has %s, and the limit is %s", InputName(path), i.sizeOf(path), display.Bytes(MaxInputBytes))
 	}
 	return b, err
+}
+
+// sizeOf describes the size of an input that is too large. A pipe does not tell it, and may never end.
+func (i Input) sizeOf(path string) string {
+	info, err := os.Stat(path)
+	if path == Stdio {
+		err = errors.ErrUnsupported
+		if file, ok := i.Stdin.(*os.File); ok {
+			info, err = file.Stat()
+		}
+	}
+	if err != nil || info.Size() <= MaxInputBytes {
+		return fmt.Sprintf("more than %d bytes", MaxInputBytes)
+	}
+	return fmt.Sprintf("%d bytes", info.Size())
 }
 
 // InputName is what messages call an input.
