@@ -1,11 +1,14 @@
 package main
 
 import (
+	"io"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"fencepost/scripts/testkit/cli"
@@ -43,15 +46,28 @@ func TestLockInsideItsOwnJobWarnsAndWaits(t *testing.T) {
 
 func TestAStandbyNamesTheWrongCA(t *testing.T) {
 	t.Parallel()
-	server := httptest.NewTLSServer(http.NotFoundHandler())
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.StartTLS()
 	t.Cleanup(server.Close)
-	c := testtools.StartNodes(t, 1)
-	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+server.URL)
-	for _, once := range [][]string{nil, {"--once-per", "1h"}} {
-		args := append([]string{"job", "--wait", "forever"}, once...)
-		l := cli.StartLock(t, c.Program, env, append(args, "--", "true")...)
-		poll.Eventually(t, "lock names the cause", func() bool { return strings.Contains(l.Stderr.String(), "certificate") })
-		l.Signal(syscall.SIGTERM)
-		<-l.Done
+	program := testtools.StartNodes(t, 1).Program
+	for _, once := range []string{"", "--once-per=1h"} {
+		args := strings.Fields("lock job --wait forever --endpoints " + server.URL + " " + once + " -- true")
+		path := filepath.Join(t.TempDir(), "stderr")
+		stderr, err := os.Create(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		standby := exec.CommandContext(t.Context(), program, args...)
+		standby.Stderr = stderr
+		if err := standby.Start(); err != nil {
+			t.Fatal(err)
+		}
+		stderr.Close()
+		t.Cleanup(func() { standby.Wait() })
+		poll.Eventually(t, "lock names the cause", func() bool {
+			said, _ := os.ReadFile(path)
+			return strings.Contains(string(said), "certificate")
+		})
 	}
 }

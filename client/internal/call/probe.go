@@ -38,8 +38,9 @@ type probers struct {
 // A prober checks that a node is alive, for all requests that are open at it.
 type prober struct {
 	requests map[*attempt]context.CancelCauseFunc
+	start    *time.Timer // of its goroutine; most requests end before that
 	cancel   context.CancelFunc
-	ended    chan struct{}
+	running  sync.WaitGroup
 }
 
 // probe checks that a node is alive while a request is open that is silent by design. It calls giveUp when
@@ -56,25 +57,33 @@ func (c *Caller) probe(a *attempt, giveUp context.CancelCauseFunc) (stop func())
 	return func() {
 		last := c.probers.leave(target, p, a)
 		if last {
-			p.cancel()
-			<-p.ended
+			p.stop()
 		}
+	}
+}
+
+func (p *prober) stop() {
+	p.cancel()
+	neverRan := p.start.Stop()
+	if !neverRan {
+		p.running.Wait()
 	}
 }
 
 // startProber needs the mutex.
 func (c *Caller) startProber(target probeTarget) *prober {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &prober{requests: make(map[*attempt]context.CancelCauseFunc), cancel: cancel, ended: make(chan struct{})}
+	p := &prober{requests: make(map[*attempt]context.CancelCauseFunc), cancel: cancel}
 	if c.probers.running == nil {
 		c.probers.running = make(map[probeTarget]*prober)
 	}
 	c.probers.running[target] = p
-	go func() {
-		defer close(p.ended)
+	p.running.Add(1)
+	p.start = time.AfterFunc(probeEvery, func() {
+		defer p.running.Done()
 		c.probeUntilSilent(ctx, target)
 		c.probers.giveUp(target, p)
-	}()
+	})
 	return p
 }
 
@@ -83,12 +92,8 @@ func (c *Caller) probeUntilSilent(ctx context.Context, target probeTarget) {
 	ticker := time.NewTicker(probeEvery)
 	defer ticker.Stop()
 	timeout := target.timeout
-	for missed := 0; missed < maxMissedProbes; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	missed := 0
+	for {
 		c.Discovery.Refresh()
 		began := time.Now()
 		_, err := target.node.Ping(ctx, "/livez", timeout)
@@ -98,6 +103,14 @@ func (c *Caller) probeUntilSilent(ctx context.Context, target probeTarget) {
 			timeout = max(minProbeTimeout, min(2*time.Since(began), retry.MaxStretch*minProbeTimeout))
 		case !transport.OutOfDescriptors(err):
 			missed++
+		}
+		if missed == maxMissedProbes {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
 		}
 	}
 }
