@@ -261,19 +261,19 @@ func TestBadCredentialFilesAreRefusedAtOnce(t *testing.T) {
 	file := func(name, text string) string { return writeFile(t, filepath.Join(dir, name), text) }
 	good, junk := file("good", "SECRET"), file("junk", "-----BEGIN SECRET")
 	for want, opts := range map[string][]Option{
-		"none: no such file":     {WithBearerTokenFile(dir + "/none")},
-		"is a directory":         {WithBearerTokenFile(dir)},
-		"blank is empty":         {WithBearerTokenFile(file("blank", "\ufeff\r\n"))},
-		"lines: bearer token":    {WithBearerTokenFile(file("lines", "SECRET\r\nX-Other: SECRET"))},
-		"utf16: bearer token":    {WithBearerTokenFile(file("utf16", "\xff\xfeS\x00"))},
-		"18000 bytes, and the limit is 16384":       {WithBearerTokenFile(file("long", strings.Repeat("SECRET", 3000)))},
-		"not both":               {WithBearerTokenFile(good), WithBearerToken("SECRET")},
-		"token file: a token or": {WithBearerTokenFile("fp_SECRET")},
-		"TLS files: a token or":  {WithTLSFiles("", junk, "-----BEGIN SECRET")},
-		"go together":            {WithTLSFiles("", junk, "")},
-		"junk has no PEM":        {WithTLSFiles(junk, "", "")},
-		"junk with key":          {WithTLSFiles("", junk, good)},
-		"transport of your own":  {WithTLSFiles(junk, "", ""), WithTransport(refusing{})},
+		"none: no such file":                  {WithBearerTokenFile(dir + "/none")},
+		"is a directory":                      {WithBearerTokenFile(dir)},
+		"blank is empty":                      {WithBearerTokenFile(file("blank", "\ufeff\r\n"))},
+		"lines: bearer token":                 {WithBearerTokenFile(file("lines", "SECRET\r\nX-Other: SECRET"))},
+		"utf16: bearer token":                 {WithBearerTokenFile(file("utf16", "\xff\xfeS\x00"))},
+		"18000 bytes, and the limit is 16384": {WithBearerTokenFile(file("long", strings.Repeat("SECRET", 3000)))},
+		"not both":                            {WithBearerTokenFile(good), WithBearerToken("SECRET")},
+		"token file: a token or":              {WithBearerTokenFile("fp_SECRET")},
+		"TLS files: a token or":               {WithTLSFiles("", junk, "-----BEGIN SECRET")},
+		"go together":                         {WithTLSFiles("", junk, "")},
+		"junk has no PEM":                     {WithTLSFiles(junk, "", "")},
+		"junk with key":                       {WithTLSFiles("", junk, good)},
+		"transport of your own":               {WithTLSFiles(junk, "", ""), WithTransport(refusing{})},
 	} {
 		if _, err := New([]string{"n1"}, opts...); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "SECRET") {
 			t.Errorf("got %v, want %q", err, want)
