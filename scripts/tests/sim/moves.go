@@ -96,6 +96,7 @@ func (w *world) expect(bound time.Duration, what string, ok func() bool) bool {
 
 // calm waits until all nodes are ready after the faults before.
 func (w *world) calm() bool {
+	w.late.Store(false) // a node whose registration is dropped can't announce a false address
 	return w.expect(replaceBound, "all nodes are ready", func() bool {
 		return !slices.ContainsFunc(w.hosts, func(h *host) bool { return !w.recorded(h) })
 	})
