@@ -21,7 +21,7 @@ type acquisition struct {
 	futile  bool          // the margin leaves nothing of the TTL, so no grant can arrive in time
 	stretch retry.Stretch // outlasts a lost place, or a slow waiter would lose each new one, too
 	began   time.Time
-	hooks   *hookQueue // set once the hook Waiting was called
+	hooks   *hookQueue // of the lease to come; set if there is a hook Waiting
 }
 
 // TTL sets how long the lease lasts after its last renewal: from 100 ms to 24 hours, and 10 seconds by default.

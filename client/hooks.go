@@ -48,6 +48,8 @@ type hookRunner struct {
 type hookQueue struct {
 	waiting []func()
 	running bool
+
+	toldWaiting bool // only the acquiring goroutine uses it
 }
 
 // add has f called after the hooks before it.
@@ -125,8 +127,8 @@ func (k *keeper) hook(l *Lease, f func(), skip bool) {
 	}
 }
 
-// hookWaiting calls the hook Waiting, and starts the queue for the hooks of the lease to come.
-func (k *keeper) hookWaiting(name string, asked *acquisition) {
-	asked.hooks = new(hookQueue)
-	k.hookRunner.add(asked.hooks, func() { k.hooks.Waiting(name) })
+// hookWaiting calls the hook Waiting, in the queue of the lease to come.
+func (k *keeper) hookWaiting(name string, q *hookQueue) {
+	q.toldWaiting = true
+	k.hookRunner.add(q, func() { k.hooks.Waiting(name) })
 }

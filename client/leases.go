@@ -51,15 +51,19 @@ func (c *Client) Grant(ctx context.Context, name string, opts ...AcquireOption) 
 // grant makes one acquire, and returns when its answered attempt was sent.
 func (c *Client) grant(ctx context.Context, name string, asked *acquisition) (*Grant, clock.Instant, error) {
 	req := asked.request(name)
-	tellWaiting := c.keeper.hooks.Waiting != nil && asked.wait > 0 && asked.hooks == nil
+	if asked.hooks == nil && asked.wait > 0 && c.keeper.hooks.Waiting != nil {
+		asked.hooks = new(hookQueue)
+	}
+	hooks := asked.hooks // the closure must not capture asked, which would then be allocated for every acquire
+	tellWaiting := hooks != nil && !hooks.toldWaiting && asked.wait > 0
 	if tellWaiting && ownKey(ctx) == "" {
-		req.OnQueue = func() { c.keeper.hookWaiting(name, asked) }
+		req.OnQueue = func() { c.keeper.hookWaiting(name, hooks) }
 	}
 	g := new(Grant)
 	answer, err := c.post(ctx, "acquire "+name, &req, asked.AcquireRequest, &g.Acquired)
 	asked.stretch = req.Stretch
 	if tellWaiting && ownKey(ctx) != "" && (g.WaitedMS > 0 || errors.Is(err, ErrHeld)) {
-		c.keeper.hookWaiting(name, asked)
+		c.keeper.hookWaiting(name, hooks)
 	}
 	if err != nil {
 		return nil, answer.Sent, err
