@@ -32,6 +32,9 @@ type line struct {
 	Token, Version, Index  uint64
 	Found, Ran             bool
 	Value                  []byte `json:"value_base64"`
+	WaitedMS               int64  `json:"waited_ms"`
+	Abilities, Keys        []string
+	Holders                []holder
 }
 
 // is matches an outcome, such as "ok", or a refusal, such as "refused lease_held".
@@ -51,13 +54,15 @@ type adapter struct {
 	pid int
 	in  io.Writer
 
-	patience time.Duration // of its client
+	patience  time.Duration // of its client
+	abilities []string      // the optional parts of the protocol that it knows
 
 	mu         sync.Mutex // guards what follows
 	calls      int
 	lines      map[int][]line
 	transcript []string
-	broken     error // why no more lines will come
+	log        []string // the lines of stderr
+	broken     error    // why no more lines will come
 }
 
 // start runs the client's adapter, without connecting it.
@@ -80,6 +85,9 @@ func (s *scene) start(env ...string) *adapter {
 	reading.Go(func() {
 		for lines := bufio.NewScanner(stderr); lines.Scan(); {
 			a.note("log", lines.Text())
+			a.mu.Lock()
+			a.log = append(a.log, lines.Text())
+			a.mu.Unlock()
 		}
 		io.Copy(io.Discard, stderr)
 	})
@@ -114,7 +122,21 @@ func (a *adapter) connect(settings ...fields) *adapter {
 		maps.Copy(all, f)
 	}
 	a.patience = time.Duration(all["patience_ms"].(int)) * time.Millisecond
-	a.send("connect", all).want("ok")
+	a.abilities = a.send("connect", all).want("ok").Abilities
+	return a
+}
+
+// needs skips the case if somebody else's adapter lacks an ability. Ours must have them all.
+func (a *adapter) needs(abilities ...string) *adapter {
+	for _, ability := range abilities {
+		switch {
+		case slices.Contains(a.abilities, ability):
+		case *adapterFlag != "":
+			a.t.Skipf("the adapter lacks the ability %q", ability)
+		default:
+			a.t.Fatalf("the adapter lacks the ability %q", ability)
+		}
+	}
 	return a
 }
 

@@ -142,3 +142,16 @@ func nameIsVerified(s *scene) {
 		equal(s, "the host and the server name", x.Host+" "+x.TLS.ServerName, "locks.test:7001 locks.test")
 	}
 }
+
+// The dot keeps the resolver from trying search domains. It belongs neither in SNI nor in a certificate.
+func nameWithATrailingDot(s *scene) {
+	ca, dir := testca.New(s), s.TempDir()
+	cert, err := tls.LoadX509KeyPair(ca.Issue(dir, "node", time.Now().Add(-time.Hour), time.Now().Add(time.Hour), "locks.test"))
+	s.must(err)
+	s.privateNetwork(&tls.Config{Certificates: []tls.Certificate{cert}}, "127.0.1.1")
+	s.network.Name("locks.test", "127.0.1.1")
+	s.connect(fields{"tls_ca": ca.Write(dir), "endpoints": "https://locks.test.:7001"}).hold(s.name("job"), time.Hour).finish()
+	for _, x := range s.proxy.Seen(faultproxy.Everything) {
+		equal(s, "the server name", x.TLS.ServerName, "locks.test")
+	}
+}
