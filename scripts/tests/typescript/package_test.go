@@ -81,6 +81,8 @@ func TestThePackage(t *testing.T) {
 		}
 	})
 
+	t.Run("hooks feed Prometheus and OpenTelemetry", func(t *testing.T) { feedsMetricsLibraries(t, built.Dir) })
+
 	t.Run("once agrees with Go", func(t *testing.T) {
 		install(t).OnceAgreesWithGo("node", "--input-type=module", "--eval", starts)
 	})
