@@ -167,10 +167,9 @@ func (h *holding) graceAfter(lost error, asked bool) time.Duration {
 		return 0
 	}
 	// We were asleep or frozen. While nobody else can have the lease yet, KILL must still come in time.
-	if margin := time.Until(h.lease.Deadline()) + h.lease.TTL()/10; margin > 0 {
-		return min(toldGrace, margin/2).Truncate(time.Millisecond)
-	}
-	return toldGrace
+	// After that, the job may be running beside its successor, and gets no time at all.
+	margin := time.Until(h.lease.Deadline()) + h.lease.TTL()/10
+	return max(0, min(toldGrace, margin/2).Truncate(time.Millisecond))
 }
 
 // untilAsked is how long it is until the command has to be asked to end, unless

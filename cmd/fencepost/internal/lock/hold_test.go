@@ -59,7 +59,8 @@ func TestAfterASleepTheJobGetsTermBeforeKill(t *testing.T) {
 		"time is left, and no renewal succeeds": {left: 14000 * ms, term: 11000 * ms, kill: 14000 * ms},
 		"little is left, and none succeeds":     {left: 2000 * ms, term: 750 * ms, kill: 2000 * ms},
 		"little is left, and one succeeds":      {left: 2000 * ms, renewed: true},
-		"the lease is over":                     {left: -time.Hour, term: 1 * ms, kill: 201 * ms},
+		"only the margin is left":               {left: -time.Second, term: 1 * ms, kill: 201 * ms},
+		"another may have the lease":            {left: -time.Hour, kill: 1 * ms},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
