@@ -26,7 +26,7 @@ func entry(t *testing.T, index, term uint64, c *fsmpb.Command) *raft.Log {
 // machineAt is a machine that has applied nothing, and what it ended with.
 func machineAt() (m *Machine, broken *[]string) {
 	broken = new([]string)
-	m = New(func(uint64, *Grant) {}, func(err error) { *broken = append(*broken, err.Error()) }, feed.New(16, 1), history.New("", 0, nil, nil))
+	m = New(func(uint64, *Grant) bool { return false }, func(err error) { *broken = append(*broken, err.Error()) }, feed.New(16, 1), history.New("", 0, nil, nil))
 	return m, broken
 }
 
