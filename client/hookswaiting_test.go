@@ -62,21 +62,19 @@ func TestAWaitingHookLosesNoAnswerAndLengthensNoWait(t *testing.T) {
 	})
 }
 
-func TestBlockedHooksHaveALimit(t *testing.T) {
+func TestAWaitingHookQueuesBehindOtherSlots(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		var lines told
 		_, nodes := newCluster(t)
-		c, _ := connect(t, nodes, logTo(&lines))
-		unblock := make(chan struct{})
-		defer close(unblock)
-		c.keeper.hookRunner.maxBlocked = 2
-		var calls told
-		for range 5 {
-			c.keeper.hookRunner.add(new(hookQueue), func() { calls.add("called"); <-unblock })
-			synctest.Wait()
+		var hooks told
+		c, _ := connect(t, nodes, WithHooks(Hooks{Waiting: func(name string) { hooks.add("%s waiting", name) }}))
+		held := mustAcquire(t, c, "a", Slots(2))
+		if _, err := c.Acquire(t.Context(), "a", Slots(3)); !errors.Is(err, ErrSlots) {
+			t.Fatalf("without a wait, got %v", err)
 		}
-		if got := calls.all(); got != "called\ncalled" || len(lines.lines) != 1 {
-			t.Errorf("got %q, and logged %q", got, lines.all())
+		time.AfterFunc(time.Minute, func() { held.Release(context.Background()) })
+		mustAcquire(t, c, "a", Slots(3), Wait(Forever))
+		if got := hooks.all(); got != "a waiting" {
+			t.Errorf("told %q", got)
 		}
 	})
 }

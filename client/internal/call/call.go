@@ -163,7 +163,7 @@ func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
 		c.req.Stretch.After(r.Err)
 	}
 	refusal, ok := r.Err.(*Refusal)
-	if ok && c.trying && refusal.Code == wire.CodeLeaseHeld && c.loop.Elapsed() < c.req.Wait {
+	if ok && c.trying && refusal.wouldQueue() && c.loop.Elapsed() < c.req.Wait {
 		c.trying = false
 		c.req.OnQueue()
 		c.useLane(ctx, c.lane) // the last key would get the same refusal again

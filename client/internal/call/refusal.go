@@ -98,3 +98,8 @@ func Index(resp *http.Response) uint64 {
 	index, _ := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
 	return index
 }
+
+// wouldQueue reports whether an acquire was refused only because it did not wait.
+func (r *Refusal) wouldQueue() bool {
+	return r.Code == wire.CodeLeaseHeld || r.Code == wire.CodeSlotsDiffer
+}

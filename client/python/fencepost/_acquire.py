@@ -20,6 +20,8 @@ from ._errors import Error, NoDescriptor, Refused, Unavailable, log
 from ._nodes import Nodes
 from ._waiters import POLL_SECONDS
 
+_WOULD_QUEUE = "lease_held", "slots_differ"  # refusals of a request that would have queued if it had waited
+
 
 @dataclasses.dataclass(frozen=True)
 class Terms:
@@ -94,9 +96,9 @@ class Acquisition:
                 queue = not await self._await_turn(e)
             except Refused as e:
                 self._last = None
-                if e.code not in ("cancelled", "lease_held", "lease_lost") or monotonic() >= self.end:
+                if e.code not in ("cancelled", "lease_lost", *_WOULD_QUEUE) or monotonic() >= self.end:
                     raise
-                if e.code == "lease_held" and self.on_queueing:
+                if e.code in _WOULD_QUEUE and self.on_queueing:
                     self.on_queueing()
                     self.on_queueing = None
                 # If we were out of touch for so long that our place, or even our lease, is gone: to the end of the queue.

@@ -47,6 +47,12 @@ class Observed(unittest.TestCase):
             pass
         self.await_calls("waiting", "acquired", "released")
 
+    def test_a_waiting_hook_queues_behind_other_slots(self):
+        token = ask(f"/v1/leases/{self.name}/acquire", holder="other", ttl_ms=600_000, slots=2)["token"]
+        with self.lease(wait=600, slots=3, hooks=self.hooks(lambda: ask(f"/v1/leases/{self.name}/release", token=token))):
+            pass
+        self.await_calls("waiting", "acquired", "released")
+
     def test_a_loss_that_only_the_release_finds_is_no_release(self):
         with self.assertLogs("fencepost") as logs, self.assertRaises(LeaseLost), self.lease(hooks=self.hooks()) as lease:
             ask(f"/v1/leases/{self.name}/release", token=lease.token)

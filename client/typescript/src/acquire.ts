@@ -40,6 +40,11 @@ export type Grant = Reply<Schemas["Acquired"]>;
 export const CLEANUP_MS = 10_000;
 const MAX_REQUEST_WAIT_MS = 300_000;
 
+/** Whether an acquire was refused only because it did not wait, or not for long enough. */
+function wouldQueue(error: unknown): error is RefusedError {
+  return refusedAs(error, "lease_held", "slots_differ");
+}
+
 /** Gets a lease. A waiter that has lost its place, or whose grant came too late, queues again for the rest of its wait. */
 export class Acquisition {
   readonly #cluster: Cluster;
@@ -83,7 +88,7 @@ export class Acquisition {
         const grant = await this.#ask(false);
         if (grant) return grant;
       } catch (error) {
-        if (!refusedAs(error, "lease_held") || this.#leftMs === 0) throw error;
+        if (!wouldQueue(error) || this.#leftMs === 0) throw error;
         this.#warnIfOwn(error, ownTokens);
         hooks.call("waiting", this.#name);
       }
@@ -107,7 +112,7 @@ export class Acquisition {
       } catch (error) {
         // During an outage, the cluster can end a wait that is longer than it was told.
         const early = !queues || this.#waitMs > MAX_REQUEST_WAIT_MS;
-        if (!refusedAs(error, "lease_held") || !early || this.#leftMs === 0) throw error;
+        if (!wouldQueue(error) || !early || this.#leftMs === 0) throw error;
       }
       if (queues) await sleep(backoffMs(places), signal);
     }
@@ -161,7 +166,7 @@ export class Acquisition {
   /** The call keeps waiting, because work may rightly start a task that queues behind it. */
   #warnIfOwn({ problem }: RefusedError, ownTokens: number[]): void {
     const holderToken = problem?.code === "lease_held" ? problem.token : undefined;
-    const shared = (this.#request.slots ?? 1) > 1; // the refusal names only one holder
+    const shared = (this.#request.slots ?? 1) > 1 || problem?.code === "slots_differ"; // the refusal does not name every holder
     const own = ownTokens.find((token) => shared || token === holderToken);
     if (own === undefined) return;
     this.#cluster.settings.log.repeated(

@@ -60,6 +60,20 @@ test("a loss that only the release finds is a loss, and no release", async (t) =
   assert.match(logger.lines.join(), /lease lost/);
 });
 
+test("a waiting hook queues behind a holder with other slots", async () => {
+  const name = randomUUID();
+  const calls: string[] = [];
+  let waiter: Promise<void> | undefined;
+  await withLease(name, { ...long, slots: 2 }, async () => {
+    let ended = false;
+    waiter = withLease(name, { ...forever, slots: 3, hooks: recording(calls) }, () => undefined);
+    waiter.catch(() => (ended = true));
+    await until("it waits or fails", () => ended || calls.length > 0);
+  });
+  await waiter;
+  assert.deepEqual(calls, [`waiting ${name}`, `acquired ${name}`, `released ${name}`]);
+});
+
 test("withLease takes hooks without a client", async () => {
   const name = randomUUID();
   const calls: string[] = [];
