@@ -14,6 +14,11 @@ import (
 	"fencepost/cmd/fencepost/internal/exit"
 )
 
+const (
+	checkAgainAfter = time.Second
+	tellAgainAfter  = 5 * time.Minute
+)
+
 // runOnce runs the command unless another run counts.
 func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 	turn, err := c.NewOnceTurn(k.Name, k.Once)
@@ -49,10 +54,21 @@ func (k *lock) check(ctx context.Context, c *client.Client, turn *client.OnceTur
 	bounded, cancel := WaitBound(ctx, k.Wait, k.Timeout)
 	defer cancel()
 	defer TellWaiting(bounded, k.Stderr, c, k.Name, k.Wait)()
+	var told time.Time
 	for {
 		run, due, err := turn.Check(bounded)
 		// Without a deadline, one call ends with the client's patience.
 		if k.Wait != client.Forever || !errors.Is(err, client.ErrUnavailable) || ctx.Err() != nil {
+			return run, due, err
+		}
+		if time.Since(told) >= tellAgainAfter {
+			told = time.Now()
+			say(k.Stderr, "warning: can't read the earlier runs, still trying: %s", display.Printable(lastFailure(err).Error()))
+		}
+		// An answer that is not the API's ends a call at once.
+		select {
+		case <-time.After(checkAgainAfter):
+		case <-ctx.Done():
 			return run, due, err
 		}
 	}

@@ -53,11 +53,17 @@ func timedOut(err error) bool {
 	return ok && (failure.Last == nil || errors.Is(failure.Last, context.DeadlineExceeded))
 }
 
+// lastFailure returns the error of a call's last attempt if that is known, and otherwise err.
+func lastFailure(err error) error {
+	if failure, ok := errors.AsType[*client.OutcomeError](err); ok && failure.Last != nil {
+		return failure.Last
+	}
+	return err
+}
+
 // whyNoAnswer explains a wait whose question about the lease has failed.
 func whyNoAnswer(name string, err error) string {
-	if failure, ok := errors.AsType[*client.OutcomeError](err); ok && failure.Last != nil {
-		err = failure.Last
-	}
+	err = lastFailure(err)
 	if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.Code == wire.CodeNoLeader {
 		return "the cluster has no leader right now: still trying to acquire lease " + name
 	}

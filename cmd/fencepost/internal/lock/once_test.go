@@ -1,0 +1,68 @@
+//go:build unix
+
+package lock
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"fencepost/client"
+)
+
+// loginPage answers every request with 200 and HTML, and counts the reads of keys.
+type loginPage struct {
+	reads   atomic.Int32
+	tooMany func()
+}
+
+func (p *loginPage) RoundTrip(r *http.Request) (*http.Response, error) {
+	if !strings.Contains(r.URL.Path, "/leases/") && r.URL.Path != "/v1/cluster" && p.reads.Add(1) > 100 {
+		p.tooMany()
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader("<html>"))}, nil
+}
+
+type printed struct {
+	mu   sync.Mutex // guards text
+	text strings.Builder
+}
+
+func (p *printed) Write(b []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.text.Write(b)
+}
+
+func TestAnEndlessCheckPausesAndNamesTheCause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		proxy := &loginPage{tooMany: cancel}
+		c, err := client.New([]string{"http://n1"}, client.WithTransport(proxy))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		turn, err := c.NewOnceTurn("job", client.Once{Per: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var stderr printed
+		k := new(lock)
+		k.Name, k.Wait, k.Stderr = "job", client.Forever, &stderr
+		_, _, err = k.check(ctx, c, turn)
+		if reads := proxy.reads.Load(); err == nil || reads < 2 || reads > 100 {
+			t.Errorf("after %d reads: %v", reads, err)
+		}
+		if got := stderr.text.String(); strings.Count(got, "earlier runs, still trying: answer is not the API's") != 1 {
+			t.Errorf("printed %q", got)
+		}
+	})
+}
