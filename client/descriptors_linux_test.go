@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"io"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
@@ -14,15 +16,22 @@ import (
 	"fencepost/scripts/testkit/poll"
 )
 
-// The limit is that of a whole process, so the client runs in one of its own.
 func TestWaitersLeaveDescriptorsToTheHolder(t *testing.T) {
+	_, nodes := newCluster(t)
+	withFewDescriptors(t, nodes["n1"], holdBesideWaiters)
+}
+
+// withFewDescriptors runs a test against a node. The limit is that of a whole process, so the test gets one of its own.
+func withFewDescriptors(t *testing.T, node http.Handler, test func(t *testing.T, url string)) {
 	const nodeVariable = "DESCRIPTORS_TEST_NODE"
 	if url := os.Getenv(nodeVariable); url != "" {
-		holdBesideWaiters(t, url)
+		if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 64, Max: 64}); err != nil {
+			t.Fatal(err)
+		}
+		test(t, url)
 		return
 	}
-	_, nodes := newCluster(t)
-	server := httptest.NewServer(nodes["n1"])
+	server := httptest.NewServer(node)
 	defer server.Close()
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=3m")
 	child.Env = append(os.Environ(), nodeVariable+"="+server.URL)
@@ -32,9 +41,6 @@ func TestWaitersLeaveDescriptorsToTheHolder(t *testing.T) {
 }
 
 func holdBesideWaiters(t *testing.T, url string) {
-	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 64, Max: 64}); err != nil {
-		t.Fatal(err)
-	}
 	var lines told
 	c := newClient(t, []string{url}, logTo(&lines), WithAttemptTimeout(time.Minute))
 	l := mustAcquire(t, c, "a", TTL(time.Hour))
@@ -60,4 +66,41 @@ func holdBesideWaiters(t *testing.T, url string) {
 	if err := l.Release(patient); err != nil {
 		t.Errorf("releasing: %v", err)
 	}
+}
+
+func TestIdleConnectionsMakeRoomForAWaiter(t *testing.T) {
+	_, nodes := newCluster(t)
+	node := http.NewServeMux()
+	node.Handle("/", nodes["n1"])
+	node.HandleFunc("/unread", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "body") })
+	withFewDescriptors(t, node, func(t *testing.T, url string) {
+		c := newClient(t, []string{url}, WithAttemptTimeout(time.Minute))
+		pool := c.caller.Nodes.Pick().HTTP
+		// An unread response keeps its connection, so each request opens another, up to the reserve.
+		var responses []*http.Response
+		for lowestFreeDescriptor(t) < 58 {
+			req, _ := pool.NewRequest(t.Context(), "GET", url+"/unread", nil)
+			resp, err := pool.Send(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			responses = append(responses, resp)
+		}
+		for _, resp := range responses {
+			io.Copy(io.Discard, resp.Body)
+			resp.Body.Close()
+		}
+		if _, err := c.Grant(within(t, time.Minute), "a", TTL(time.Hour), Wait(time.Minute)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func lowestFreeDescriptor(t *testing.T) int {
+	fd, err := syscall.Dup(2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	syscall.Close(fd)
+	return fd
 }

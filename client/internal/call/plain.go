@@ -119,8 +119,10 @@ func (c *Caller) noResponse(ctx context.Context, a *attempt, interruption, err e
 	local := transport.OutOfDescriptors(err)
 	switch {
 	case local:
-		// That is not the node's fault. Idle connections give up their descriptors, but not for a waiter.
-		if !a.waits {
+		// That is not the node's fault. Idle connections give up their descriptors, but for a waiter only surplus ones.
+		if a.waits {
+			c.Nodes.CloseSurplus()
+		} else {
 			c.Nodes.CloseIdle()
 		}
 	case errors.Is(ctx.Err(), context.Canceled):

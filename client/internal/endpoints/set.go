@@ -112,6 +112,14 @@ func (s *Set) CloseIdle() {
 	closeIdle(s.List())
 }
 
+// CloseSurplus closes the idle connections that renewals can do without. It leaves streams alone.
+func (s *Set) CloseSurplus() {
+	s.shared.CloseSurplus()
+	for _, e := range s.List() {
+		e.HTTP.CloseSurplus()
+	}
+}
+
 func closeIdle(list []*Endpoint) {
 	for _, e := range list {
 		e.closeIdle()

@@ -47,6 +47,7 @@ type Pool struct {
 	config Config
 	client http.Client
 	proxy  func(*http.Request) (*url.URL, error) // nil: it uses no proxy
+	usage  usage
 
 	// Waiting is for requests that stay open for long. Its connections are apart from this pool's,
 	// and leave some file descriptors free. It has no Waiting of its own.
@@ -70,6 +71,7 @@ func newPool(config Config, lookup Lookup, proxy func(*http.Request) (*url.URL, 
 
 func newSinglePool(config Config, dialer dialer, proxy func(*http.Request) (*url.URL, error)) *Pool {
 	p := &Pool{config: config}
+	dialer.usage = &p.usage
 	// Nodes don't redirect our requests. So a redirect comes from something else, which must not get the token.
 	p.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	if config.Custom != nil {
@@ -92,6 +94,7 @@ func newSinglePool(config Config, dialer dialer, proxy func(*http.Request) (*url
 // A dialer makes the connections of a pool.
 type dialer struct {
 	lookup  Lookup
+	usage   *usage
 	control func(network, address string, socket syscall.RawConn) error // may be nil
 }
 
@@ -108,7 +111,7 @@ func (d dialer) dial(ctx context.Context, network, address string) (net.Conn, er
 	for _, ip := range ips {
 		conn, dialErr := d.connect(ctx, network, net.JoinHostPort(ip, port))
 		if dialErr == nil {
-			return conn, nil
+			return d.usage.count(conn), nil
 		}
 		err = cmp.Or(err, dialErr)
 	}

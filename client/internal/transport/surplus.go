@@ -1,0 +1,63 @@
+package transport
+
+import (
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// fewConnections is what a holder needs for its streams, renewals and probes.
+	fewConnections    = 6
+	closeSurplusEvery = time.Second
+)
+
+// CloseSurplus frees file descriptors for waiters, at most once a second. It closes the idle connections
+// of Waiting, and those of this pool if it has more than a few. A stream's connection is never idle.
+func (p *Pool) CloseSurplus() {
+	if !p.usage.takeTurn() {
+		return
+	}
+	p.Waiting.CloseIdle()
+	if p.usage.open.Load() > fewConnections {
+		p.client.CloseIdleConnections()
+	}
+}
+
+// usage has what CloseSurplus needs to know about a pool. It is safe for concurrent use.
+type usage struct {
+	open atomic.Int64 // connections, idle or not
+
+	mu       sync.Mutex // guards lastTurn
+	lastTurn time.Time
+}
+
+func (u *usage) takeTurn() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if time.Since(u.lastTurn) < closeSurplusEvery {
+		return false
+	}
+	u.lastTurn = time.Now()
+	return true
+}
+
+// count returns a connection that counts as open until it is closed.
+func (u *usage) count(conn net.Conn) net.Conn {
+	u.open.Add(1)
+	return &countedConn{Conn: conn, usage: u}
+}
+
+type countedConn struct {
+	net.Conn
+	usage  *usage
+	closed atomic.Bool
+}
+
+func (c *countedConn) Close() error {
+	if !c.closed.Swap(true) {
+		c.usage.open.Add(-1)
+	}
+	return c.Conn.Close()
+}
