@@ -12,7 +12,8 @@ import (
 //
 // The hooks of one lease run one at a time, in order, in a goroutine of their own. So a hook that is slow or blocks
 // delays neither renewals nor the report of a loss. If a hook panics, the client logs that, and keeps the lease.
-// While 10,000 hooks have not returned, the client skips those of other leases, and logs a warning.
+// Acquired, Lost and Released are never skipped, so one that blocks keeps a goroutine for each lease.
+// While 10,000 hooks have not returned, the client skips the other three, and logs a warning.
 type Hooks struct {
 	// Waiting is called once for an acquire with a [Wait] that has to queue. To find that out, the client first asks
 	// without waiting, so an acquire that queues takes one more request. With [WithIdempotencyKey] it can't,
@@ -31,7 +32,7 @@ type Hooks struct {
 	Released func(*Lease)
 }
 
-// maxBlockedHooks bounds the goroutines that hooks can hold up.
+// maxBlockedHooks is how many hooks may be running before those that can be skipped are.
 const maxBlockedHooks = 10_000
 
 // A hookRunner calls the application's functions away from the client's own work. It is safe for concurrent use.
@@ -56,24 +57,30 @@ type hookQueue struct {
 func (r *hookRunner) add(q *hookQueue, f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch {
-	case q.running:
-		q.waiting = append(q.waiting, f)
-	case r.blocked < r.maxBlocked:
-		q.waiting = append(q.waiting, f)
+	q.waiting = append(q.waiting, f)
+	if !q.running {
 		q.running = true
 		go r.run(q) // not waited for: it may be what calls Close
-	case !r.warned:
-		r.warned = true
-		go r.log.Warn("hooks are skipped, because too many have not returned", "limit", r.maxBlocked)
 	}
 }
 
-// busy reports whether a hook of the queue is running, or about to.
-func (r *hookRunner) busy(q *hookQueue) bool {
+// hasRoom reports whether a hook that can be skipped should be added: its queue is idle, and few hooks are blocked.
+func (r *hookRunner) hasRoom(q *hookQueue) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return q.running
+	full := r.blocked >= r.maxBlocked
+	if full && !r.warned {
+		r.warned = true
+		go r.log.Warn("the hooks Waiting, Renewed and RenewFailed are skipped, because too many hooks have not returned", "limit", r.maxBlocked)
+	}
+	return !full && !q.running
+}
+
+// backlog returns how many calls of the queue have not begun.
+func (r *hookRunner) backlog(q *hookQueue) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(q.waiting)
 }
 
 func (r *hookRunner) run(q *hookQueue) {
@@ -98,6 +105,7 @@ func (r *hookRunner) next(q *hookQueue) func() {
 		return nil
 	}
 	f := q.waiting[0]
+	q.waiting[0] = nil // or the queue would keep its lease alive
 	q.waiting = q.waiting[1:]
 	r.blocked++
 	return f
@@ -116,13 +124,13 @@ func (r *hookRunner) call(f func()) {
 	f()
 }
 
-// hook has f called after the lease's earlier hooks. skip leaves it out if one of those has not returned.
+// hook has f called after the lease's earlier hooks. skip leaves it out if there is no room for it.
 // The caller has the keeper's mutex.
 func (k *keeper) hook(l *Lease, f func(), skip bool) {
 	if l.hooks == nil {
 		l.hooks = new(hookQueue)
 	}
-	if !skip || !k.hookRunner.busy(l.hooks) {
+	if !skip || k.hookRunner.hasRoom(l.hooks) {
 		k.hookRunner.add(l.hooks, f)
 	}
 }
@@ -130,5 +138,7 @@ func (k *keeper) hook(l *Lease, f func(), skip bool) {
 // hookWaiting calls the hook Waiting, in the queue of the lease to come.
 func (k *keeper) hookWaiting(name string, q *hookQueue) {
 	q.toldWaiting = true
-	k.hookRunner.add(q, func() { k.hooks.Waiting(name) })
+	if k.hookRunner.hasRoom(q) {
+		k.hookRunner.add(q, func() { k.hooks.Waiting(name) })
+	}
 }

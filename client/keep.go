@@ -30,6 +30,7 @@ type keeper struct {
 
 	// Losses are logged apart from hooks, because either can block.
 	hookRunner, logRunner hookRunner
+	lossesToLog           hookQueue
 
 	mu      sync.Mutex // guards what follows and the state of each lease; never held over I/O or user code
 	leases  map[*Lease]struct{}
@@ -43,7 +44,7 @@ func newKeeper(caller *call.Caller, hooks Hooks) *keeper {
 		hooks:      hooks,
 		wake:       make(chan struct{}, 1),
 		hookRunner: hookRunner{log: caller.Log, maxBlocked: maxBlockedHooks},
-		logRunner:  hookRunner{log: caller.Log, maxBlocked: maxBlockedHooks},
+		logRunner:  hookRunner{log: caller.Log},
 		leases:     make(map[*Lease]struct{}),
 	}
 }
@@ -110,12 +111,8 @@ func (k *keeper) lose(l *Lease, cause error) {
 		return
 	}
 	k.drop(l, cause)
-	l.lossLogged = make(chan struct{})
+	k.logLoss(l, cause)
 	close(l.lost)
-	k.logRunner.add(new(hookQueue), func() {
-		defer close(l.lossLogged)
-		k.caller.Log.Warn("lease lost", "lease", l.Name(), "token", l.Token(), "error", cause)
-	})
 	if f := k.hooks.Lost; f != nil {
 		k.hook(l, func() { f(l, cause) }, false)
 	}

@@ -24,7 +24,7 @@ type Lease struct {
 	writes writes
 	waited time.Duration
 
-	lossLogged chan struct{} // set before lost is closed; nil if the application never got the lease
+	lossWarning *lossWarning // set before lost is closed; nil if the loss is not logged
 
 	// Guarded by the keeper's mutex.
 	ended    error // nil while it is kept
@@ -84,7 +84,8 @@ func (l *Lease) Deadline() time.Time {
 	if slept < minMargin {
 		return l.deadline.Mono
 	}
-	return l.deadline.Mono.Add(-slept)
+	// Counted from now, because the deadline's own wall reading is right, and must not move.
+	return now.Mono.Add(now.Until(l.deadline))
 }
 
 // Guard returns a [Write] with the lease's token and name, for [Client.Put], [Client.Delete] and [Client.Fence].
@@ -117,13 +118,13 @@ func (l *Lease) Release(ctx context.Context) error {
 // release is Release. early says that the cluster had ended the lease before, and before
 // its time was up.
 func (l *Lease) release(ctx context.Context) (early bool, err error) {
-	defer l.awaitLossLogged()
+	own := ctx.Value(leaseInContext{}) == l
+	if own { // it ends with the lease
+		ctx = context.WithoutCancel(ctx)
+	}
+	defer l.awaitLossLogged(ctx)
 	if l.c.keeper.release(l) {
 		return false, nil
-	}
-	own := ctx.Value(leaseInContext{}) == l
-	if own { // it has just ended
-		ctx = context.WithoutCancel(ctx)
 	}
 	l.finishWrites(ctx)
 	if own {
@@ -137,22 +138,6 @@ func (l *Lease) release(ctx context.Context) (early bool, err error) {
 	}
 	expired := l.c.keeper.released(l)
 	return !released && !expired, nil
-}
-
-// awaitLossLogged gives the warning about a loss a moment to be written, since the program may exit next.
-func (l *Lease) awaitLossLogged() {
-	select {
-	case <-l.lost:
-	default:
-		return
-	}
-	if l.lossLogged == nil {
-		return
-	}
-	select {
-	case <-l.lossLogged:
-	case <-time.After(time.Second):
-	}
 }
 
 type leaseInContext struct{}

@@ -32,29 +32,41 @@ func (s *failureStreak) add(attemptBegan time.Time) bool {
 
 // outageLog remembers which causes were logged, for all calls of a client. The zero value is ready for use.
 type outageLog struct {
-	mu     sync.Mutex // guards logged
-	logged map[string]time.Time
+	mu      sync.Mutex // guards what follows
+	logged  map[string]time.Time
+	writing int // warnings that the log has not taken yet; at most maxCauses
 }
 
 // WarnOfOutage logs why a call that may go on for long gets no answer, unless that was logged recently.
+// It does not wait for the log, which may block.
 func (c *Caller) WarnOfOutage(err error) {
 	isNew := c.outages.add(causeOf(err))
 	if isNew {
-		c.Log.Warn("no node is usable, still trying", "cause", err)
+		go func() { // not one of the Tasks, since Close waits for those
+			defer c.outages.written()
+			c.Log.Warn("no node is usable, still trying", "cause", err)
+		}()
 	}
+}
+
+func (o *outageLog) written() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.writing--
 }
 
 func (o *outageLog) add(cause string) (isNew bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	maps.DeleteFunc(o.logged, func(_ string, at time.Time) bool { return time.Since(at) >= warnAgainAfter })
-	if _, known := o.logged[cause]; known || len(o.logged) >= maxCauses {
+	if _, known := o.logged[cause]; known || len(o.logged) >= maxCauses || o.writing >= maxCauses {
 		return false
 	}
 	if o.logged == nil {
 		o.logged = make(map[string]time.Time)
 	}
 	o.logged[cause] = time.Now()
+	o.writing++
 	return true
 }
 
