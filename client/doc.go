@@ -1,5 +1,5 @@
 // Package client is the Go client of fencepost, a replicated service for leases with fencing tokens.
-// It is the only package that you need to import, and it depends only on the standard library.
+// It is the only package that you need to import for leases and keys, and it depends only on the standard library.
 //
 //	c, err := client.New([]string{"http://10.0.0.1:7001", "http://10.0.0.2:7001", "http://10.0.0.3:7001"})
 //	if err != nil {

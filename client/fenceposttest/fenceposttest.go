@@ -6,6 +6,9 @@
 //	successor := server.Replace("job")
 //	// Write with successor.Token(), and then with former.Token(), which must be refused.
 //
+// The former holder's context stays live until it writes a key or releases the lease. Each server begins with
+// low tokens, so reset your storage for each: it would refuse them if it remembers higher ones.
+//
 // It needs the program fencepost, at FENCEPOST_BIN or on the PATH.
 package fenceposttest
 
