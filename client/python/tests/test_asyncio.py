@@ -120,6 +120,24 @@ class OnALoop(unittest.IsolatedAsyncioTestCase):
                 self.assertEqual(cleaned, [True])
                 await self.assert_not_cancelled_later()
 
+    @unittest.mock.patch.object(fencepost, "CLEANUP_SECONDS", math.inf)
+    async def test_a_retry_after_an_earlier_loss_is_not_cleanup(self):
+        async def work():
+            async with self.lease() as lease:
+                lease._grant.lose("by the test")
+                with contextlib.suppress(asyncio.CancelledError):
+                    await forever()
+                try:
+                    raise ValueError("its context is the earlier loss")
+                except ValueError:
+                    await forever()
+
+        try:
+            raise LeaseLost("an earlier lease")
+        except LeaseLost:
+            with self.assertRaises(LeaseLost):
+                await work()
+
     @unittest.mock.patch.object(fencepost, "CLEANUP_SECONDS", 0.2)
     async def test_cleanup_that_hangs_is_cancelled(self):
         with self.assertRaises(LeaseLost):
