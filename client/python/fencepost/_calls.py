@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 import os
 import random
 from collections.abc import Callable, Mapping
@@ -38,6 +39,7 @@ class Request:
     expect: str = ""  # a field that a node's answer has
     stream: bool = False  # the answer is a stream of events, and its connection stays open
     patience: float | None = None  # seconds for all
+    max_attempt_seconds: float = math.inf
     queue_until: float = 0.0  # until then, the cluster may let us wait
     before: Callable[[], object] = lambda: None  # called before each attempt; its exception ends the call
     priority: Priority = Priority.NORMAL  # for a file descriptor
@@ -57,7 +59,7 @@ class Call:
         self.unknown = False  # an attempt may have been applied
         self._nodes, self._request = nodes, request
         self._name = f"{request.method} {request.path}"
-        self._seconds = limits.ATTEMPT_SECONDS
+        self._seconds = min(limits.ATTEMPT_SECONDS, request.max_attempt_seconds)
         # An acquire is not hedged: a node may cancel a delivered grant when a repeat of its request is abandoned.
         self._hedged = not request.stream and not request.queue_until
         self._hedge = Hedge(limits.MAX_STRETCH)

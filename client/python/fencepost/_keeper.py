@@ -7,7 +7,7 @@ import functools
 import math
 import random
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from . import _clock as clock
 from ._calls import Call, Request
@@ -16,7 +16,7 @@ from ._driver import Driver
 from ._errors import Error, Refused, log
 from ._grant import Grant
 from ._nodes import Nodes
-from ._renewal import Renewal
+from ._renewal import Renewal, attempt_seconds
 
 _TICK_SECONDS = 0.5  # at most, between looks at the clocks: a timer doesn't notice that the machine has slept
 _MAX_BATCH = 1000  # leases in a request, as a node allows
@@ -126,21 +126,22 @@ class Keeper:
         for grant in renewal.grants:
             if schedule := self._grants.get(grant):
                 schedule.awaited = renewal
-        if not self.driver.spawn(functools.partial(self._renew, renewal), "fencepost renews leases"):
-            await self._renew(renewal)  # out of threads
+        overdue = functools.partial(self._schedule_next, renewal)
+        if not self.driver.spawn(functools.partial(self._renew, renewal, overdue), "fencepost renews leases"):
+            await self._renew(renewal, None)  # out of threads, so the next attempt can't start until this one has ended
 
-    async def _renew(self, renewal: Renewal) -> None:
+    async def _renew(self, renewal: Renewal, overdue: Callable[[Error], None] | None) -> None:
         error = None
         try:
-            await renewal.run(functools.partial(self._schedule_next, renewal))
+            await renewal.run(overdue)
         except Error as e:
             error = e
-            if isinstance(e, Refused) and len(renewal.grants) > 1:
-                await self._adapt(renewal.grants, e)
         except Exception as e:  # noqa: BLE001 - the leases depend on the next attempt
             error = Error(f"the renewal has failed: {e!r}")
         finally:
             self._schedule_next(renewal, error)
+        if isinstance(error, Refused) and len(renewal.grants) > 1:
+            await self._adapt(renewal.grants, error)
         if error:
             log.info("renewing %d leases failed: %s", len(renewal.grants), error)
 
@@ -172,7 +173,7 @@ class Keeper:
             self._batch_size_ends = clock.monotonic() + _SMALL_BATCH_SECONDS
 
     async def _find_denied(self, grants: Sequence[Grant]) -> None:
-        request = Request("GET", "/v1/whoami", expect="acquire", patience=0, priority=Priority.HOLDER)
+        request = Request("GET", "/v1/whoami", expect="acquire", patience=0, max_attempt_seconds=attempt_seconds(grants), priority=Priority.HOLDER)
         try:
             allowed = tuple((await Call(self._nodes, request).run()).response.document["acquire"] or ())
         except Error:

@@ -20,13 +20,17 @@ from ._nodes import Nodes
 from ._socket import Timeout
 
 
+def attempt_seconds(grants: Sequence[Grant]) -> float:
+    """Renewals begin after a third of the TTL, so with a sixth for each attempt, two nodes can hang."""
+    return min(limits.ATTEMPT_SECONDS, min(grant.ttl for grant in grants) / 6)
+
+
 class Renewal:
     """When it is overdue, the next attempt starts beside it. It stays open while its answer could extend a lease."""
 
     def __init__(self, nodes: Nodes, grants: Sequence[Grant]) -> None:
         self.grants = grants
-        # Renewals begin after a third of the TTL, so with a sixth for each attempt, two nodes can hang.
-        self._seconds = min(limits.ATTEMPT_SECONDS, min(grant.ttl for grant in grants) / 6)
+        self._seconds = attempt_seconds(grants)
         self._nodes = nodes
         if len(grants) == 1:
             body: Mapping[str, Any] = {"token": grants[0].token}
@@ -36,8 +40,10 @@ class Renewal:
             path = "/v1/renew"
         self._request = Request("POST", path, lambda: json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode())
 
-    async def run(self, overdue: Callable[[Error], None]) -> None:
-        """Extends or ends each grant that the answer mentions. Raises Error if there is no such answer."""
+    async def run(self, overdue: Callable[[Error], None] | None) -> None:
+        """Extends or ends each grant that the answer mentions. Raises Error if there is no such answer.
+
+        At its first timeout, it calls overdue and keeps waiting. Without that function, it fails then."""
         nodes = self._nodes
         address = nodes.pick()
         if address is None:
@@ -68,7 +74,7 @@ class Renewal:
         nodes.failed(address)
         raise refused
 
-    async def _receive(self, connection: Connection, sent: clock.Instant, overdue: Callable[[Error], None]) -> bool:
+    async def _receive(self, connection: Connection, sent: clock.Instant, overdue: Callable[[Error], None] | None) -> bool:
         """False: it is given up, because no lease needs it any more, or it has been overdue for long."""
         timeout = Timeout(connection.driver, self._seconds)
         late = False
@@ -78,6 +84,8 @@ class Renewal:
             try:
                 await timeout.wait([connection.socket])
             except TimedOut as e:
+                if overdue is None:
+                    raise
                 if late:
                     return False
                 late = True

@@ -4,12 +4,16 @@ import asyncio
 import contextlib
 import json
 import math
+import threading
 import time
 import unittest
 import unittest.mock
 
 import fencepost
 from fencepost import AsyncClient, AsyncLease, Client, Lease, LeaseLost
+from fencepost._blocking import run
+from fencepost._errors import TimedOut
+from fencepost._keeper import Keeper
 
 from .relay import Relay
 from .servers import ask, be_patient, eventually, need, run_program
@@ -66,6 +70,55 @@ class Batches(unittest.TestCase):
 
         with self.leases(Relay(self, answer), 3) as leases:
             self.await_renewal(leases[1:])
+
+    def hang(self):
+        """Returns a function that blocks until the test has ended."""
+        ended = threading.Event()
+        self.addCleanup(ended.set)
+        return ended.wait
+
+    def test_renewals_go_on_while_the_question_for_permissions_hangs(self):
+        hang = self.hang()
+
+        def answer(seen):
+            if seen.path == "/v1/whoami":
+                hang()
+            if seen.path == "/v1/renew" and len(relay.asked("/v1/renew")) == 1:
+                return 403, b'{"code":"forbidden"}'
+            return None
+
+        relay = Relay(self, answer)
+        with self.leases(relay, 2) as leases:
+            self.await_renewal(leases)
+            eventually("it asks for its permissions", lambda: relay.asked("/v1/whoami"))
+
+    def test_the_question_for_permissions_gets_a_sixth_of_the_ttl(self):
+        relay = Relay(self)
+        nodes = Client(relay.url)._nodes
+        with (
+            self.leases(relay, 2) as leases,
+            unittest.mock.patch.object(fencepost, "ATTEMPT_SECONDS", TTL),
+            unittest.mock.patch("fencepost._calls.Hedge.first_answer", side_effect=TimedOut("timed out")) as first_answer,
+        ):
+            run(Keeper(nodes, nodes.driver)._find_denied([lease._grant for lease in leases]))
+        self.assertIn(TTL / 6, [call.args[1] for call in first_answer.call_args_list])
+
+    def test_without_threads_a_renewal_that_hangs_does_not_hold_up_the_next(self):
+        hang = self.hang()
+
+        def answer(seen):
+            if seen.path.endswith("/renew") and len(relay.asked("/renew")) == 1:
+                hang()
+
+        relay = Relay(self, answer)
+        with (
+            self.leases(relay, 1),
+            unittest.mock.patch("fencepost._blocking._Thread.start", side_effect=RuntimeError("can't start new thread")),
+            unittest.mock.patch.multiple("fencepost._limits", MAX_OPEN_RENEWALS=TTL),
+            unittest.mock.patch.object(fencepost, "ATTEMPT_SECONDS", 0.2),
+        ):
+            self.slept += TTL / 2
+            eventually("a second attempt is sent", lambda: len(relay.asked("/renew")) > 1)
 
     def test_a_proxy_that_refuses_batches(self):
         for status in 403, 404, 413:
