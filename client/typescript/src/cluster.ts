@@ -28,8 +28,8 @@ const MIN_TURN_WAIT_MS = 10_000;
 export interface Call<T> extends Message {
   /** For errors, such as "put report". */
   what: string;
-  /** A field of the answer, by which it is told from a proxy's. */
-  expect: keyof T;
+  /** A field of the answer, by which it is told from a proxy's. Of several, one is enough. */
+  expect: keyof T | (keyof T)[];
   /** The Idempotency-Key. Default: a new one. A read or renewal has none, and its outcome is never unknown. */
   key?: string | null;
   /** They are read before each attempt, so a lease's signal reads the clock then. */

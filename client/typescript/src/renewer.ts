@@ -1,24 +1,42 @@
 import { ATTEMPT_MS, type Cluster, post } from "./cluster.js";
-import { FencepostError, refusedAs } from "./errors.js";
+import { FencepostError, refusedAs, RefusedError } from "./errors.js";
 import { Hedge } from "./hedge.js";
 import type { Keeper } from "./keeper.js";
 import { Scope } from "./scope.js";
-import { backoffMs, now, sleep, type Stopwatch } from "./time.js";
-import type { Schemas } from "./wire.js";
+import { backoffMs, now, sleep, Stopwatch } from "./time.js";
+import { escape, type Schemas } from "./wire.js";
 
 // What a node takes in one request.
 const MAX_BATCH_LEASES = 1000;
 const MAX_BATCH_BYTES = 1_000_000;
 const MAX_OPEN_RENEWALS = 16;
+/** How a proxy that limits paths or sizes refuses a batch. */
+const BATCH_REFUSALS = [400, 403, 404, 405, 413];
+/** After this time, full batches are tried again at such a proxy. */
+const SMALL_BATCH_MS = 60_000;
+
+/** The answer to a batch, or to the renewal of a single lease. */
+type Renewed = Schemas["RenewResult"] & Partial<Schemas["RenewedMany"]>;
 
 /** Renews the leases of a client in batches, and watches their deadlines. */
 export class Renewer {
   readonly cluster: Cluster;
   readonly #batches = new Set<Batch>();
   readonly #batchOf = new Map<Keeper, Batch>();
+  #limit: { leases: number; since: Stopwatch } | undefined;
 
   constructor(cluster: Cluster) {
     this.cluster = cluster;
+  }
+
+  /** How many leases a batch may have now. */
+  get maxLeases(): number {
+    return this.#limit && this.#limit.since.elapsedMs < SMALL_BATCH_MS ? this.#limit.leases : MAX_BATCH_LEASES;
+  }
+
+  /** Makes batches smaller for a while. */
+  limit(leases: number): void {
+    this.#limit = { leases: Math.min(leases, this.maxLeases), since: new Stopwatch() };
   }
 
   /**
@@ -26,10 +44,13 @@ export class Renewer {
    * A node refuses a whole batch for one lease without permission, so those are `denied`, and kept apart.
    */
   add(keeper: Keeper, denied = false): void {
-    const group = `${Math.floor(Math.log2(keeper.granted.ttl_ms))} ${denied}`;
+    const { maxLeases } = this;
+    const group = `${Math.floor(Math.log2(keeper.granted.ttl_ms))} ${denied} ${maxLeases}`;
     if (this.#batchOf.get(keeper)?.group === group) return;
     this.remove(keeper);
-    const batch = [...this.#batches].find((batch) => batch.group === group && batch.fits(keeper)) ?? new Batch(this, group);
+    const candidates = maxLeases > 1 ? [...this.#batches] : [];
+    const batch =
+      candidates.find((batch) => batch.group === group && batch.fits(keeper)) ?? new Batch(this, group, denied, maxLeases);
     this.#batches.add(batch);
     this.#batchOf.set(keeper, batch);
     batch.add(keeper);
@@ -47,6 +68,8 @@ export class Renewer {
 class Batch {
   readonly group: string;
   readonly #renewer: Renewer;
+  readonly #denied: boolean;
+  readonly #maxLeases: number;
   readonly #keepers = new Set<Keeper>();
   readonly #life = new Scope();
   readonly #hedge = new Hedge(MAX_OPEN_RENEWALS, this.#life.signal);
@@ -56,9 +79,11 @@ class Batch {
   #failures = 0;
   #alarm: { at: number; scope: Scope } | undefined;
 
-  constructor(renewer: Renewer, group: string) {
+  constructor(renewer: Renewer, group: string, denied: boolean, maxLeases: number) {
     this.#renewer = renewer;
     this.group = group;
+    this.#denied = denied;
+    this.#maxLeases = maxLeases;
     this.#life.signal.addEventListener("abort", renewer.cluster.members.follow());
   }
 
@@ -67,7 +92,7 @@ class Batch {
   }
 
   fits(keeper: Keeper): boolean {
-    return this.#keepers.size < MAX_BATCH_LEASES && this.#bytes + bytesOf(keeper) <= MAX_BATCH_BYTES;
+    return this.#keepers.size < this.#maxLeases && this.#bytes + bytesOf(keeper) <= MAX_BATCH_BYTES;
   }
 
   add(keeper: Keeper): void {
@@ -120,17 +145,19 @@ class Batch {
     const asked = [...this.#keepers];
     let succeeded = false;
     try {
-      const leases = asked.map(({ granted }) => ({ name: granted.name, token: granted.token }));
-      const { document, sent } = await this.#renewer.cluster.call<Schemas["RenewedMany"]>({
-        ...post("/v1/renew", { leases }),
+      const { document, sent } = await this.#renewer.cluster.call<Renewed>({
+        ...renewalOf(asked),
         ...this.#retries(),
         what: "renew",
-        expect: "results",
+        expect: ["results", "expires_in_ms"], // the answer may be to an earlier attempt, which had the other form
         hedge: this.#hedge,
       });
-      succeeded = this.#settle(document.results, sent);
+      succeeded = this.#settle(document.results ?? [document], sent);
     } catch (error) {
       await this.#fail(asked, error as Error);
+    }
+    if (this.#maxLeases !== this.#renewer.maxLeases) {
+      for (const keeper of [...this.#keepers]) this.#renewer.add(keeper, this.#denied);
     }
     this.#failures = succeeded ? 0 : this.#failures + 1;
     if (!succeeded) await sleep(backoffMs(this.#failures - 1, Math.min(this.#shortestTtlMs / 12, 500)), this.#life.signal);
@@ -172,7 +199,9 @@ class Batch {
       if (lost?.token === keeper.granted.token) keeper.end(lost.reason);
       else keeper.renewalFailed(error);
     }
-    if (refusedAs(error, "forbidden") && asked.length > 1) await this.#separateDenied();
+    if (asked.length < 2 || !(error instanceof RefusedError)) return;
+    if (error.code === "forbidden") await this.#separateDenied();
+    else if (BATCH_REFUSALS.includes(error.status)) this.#renewer.limit(error.status === 413 ? Math.floor(asked.length / 2) : 1);
   }
 
   /** Asks which names the caller may still renew. After a failure, the next refusal asks again. */
@@ -185,6 +214,14 @@ class Batch {
       this.#renewer.add(keeper, !permitted);
     }
   }
+}
+
+/** A single lease has a path of its own, which works also at a proxy that refuses batches. */
+function renewalOf(keepers: Keeper[]) {
+  const leases = keepers.map(({ granted }) => ({ name: granted.name, token: granted.token }));
+  const [first] = leases;
+  if (first && leases.length === 1) return post(`/v1/leases/${escape(first.name)}/renew`, { token: first.token });
+  return post("/v1/renew", { leases });
 }
 
 /** No character of a name takes more than twice its bytes in JSON. */

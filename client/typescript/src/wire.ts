@@ -9,11 +9,11 @@ export type Code = Problem["code"];
 export type WatchEvent = Schemas["Event"];
 export type TxnResult = Schemas["Txn"];
 
-/** Parses a JSON object. The result is undefined for anything else, and if the object lacks the field. */
-export function parse<T extends object>(text: Buffer | string, field: keyof T): T | undefined {
+/** Parses a JSON object. The result is undefined for anything else, and if the object has none of the fields. */
+export function parse<T extends object>(text: Buffer | string, fields: keyof T | (keyof T)[]): T | undefined {
   try {
     const document = JSON.parse(text.toString()) as T;
-    return field in document ? document : undefined;
+    return (Array.isArray(fields) ? fields : [fields]).some((field) => field in document) ? document : undefined;
   } catch {
     return undefined;
   }

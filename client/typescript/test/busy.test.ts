@@ -69,15 +69,50 @@ test("a burst of calls doesn't open a connection for each", async (t) => {
 test("a lease without permission doesn't cost the others of its batch", async (t) => {
   const node = await FakeNode.start(t);
   const leases = await holdAll(new Client({ endpoints: node.url }), ["ours/a", "ours/b", "revoked"]);
-  node.override = ({ verb, body, response }) => {
+  node.override = ({ verb, name, body, response }) => {
     if (verb === "whoami") return !!response.end('{"principal":"p","acquire":["ours/"]}');
-    return verb === "renew" && body.leases.some(({ name }) => name === "revoked") && refuse(response, 403, { code: "forbidden" });
+    const names = body.leases?.map((lease) => lease.name) ?? [name];
+    return verb === "renew" && names.includes("revoked") && refuse(response, 403, { code: "forbidden" });
   };
   const wallClock = Date.now;
   t.mock.method(Date, "now", () => wallClock() + HOUR_MS / 2);
-  await until("the others are renewed", () => node.seen("renew").some(({ body }) => body.leases.length === 2));
+  await until("the others are renewed", () => node.seen("renew").some(({ body }) => body.leases?.length === 2));
   await leases.stop();
 });
+
+test("a single lease is renewed at its own path", async (t) => {
+  const node = await FakeNode.start(t);
+  node.dueInMs = 0;
+  const leases = await holdAll(new Client({ endpoints: node.url }), ["a/b"]);
+  await until("it is renewed", () => node.seen("renew").length > 0);
+  await leases.stop();
+  assert.equal(node.seen("renew")[0]?.message.url, "/v1/leases/a/b/renew");
+});
+
+for (const status of [400, 403, 404, 405, 413]) {
+  test(`a proxy that refuses batches with ${status} costs no lease, and batches are tried again later`, async (t) => {
+    const node = await FakeNode.start(t);
+    const leases = await holdAll(new Client({ endpoints: node.url }), ["a", "b", "c", "d"]);
+    const allowed = status === 413 ? 2 : 0;
+    const renewed = new Set<string>();
+    node.override = ({ verb, name, body, response }) => {
+      if (body.leases && body.leases.length > allowed) return !!response.writeHead(status).end("no");
+      if (verb === "renew") for (const lease of body.leases ?? [{ name }]) renewed.add(lease.name);
+      return false;
+    };
+    const wallClock = Date.now;
+    let sleptMs = HOUR_MS / 2;
+    t.mock.method(Date, "now", () => wallClock() + sleptMs);
+    node.dueInMs = 20;
+    await until("all are renewed", () => renewed.size === 4);
+
+    node.override = () => false;
+    node.requests.length = 0;
+    sleptMs += 61_000;
+    await until("they share a batch again", () => node.seen("renew").some(({ body }) => body.leases?.length === 4));
+    await leases.stop();
+  });
+}
 
 test("all waiters share one probe, and a stall doesn't move them", async (t) => {
   const node = await FakeNode.start(t);

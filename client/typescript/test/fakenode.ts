@@ -13,7 +13,7 @@ export interface Request {
   verb: string;
   /** The lease in the path. */
   name: string;
-  body: { ttl_ms: number; wait_ms?: number; token?: number; leases: { name: string; token: number }[] };
+  body: { ttl_ms: number; wait_ms?: number; token?: number; leases?: { name: string; token: number }[] };
   message: IncomingMessage;
   response: ServerResponse;
 }
@@ -82,7 +82,8 @@ export class FakeNode {
       return;
     }
     const results = body.leases?.map((lease) => ({ ...lease, expires_in_ms: this.#expiresInMs }));
-    response.end(JSON.stringify({ results, released: true, cancelled: true, watermark: 0, expires_in_ms: this.#expiresInMs }));
+    const renewed = { name: request.name, token: body.token, expires_in_ms: this.#expiresInMs };
+    response.end(JSON.stringify({ results, released: true, cancelled: true, watermark: 0, ...renewed }));
   }
 }
 

@@ -31,8 +31,7 @@ test("hooks follow a lease from the queue to its loss, which is logged once", as
   node.override = ({ verb, body, response }) => {
     if (verb !== "renew") return false;
     if (node.seen("renew").length === 1) return refuse(response, 503, { code: "overloaded", detail: "" });
-    response.end(JSON.stringify({ results: [{ ...body.leases[0], code: "lease_lost", reason: "released" }] }));
-    return true;
+    return refuse(response, 409, { code: "lease_lost", reason: "released", token: body.token });
   };
   const held = client.withLease("job", forever, (_, signal) => once(signal, "abort"));
   await until("it waits", () => node.waiting.length > 0);
@@ -84,9 +83,9 @@ test("withLease takes hooks without a client", async () => {
 test("hooks and loggers that fail or hang cost no lease, and pending hooks have a limit", async (t) => {
   const node = await FakeNode.start(t);
   node.dueInMs = 0;
-  node.override = ({ verb, body, response }) => {
+  node.override = ({ verb, response }) => {
     if (verb !== "renew" || node.seen("renew").length % 2 === 0) return false;
-    return !!response.end(JSON.stringify({ results: [{ ...body.leases[0], code: "internal" }] }));
+    return refuse(response, 500, { code: "internal" });
   };
   const lines: string[] = [];
   const logger = {

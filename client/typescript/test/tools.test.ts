@@ -61,7 +61,7 @@ test("a loss is logged even if the work exits at once", async (t) => {
   const fake = await FakeNode.start(t);
   fake.dueInMs = 0;
   fake.override = ({ verb, body, response }) =>
-    verb === "renew" && refuse(response, 409, { code: "lease_lost", reason: "expired", ...body.leases[0] });
+    verb === "renew" && refuse(response, 409, { code: "lease_lost", reason: "expired", token: body.token });
   const program = `require(${JSON.stringify(root)}).withLease("job", { ttlMs: ${HOUR_MS} }, (_, signal) =>
     new Promise(() => signal.addEventListener("abort", () => process.exit(0))));`;
   assert.match((await node(["--eval", program], { FENCEPOST_ENDPOINTS: fake.url })).stderr, /lease lost.*expired/);
