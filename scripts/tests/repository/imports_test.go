@@ -55,9 +55,9 @@ var layers = map[string][]string{
 	"client/internal/credentials": {},
 	"client/internal/events":      {"httpapi/wire"},
 	"client/internal/idempotency": {"httpapi/wire"},
-	"client/internal/transport":   {"client/internal/credentials"},
-	"client/internal/stream":      {"client/internal/credentials", "client/internal/retry", "httpapi/wire"},
-	"client/internal/endpoints":   {"client/internal/stream", "client/internal/transport", "client/internal/retry", "client/internal/background", "httpapi/wire"},
+	"client/internal/transport":   {"client/internal/clock", "client/internal/credentials"},
+	"client/internal/stream":      {"client/internal/clock", "client/internal/credentials", "client/internal/retry", "httpapi/wire"},
+	"client/internal/endpoints":   {"client/internal/clock", "client/internal/stream", "client/internal/transport", "client/internal/retry", "client/internal/background", "httpapi/wire"},
 	"client":                      {"client", "httpapi/wire"},
 	"client/internal/call": {
 		"client/internal/endpoints", "client/internal/stream", "client/internal/transport", "client/internal/idempotency",
