@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -20,7 +21,10 @@ import (
 	"fencepost/scripts/testkit/testtools"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	slog.SetDefault(slog.New(slog.DiscardHandler)) // thousands of lost leases would bury a failure
+	goleak.VerifyTestMain(m)
+}
 
 // node is a hand-made server: answers in order, the last one again and again. It
 // keeps what it was asked.
