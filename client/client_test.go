@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
+	stdlog "log"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -22,7 +22,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	slog.SetDefault(slog.New(slog.DiscardHandler)) // thousands of lost leases would bury a failure
+	stdlog.SetOutput(io.Discard) // thousands of lost leases would bury a failure
 	goleak.VerifyTestMain(m)
 }
 
