@@ -182,7 +182,7 @@ func TestNoExportedGoNameIsGone(t *testing.T) {
 	for _, v := range append([]*version{current}, older...) {
 		mustOutput(t, command(t.Context(), v.source, tool, "-m", "-w", filepath.Join(dir, v.name), v.module))
 	}
-	testTool := regexp.MustCompile(`^- (\.|package \S+)/scripts/`)
+	testTool := regexp.MustCompile(`^- (\.|package \S+)/scripts[/:]`)
 	for _, v := range older {
 		report := mustOutput(t, command(t.Context(), dir, tool, "-m", "-incompatible", v.name, current.name))
 		changes := slices.DeleteFunc(strings.Split(report, "\n"), func(line string) bool { return line == "" || testTool.MatchString(line) })
