@@ -199,7 +199,7 @@ func TestNoExportedGoNameIsGone(t *testing.T) {
 // take minutes to compile, so it does that only if their sources differ.
 func compareIntegrations(t *testing.T, tool string, v *version) {
 	if mustOutput(t, command(t.Context(), current.source, "git", "diff", "--name-only", v.commit, "--",
-		"integrations/*.go", ":!*_test.go", ":!integrations/trial")) == "" {
+		"integrations/*.go", ":!*_test.go", ":!integrations/trial", ":!integrations/internal")) == "" {
 		return
 	}
 	old := filepath.Join(t.TempDir(), "api")
