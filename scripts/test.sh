@@ -54,7 +54,8 @@ run_modules() {
 without_detector() {
   case $mode in
   short) run -short -p 3 "${costly[@]}" "${sequential[@]}" ;;
-  long) run_long -race=false "${costly[@]}" "${sequential[@]}" ;;
+  # The end-to-end tests come last here, because the other half begins with them. Both at once starve their nodes.
+  long) run_long -race=false "${costly[@]:1}" "${sequential[@]}" "${costly[0]}" ;;
   race) run "${sequential[@]}" ;;
   esac
   return "$failed"
