@@ -46,7 +46,12 @@ func subjects() []subject {
 func python(mode string) func(*testing.T) string {
 	return func(t *testing.T) string {
 		testtools.Need(t, "python3")
-		command := "exec env -u PYTHONDONTWRITEBYTECODE python3 -X pycache_prefix='" + t.TempDir() + "' client/python/conformance/adapter.py " + mode
+		// python3 may be a version manager's script, which takes longer to start than Python does.
+		program, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
+		if err != nil {
+			t.Fatalf("finding Python: %v", err)
+		}
+		command := "exec env -u PYTHONDONTWRITEBYTECODE '" + string(program) + "' -X pycache_prefix='" + t.TempDir() + "' client/python/conformance/adapter.py " + mode
 		compile := exec.Command("sh", "-c", command)
 		compile.Dir = root
 		if out, err := compile.CombinedOutput(); err != nil {

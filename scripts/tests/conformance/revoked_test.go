@@ -30,9 +30,14 @@ func revokedWaiter(s *scene) {
 	s.Cleanup(func() { admin.Close() })
 	s.observer = admin
 	s.take(s.name("job"))
-	waits := map[string]*call{}
+	// All start before the first one waits. A client repeats a wait after 20 seconds, and if
+	// its token ends just then, it can't learn what became of the former attempt.
+	adapters := map[string]*adapter{}
 	for name, token := range tokens {
-		a := s.connect(fields{"endpoints": strings.Join(c.URLs(), ","), "tls_ca": c.CAFile, "auth_token": token})
+		adapters[name] = s.connect(fields{"endpoints": strings.Join(c.URLs(), ","), "tls_ca": c.CAFile, "auth_token": token})
+	}
+	waits := map[string]*call{}
+	for name, a := range adapters {
 		waits[name] = a.ask(s.name("job"), time.Hour, time.Hour)
 	}
 	s.queue(s.name("job"), len(waits))
