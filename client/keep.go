@@ -49,6 +49,18 @@ func newKeeper(caller *call.Caller, hooks Hooks) *keeper {
 	}
 }
 
+// find returns a kept lease that matches, or nil.
+func (k *keeper) find(matches func(*Lease) bool) *Lease {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for l := range k.leases {
+		if matches(l) {
+			return l
+		}
+	}
+	return nil
+}
+
 // add begins to keep a lease; an error, and the lease has ended, if there is
 // nothing left to keep.
 func (k *keeper) add(l *Lease) error {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"strings"
 
 	"fencepost/client/internal/call"
@@ -142,6 +143,8 @@ func decodeKey(k *wire.Key) (*Key, error) {
 
 // Txn applies several operations atomically: all of them, or none. If it is refused, the OpIndex of the
 // *[Error] says because of which operation. Under a single lease, [Lease.Txn] is more convenient.
+//
+// If one of t.Tokens is refused because its lease has ended, and this client keeps that [Lease], the Lease is lost at once.
 func (c *Client) Txn(ctx context.Context, t TxnRequest) (*TxnDone, error) {
 	return c.txn(ctx, t, nil)
 }
@@ -155,13 +158,27 @@ func (c *Client) txn(ctx context.Context, t TxnRequest, l *Lease) (*TxnDone, err
 	req := call.Request{Short: call.Short{Op: wire.StreamOpTxn}, Body: body}
 	done := new(TxnDone)
 	err = c.doUnder(ctx, l, what, &req, done)
-	if err != nil && l != nil {
+	if err == nil {
+		return done, nil
+	}
+	if l == nil {
+		l = c.refusedLease(t, err)
+	}
+	if l != nil {
 		err = l.loseIfStale(err)
 	}
-	if err != nil {
-		return nil, err
+	return nil, err
+}
+
+// refusedLease returns the Lease whose token the transaction was refused for, or nil if the client keeps none.
+func (c *Client) refusedLease(t TxnRequest, err error) *Lease {
+	refusal, ok := errors.AsType[*Error](err)
+	if !ok || refusal.Code != CodeStaleToken {
+		return nil
 	}
-	return done, nil
+	return c.keeper.find(func(l *Lease) bool {
+		return l.Token() == refusal.Token && t.Tokens[l.Name()] == refusal.Token
+	})
 }
 
 // A LeaseToken is a token with the name of its lease.

@@ -103,11 +103,7 @@ func transactionUnderSeveralLeases(s *scene) {
 	}
 
 	s.release(s.name("to"), to.token())
-	if late := write("2"); late.result().is("refused stale_token") { // the client takes bare tokens
-		to.put(s.name("b"), "2").want("lost")
-	} else {
-		late.want("lost")
-	}
+	write("2").want("lost")
 	to.want("lost")
 	equal(s, "the values", s.value(s.name("a"))+s.value(s.name("b")), "11")
 	from.put(s.name("a"), "3").want("ok")
