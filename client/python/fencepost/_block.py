@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextvars
 import json
 import os
+from collections.abc import Sequence
 
 from ._acquire import Acquisition, Terms
 from ._arguments import path_of
@@ -26,7 +27,7 @@ class Block:
     no effect, each step is recorded before it is taken, and stop and release undo what is recorded.
     Both can be repeated."""
 
-    def __init__(self, session: Session, name: str, terms: Terms, hooks: Hooks | None) -> None:
+    def __init__(self, session: Session, name: str, terms: Terms, hooks: Sequence[Hooks]) -> None:
         self.session = session
         self.grant: Grant | None = None
         self.oldest_token = 0
@@ -36,7 +37,7 @@ class Block:
         self._hooks = HookQueue(hooks)
         self._acquisition = Acquisition(session.nodes, name, terms)
         self._nested = terms.wait > 0 and _is_inside(name)
-        if self._nested or self._hooks.hooks and self._hooks.hooks.waiting:
+        if self._nested or self._hooks.has("waiting"):
             self._acquisition.on_queueing = self._queueing
 
     def _queueing(self) -> None:

@@ -10,7 +10,7 @@ import inspect
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from ._clock import monotonic
@@ -53,15 +53,18 @@ def check_hooks(hooks: Hooks | None) -> Hooks | None:
 class HookQueue:
     """The calls of hooks for one block. They see the context variables of the code that entered it."""
 
-    def __init__(self, hooks: Hooks | None) -> None:
-        self.hooks = hooks if hooks and _runner.get().has_room() else None
+    def __init__(self, sets: Sequence[Hooks]) -> None:
+        self._sets = sets if sets and _runner.get().has_room() else ()
         self._context = contextvars.copy_context()
         self._calls: collections.deque[tuple[str, tuple[object, ...]]] = collections.deque()
         self._running = threading.Lock()  # nobody waits for it
         self._over = False  # lost or released has had its turn
 
+    def has(self, name: str) -> bool:
+        return any(getattr(hooks, name) for hooks in self._sets)
+
     def call(self, name: str, *arguments: object) -> None:
-        if not getattr(self.hooks, name, None) or name == "renewal_failed" and self._calls:
+        if not self.has(name) or name == "renewal_failed" and self._calls:
             return
         self._calls.append((name, arguments))
         _runner.get().add(self)
@@ -78,10 +81,12 @@ class HookQueue:
         if self._over:  # a failed renewal has crossed the end of its lease
             return
         self._over = name in ("lost", "released")
-        try:
-            self._context.run(getattr(self.hooks, name), *arguments)
-        except BaseException:  # noqa: BLE001 - sys.exit in a hook must not end this thread
-            log.exception("the hook %s has failed", name)
+        for hooks in self._sets:
+            try:
+                if hook := getattr(hooks, name):
+                    self._context.run(hook, *arguments)
+            except BaseException:  # noqa: BLE001 - sys.exit in a hook must not end this thread
+                log.exception("the hook %s has failed", name)
 
 
 class _Runner:

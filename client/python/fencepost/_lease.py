@@ -25,7 +25,7 @@ class BaseLease:
         self.token = 0  # greater than that of every earlier holder
         self.oldest_token = 0  # that still held the lease at the grant; only a shared lease has an older one than its own
         self._terms = terms
-        self._hooks = check_hooks(hooks) or client._hooks
+        self._hooks = [given for given in (client._hooks, check_hooks(hooks)) if given]
         self._client = client
         self._blocks: dict[int, Block] = {}  # by process id, from the beginning of a block to its end
         self._grant: Grant | None = None  # the last one

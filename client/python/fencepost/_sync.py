@@ -116,7 +116,7 @@ class Lease(BaseLease):
     raises Held. math.inf waits for ever. Make a new Lease for each block.
 
     slots makes it a shared lease, of which this holder takes so many. For grace seconds after the lease
-    has expired, nobody gets it. metadata is shown to whoever reads the lease. hooks replace the client's.
+    has expired, nobody gets it. metadata is shown to whoever reads the lease. hooks run after the client's.
 
     Nothing interrupts the block when the lease is lost: check(), writes and the end of the block raise
     LeaseLost. A child process neither holds nor releases its parent's lease.

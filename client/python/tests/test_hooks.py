@@ -59,6 +59,15 @@ class Observed(unittest.TestCase):
         self.await_calls("acquired", "lost")
         self.assertEqual([(record.lease, record.token) for record in logs.records], [(self.name, lease.token)])
 
+    def test_the_hooks_of_a_lease_run_after_those_of_its_client(self):
+        self.client = Client(real_node(), hooks=self.hooks(sys.exit))
+        own = Hooks(acquired=lambda *_: self.calls.append("own"))
+        with self.assertLogs("fencepost", "ERROR") as logs:
+            with self.lease(hooks=own):
+                pass
+            eventually("both failures are logged", lambda: len(logs.output) == 2)
+        self.await_calls("acquired", "own", "released")
+
     def test_a_hook_that_exits_is_logged(self):
         with self.assertLogs("fencepost", "ERROR") as logs:
             with self.lease(hooks=self.hooks(sys.exit)):
