@@ -180,7 +180,9 @@ func allHoldersAreReplaced(t *testing.T, s *fenceposttest.Server) {
 }
 
 func oneHolderIsPicked(t *testing.T, s *fenceposttest.Server) {
-	replaced, revoked, kept := hold(t, s, "pool", client.Slots(4)), hold(t, s, "pool", client.Slots(4)), hold(t, s, "pool", client.Slots(4))
+	replaced := hold(t, s, "pool", client.Slots(4))
+	revoked := hold(t, s, "pool", client.Slots(4))
+	kept := hold(t, s, "pool", client.Slots(4))
 	s.RevokeToken("pool", revoked.Token())
 	successor := s.ReplaceToken("pool", replaced.Token())
 	if replaced.Err() != nil || revoked.Err() == nil || successor.OldestToken() != kept.Token() {

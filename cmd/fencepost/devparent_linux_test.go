@@ -105,7 +105,9 @@ func TestADevClusterRemovesItsDataWhenItsParentIsKilled(t *testing.T) {
 	parentsOutput, output := pipeEnds(t)
 	dev := exec.CommandContext(t.Context(), testtools.Program(t), "dev", "--nodes", "1", "--port", "0", "--exit-with-parent", "--log-level", "info")
 	dev.Env = append(os.Environ(), "TMPDIR="+tmp)
-	dev.Stdin, dev.Stdout, dev.Stderr = stdin, output, output
+	dev.Stdin = stdin
+	dev.Stdout = output
+	dev.Stderr = output
 	parent := exec.CommandContext(t.Context(), "sleep", "600")
 	parent.ExtraFiles = []*os.File{parentsStdin, parentsOutput}
 	for _, cmd := range []*exec.Cmd{parent, dev} {

@@ -17,7 +17,9 @@ import (
 // A folder needs no flag, wherever it is, and nor does the admin's configuration.
 func TestInitFoldersWorkWhereverTheyAreCopied(t *testing.T) {
 	t.Parallel()
-	bin, dir, ports := testtools.Program(t), filepath.Join(t.TempDir(), "c"), testtools.Ports(t, 6)
+	bin := testtools.Program(t)
+	dir := filepath.Join(t.TempDir(), "c")
+	ports := testtools.Ports(t, 6)
 	args := []string{"init", "--dir", dir}
 	for i, host := range []string{"localhost", "LOCALHOST.", "https://127.0.0.1"} {
 		args = append(args, fmt.Sprintf("%s:%d:%d", host, ports[i], ports[3+i]))

@@ -116,7 +116,8 @@ func TestListsInTheFileKeepTheirItems(t *testing.T) {
 	}
 	var result struct{ Allowed, Removed bool }
 	cli.JSON(t, &result, "auth", "can", "x", "read", "a", "--auth-file", path)
-	if cli.JSON(t, &result, "auth", "remove", "x", "--auth-file", path); !result.Allowed || !result.Removed {
+	cli.JSON(t, &result, "auth", "remove", "x", "--auth-file", path)
+	if !result.Allowed || !result.Removed {
 		t.Errorf("got %+v", result)
 	}
 	n := workingNode(t)

@@ -30,7 +30,9 @@ func (c *call) sendOnStream(ctx context.Context, node *endpoints.Endpoint) (r re
 	}
 	var onLateSuccess func()
 	if c.req.isAcquire() {
-		caller, name, key := c.Caller, c.req.Short.Name, c.key
+		caller := c.Caller
+		name := c.req.Short.Name
+		key := c.key
 		onLateSuccess = func() { caller.cancelLateGrant(name, key) }
 	}
 	line := c.req.line(c.key)

@@ -27,7 +27,8 @@ func TestASilentStreamKeepsNobody(t *testing.T) {
 			t.Errorf("sending took %s, or has no limit", time.Since(began))
 		}
 		<-sent[0].done
-		if <-ran; !errors.Is(sent[0].err, ErrTimeout) || time.Since(began) != time.Second {
+		<-ran
+		if !errors.Is(sent[0].err, ErrTimeout) || time.Since(began) != time.Second {
 			t.Errorf("got %v after %s", sent[0].err, time.Since(began))
 		}
 		if _, err := far.Read(make([]byte, 1)); err == nil {
@@ -44,7 +45,9 @@ func TestP7_OnlyALateSuccessIsGivenBack(t *testing.T) {
 		for _, overdue := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				near, far := net.Pipe()
-				p, ran, late := newConn(near, time.Second, nil), make(chan struct{}), false
+				p := newConn(near, time.Second, nil)
+				ran := make(chan struct{})
+				late := false
 				go func() { p.Run(); close(ran) }()
 				go io.Copy(io.Discard, far)
 				op := p.send(&wire.StreamRequest{}, func() { late = true })

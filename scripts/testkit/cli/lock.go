@@ -46,7 +46,9 @@ func StartLock(t testing.TB, bin string, env []string, args ...string) *Lock {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.Cmd.Env, l.Cmd.Stdout, l.Cmd.Stderr = env, out, w
+	l.Cmd.Env = env
+	l.Cmd.Stdout = out
+	l.Cmd.Stderr = w
 	l.Cmd.SysProcAttr = new(syscall.SysProcAttr)
 	if err := l.Cmd.Start(); err != nil {
 		t.Fatal(err)

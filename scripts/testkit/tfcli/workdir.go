@@ -75,7 +75,10 @@ func (w *Workdir) With(env ...string) *Workdir {
 // Command prepares a command, and returns the buffer that gets its output.
 func (w *Workdir) Command(args ...string) (*exec.Cmd, *bytes.Buffer) {
 	cmd, out := exec.Command(w.Program, append(args, "-no-color")...), new(bytes.Buffer)
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = w.Dir, w.Env, out, out
+	cmd.Dir = w.Dir
+	cmd.Env = w.Env
+	cmd.Stdout = out
+	cmd.Stderr = out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Terraform has children
 	nodes.DieWithParent(cmd.SysProcAttr)
 	return cmd, out

@@ -85,7 +85,9 @@ func waitersShareTheirProbes(s *scene) {
 func fewDescriptors(s *scene) {
 	const descriptors, count = 64, 100
 	s.command = fmt.Sprintf("ulimit -n %d; %s", descriptors, s.command)
-	a, name, wanted := s.connect(), s.name("job"), s.name("wanted")
+	a := s.connect()
+	name := s.name("job")
+	wanted := s.name("wanted")
 	s.take(wanted)
 	reset := s.proxy.Inject(faultproxy.First(renewals), faultproxy.Reset)
 	lease := a.hold(name, longTTL)

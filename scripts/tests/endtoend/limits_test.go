@@ -22,7 +22,9 @@ func TestP15_MemoryLimitOfRealNodes(t *testing.T) {
 		t.Skip("it writes 40 MiB")
 	}
 	c := testtools.StartNodes(t, 1, "--memory-limit", "64MiB")
-	token, value, keys := c.API.Acquire("db", time.Hour), strings.Repeat("v", 500_000), 0
+	token := c.API.Acquire("db", time.Hour)
+	value := strings.Repeat("v", 500_000)
+	keys := 0
 	put := func(key int) nodes.Reply {
 		return c.Nodes[0].Do("PUT", fmt.Sprint("/v1/kv/", key), value, "Fencing-Token", fmt.Sprint(token))
 	}
@@ -105,7 +107,9 @@ func TestP7_LargeStatesLetRenewalsThrough(t *testing.T) {
 		t.Skip("replicates 100 MiB")
 	}
 	c := testtools.StartStable(t)
-	l, f, token := c.Leader(), c.Follower(), c.API.Acquire("job", time.Hour)
+	l := c.Leader()
+	f := c.Follower()
+	token := c.API.Acquire("job", time.Hour)
 	term := l.Do("GET", "/v1/cluster", "").Number("term")
 	var uploads sync.WaitGroup
 	state := `"` + tfcli.Noise(1, 32<<20) + `"`

@@ -111,7 +111,9 @@ func TestP9_RemovingTheLeader(t *testing.T) {
 	saysSo := func(when string) {
 		t.Helper()
 		poll.Eventually(t, when+" it says that it was removed", func() bool {
-			ready, live, status := removed.Do("GET", "/readyz", ""), removed.Do("GET", "/livez", ""), removed.Do("GET", "/v1/cluster", "")
+			ready := removed.Do("GET", "/readyz", "")
+			live := removed.Do("GET", "/livez", "")
+			status := removed.Do("GET", "/v1/cluster", "")
 			return ready.Status == 503 && strings.Contains(ready.Text("detail"), "removed") &&
 				live.Status == 200 && status.Body["removed"] == true
 		})

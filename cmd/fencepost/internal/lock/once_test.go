@@ -56,7 +56,9 @@ func TestAnEndlessCheckPausesAndNamesTheCause(t *testing.T) {
 		}
 		var stderr printed
 		k := new(lock)
-		k.Name, k.Wait, k.Stderr = "job", client.Forever, &stderr
+		k.Name = "job"
+		k.Wait = client.Forever
+		k.Stderr = &stderr
 		_, _, err = k.check(ctx, c, turn)
 		if reads := proxy.reads.Load(); err == nil || reads < 2 || reads > 100 {
 			t.Errorf("after %d reads: %v", reads, err)

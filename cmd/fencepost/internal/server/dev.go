@@ -65,11 +65,7 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout, stderr io
 	peers := nodes[0].Peers
 	writer := logwriter.New(stderr, c.Log.JSON)
 	defer writer.Flush()
-	exclude := missesNode
-	if hclog.LevelFromString(c.Log.Level) < hclog.Error { // who asks for more gets everything
-		exclude = nil
-	}
-	log, err := c.Log.newLogger(writer, "dev", exclude)
+	log, err := c.newLogger(writer)
 	if err != nil {
 		return err
 	}
@@ -106,10 +102,23 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout, stderr io
 	}
 	close(announced)
 	wg.Wait()
-	err = cmp.Or(errs...) // the others most likely say the same
+	return c.reportStop(stdout, cmp.Or(errs...)) // the other errors most likely say the same
+}
+
+// newLogger returns the logger of all nodes. It hides that they miss each other, unless more than errors is asked for.
+func (c DevConfig) newLogger(writer *logwriter.Writer) (hclog.Logger, error) {
+	if hclog.LevelFromString(c.Log.Level) < hclog.Error {
+		return c.Log.newLogger(writer, "dev", nil)
+	}
+	return c.Log.newLogger(writer, "dev", missesNode)
+}
+
+// reportStop says that the cluster has stopped, or explains the error that stopped it.
+func (c DevConfig) reportStop(stdout io.Writer, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("%w (perhaps of a cluster that 'make cluster' has started; 'scripts/cluster.sh stop' stops it)", err)
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	if !c.JSON {

@@ -238,7 +238,9 @@ func (a *adapter) hooks(mode string) client.Hooks {
 		return client.Hooks{}
 	}
 	report := func(kind, name string, line fields) {
-		line["event"], line["kind"], line["name"] = "hook", kind, name
+		line["event"] = "hook"
+		line["kind"] = kind
+		line["name"] = name
 		a.send(new(call), line)
 		switch mode {
 		case "throw":
