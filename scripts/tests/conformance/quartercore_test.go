@@ -28,6 +28,9 @@ var (
 // An adapter may use its quota of processor time in each period.
 const period, quota = 100 * time.Millisecond, 25 * time.Millisecond
 
+// highestWeight is the limit of a control group's cpu.shares.
+const highestWeight = 1 << 18
+
 // TestQuarterCore is a benchmark, and needs a quiet machine. Each client gets a quarter of a core
 // to acquire leases with the default TTL, and to keep them.
 func TestQuarterCore(t *testing.T) {
@@ -108,6 +111,7 @@ func (s *scene) limitByControlGroup(a *adapter) error {
 	return errors.Join(
 		set(group, "cpu.cfs_period_us", period.Microseconds()),
 		set(group, "cpu.cfs_quota_us", quota.Microseconds()),
+		set(group, "cpu.shares", highestWeight), // or other programs could leave it less than its quota
 		set(group, "cgroup.procs", int64(a.pid)),
 	)
 }
