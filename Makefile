@@ -98,7 +98,7 @@ chaos: build ## kill, stop, cut off and confuse nodes under load, and check ever
 sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000; a few minutes)
 	NODES=$(NODES) scripts/sim.sh
 
-planted: ## put known bugs into a copy of the sources: each must be found (a few minutes)
+planted: ## put known bugs into a copy of the sources: each must be found (about half an hour; PLANT=NAME)
 	scripts/planted.sh
 
 compat: ## check upgrades, stored data, clients and names against the released commits (needs the git history, and the databases)
