@@ -62,8 +62,8 @@ integrations: build ## the Python and TypeScript packages, Kubernetes controller
 java: build ## the Java modules: Checkstyle, and their tests on Java 17 and 25
 	GO=$(GO) scripts/java.sh
 
-java-bench: build ## the Java client beside Curator on ZooKeeper, with 1 and 64 threads (two minutes)
-	scripts/java-bench.sh
+java-bench: ## the Java rows of bench-peers: the client beside Curator on ZooKeeper (two minutes)
+	$(MAKE) bench-peers BENCHFLAGS="-rows Java -ranges -warm-up $${WARM_UP:-30}s -rounds $${ROUNDS:-9}"
 
 # These tests mostly wait for timeouts of other programs, so many run at once.
 edges: ## clients and recipes with nginx, HAProxy, DNS and a packet filter, in network namespaces (needs root)
@@ -107,10 +107,17 @@ lint-all: lint ## also shellcheck, ruff, mypy and eslint, which have to be insta
 fuzz: ## fuzz the parsers of untrusted input, a minute for each target (FUZZTIME=10m)
 	scripts/fuzz.sh $(FUZZTIME)
 
-bench: build ## speed, memory with 100,000 leases, and outage after kill -9: three processes on loopback (about four minutes)
+bench: build ## speed, memory with 100,000 leases, and outage after kill -9: three processes on loopback (about six minutes)
 	scripts/bench.sh
 	scripts/bench.sh --hold 100000 --works acquire-release,write --clients 64
+	$(GO) run ./scripts/cmd/footprint
+	$(GO) test -vet=off -run '^$$' -bench '^BenchmarkMemory$$' -benchtime 1x ./fsm
 	$(GO) run ./scripts/cmd/killleaders -for 20s
+
+.PHONY: bench-peers
+bench-peers: build ## all four clients beside ZooKeeper and etcd, as Markdown tables (eight minutes; BENCHFLAGS=-help)
+	$(GO) build -C scripts/peers -tags etcd -o ../../bin/peers/peers
+	GO=$(GO) bin/peers/peers $(BENCHFLAGS)
 
 pgo: build ## record a new CPU profile, by which the compiler optimizes 'make build' (two minutes)
 	scripts/pgo.sh

@@ -13,7 +13,7 @@ on() { { grep -P "$1" <<<"$added" || true; } | xargs -r -d '\n' "${@:2}"; }
 on '\.sh$' shellcheck
 on '^(?!client/python/).*\.py$' ruff check --no-cache
 on '^(?!client/python/|.*/(test_|testdata/)).*\.py$' mypy --strict --cache-dir /dev/null
-(cd client/python && ruff check --no-cache . && mypy --cache-dir /dev/null fencepost _fencepost_pytest.py conformance)
+(cd client/python && ruff check --no-cache . && mypy --cache-dir /dev/null fencepost _fencepost_pytest.py conformance benchmarks)
 on '^(?!client/typescript/).*\.[cm]?js$' eslint --config .ci/eslint.config.cjs
 # tsc, eslint, and whether the types match the OpenAPI document ('npm run generate' renews them).
 (cd client/typescript && npm ci --prefer-offline --ignore-scripts && npm run lint)

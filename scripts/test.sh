@@ -56,6 +56,7 @@ run_long() {
 run_modules() {
   FENCEPOST_TEST_TOOLS='' "$go" test -C guard/databases "${flags[@]}" || failed=1
   "$go" test -C deploy/schemas "${flags[@]}" || failed=1
+  "$go" test -C scripts/peers "${flags[@]}" ./... || failed=1
 }
 
 without_detector() {

@@ -91,7 +91,7 @@
   </build>
 
   <profiles>
-    <!-- make java-bench -->
+    <!-- make bench-peers -->
     <profile>
       <id>benchmark</id>
       <modules>

@@ -39,18 +39,5 @@
         </exclusion>
       </exclusions>
     </dependency>
-    <!-- ZooKeeper's server needs these two. -->
-    <dependency>
-      <groupId>io.dropwizard.metrics</groupId>
-      <artifactId>metrics-core</artifactId>
-      <version>4.1.12.1</version>
-      <scope>runtime</scope>
-    </dependency>
-    <dependency>
-      <groupId>org.xerial.snappy</groupId>
-      <artifactId>snappy-java</artifactId>
-      <version>1.1.10.5</version>
-      <scope>runtime</scope>
-    </dependency>
   </dependencies>
 </project>

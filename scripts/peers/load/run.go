@@ -1,0 +1,94 @@
+package load
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// spareTime is how much longer than its duration a turn may take before it counts as hung.
+const spareTime = 5 * time.Minute
+
+// A Turn describes one measurement.
+type Turn struct {
+	Work     Work
+	Callers  int
+	Clients  int           // the callers share them evenly
+	Arrivals float64       // operations a second that arrive independently; 0: each caller repeats without a pause
+	Duration time.Duration // of the part that is measured
+}
+
+// A Result holds the figures of one turn.
+type Result struct {
+	PerSecond   float64
+	Median, P99 time.Duration // latency
+	ServerCPU   time.Duration // of all servers together, for one operation
+	ClientCPU   time.Duration // of this process, for one operation
+}
+
+// Run connects new clients, measures one turn, and closes them. It fails if any operation fails,
+// because the figures could then not be compared.
+func Run(ctx context.Context, service Service, turn Turn) (result Result, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	// A deadline in the context would replace the clients' default timeouts.
+	watchdog := time.AfterFunc(turn.Duration+spareTime, func() { cancel(errors.New("the turn timed out")) })
+	defer watchdog.Stop()
+
+	clients, err := createAll(turn.Clients, func(int) (Client, error) { return service.Connect(ctx) })
+	defer func() { err = errors.Join(err, forAll(clients, Client.Close)) }()
+	if err != nil {
+		return Result{}, fmt.Errorf("connecting: %w", err)
+	}
+	callers, err := createAll(turn.Callers, func(i int) (*caller, error) {
+		return newCaller(ctx, turn.Work, clients[i%len(clients)], i)
+	})
+	if err != nil {
+		return Result{}, fmt.Errorf("preparing the callers: %w", err)
+	}
+	result, err = measure(ctx, callers, turn, service.PIDs())
+	if err != nil {
+		return Result{}, err
+	}
+	return result, forAll(callers, func(c *caller) error {
+		if c.held == nil {
+			return nil
+		}
+		return c.held.Release(ctx)
+	})
+}
+
+// createAll returns the values that were created, even if others failed.
+func createAll[T any](count int, create func(i int) (T, error)) ([]T, error) {
+	var mu sync.Mutex // guards created
+	var created []T
+	err := inParallel(count, func(i int) error {
+		value, err := create(i)
+		if err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		created = append(created, value)
+		return nil
+	})
+	return created, err
+}
+
+func forAll[T any](values []T, do func(T) error) error {
+	return inParallel(len(values), func(i int) error { return do(values[i]) })
+}
+
+// inParallel returns the first error. It limits the calls at once, so that connecting doesn't overflow a server's backlog.
+func inParallel(count int, do func(i int) error) error {
+	var group errgroup.Group
+	group.SetLimit(16)
+	for i := range count {
+		group.Go(func() error { return do(i) })
+	}
+	return group.Wait()
+}

@@ -1,0 +1,78 @@
+// Command peers measures fencepost beside ZooKeeper and etcd, and prints the tables of
+// docs/operations/performance.md. Run it with 'make bench-peers'. README.md explains the method.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"fencepost/scripts/peers/report"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, os.Args[1:])
+	stop()
+	if err != nil && !errors.Is(err, flag.ErrHelp) {
+		fmt.Fprintln(os.Stderr, "peers:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, args []string) error {
+	o, err := parseOptions(args)
+	if err != nil {
+		return err
+	}
+	plan, err := chooseScenarios(o)
+	if err != nil {
+		return err
+	}
+	clearSettings()
+	var measurements []measurement
+	versions := map[string]string{}
+	for range o.runs {
+		var results []report.Run
+		results, err = runOnNewClusters(ctx, o, plan, versions)
+		measurements = addRun(measurements, plan, results)
+		if err != nil {
+			break
+		}
+	}
+	// After a failure, the rows that were completed are still worth reading.
+	fmt.Print(markdown(o, versions, measurements, err == nil))
+	return err
+}
+
+// runOnNewClusters adds the servers' versions to the map. It keeps their files only after a failure.
+func runOnNewClusters(ctx context.Context, o options, plan []scenario, versions map[string]string) ([]report.Run, error) {
+	dir, err := os.MkdirTemp(o.dir, "fencepost-peers-")
+	if err != nil {
+		return nil, err
+	}
+	bed := newTestbed(o, dir)
+	results, err := measureAll(ctx, bed, plan, o.rounds)
+	err = errors.Join(err, bed.close())
+	maps.Copy(versions, bed.versions)
+	if err != nil && ctx.Err() == nil {
+		return results, fmt.Errorf("%w\nThe logs and data are in %s", err, dir)
+	}
+	return results, errors.Join(context.Cause(ctx), os.RemoveAll(dir))
+}
+
+// clearSettings keeps the caller's variables from changing the servers, or sending a client to another cluster.
+func clearSettings() {
+	for _, variable := range os.Environ() {
+		name, _, _ := strings.Cut(variable, "=")
+		if strings.HasPrefix(name, "FENCEPOST_") || strings.HasPrefix(name, "ETCD_") || name == "PEER_ADDRESS" {
+			os.Unsetenv(name)
+		}
+	}
+}

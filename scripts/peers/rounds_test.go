@@ -1,0 +1,107 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"fencepost/scripts/peers/load"
+)
+
+// fakeSource records the order of the turns.
+type fakeSource struct {
+	turns  []string
+	broken string // the contender whose turns fail
+}
+
+var errBroken = errors.New("broken")
+
+func (s *fakeSource) runner(_ context.Context, _, contender string) (runner, error) {
+	return func(context.Context, load.Turn) (load.Result, error) {
+		if contender == s.broken {
+			return load.Result{}, errBroken
+		}
+		s.turns = append(s.turns, contender)
+		return load.Result{PerSecond: 100}, nil
+	}, nil
+}
+
+func planFor(t *testing.T, args ...string) (options, []scenario) {
+	t.Helper()
+	o, err := parseOptions(args)
+	if err != nil {
+		t.Fatal(err)
+	}
+	plan, err := chooseScenarios(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return o, plan
+}
+
+func TestEachRoundBeginsWithAnotherContender(t *testing.T) {
+	_, plan := planFor(t, "-rows", "Go, 1 client: write", "-without", "etcd|TLS|HTTP", "-baseline", "old")
+	source := new(fakeSource)
+
+	_, err := measureAll(t.Context(), source, plan, 2)
+
+	want := []string{ours, zooKeeper, baseline, zooKeeper, baseline, ours}
+	if err != nil || !slices.Equal(source.turns, want) {
+		t.Errorf("got %q, %v, want %q", source.turns, err, want)
+	}
+}
+
+func TestRunThatStopsEarlyAddsToTheRowsThatItCompleted(t *testing.T) {
+	_, plan := planFor(t, "-rows", "Python|Java")
+	whole, _ := measureAll(t.Context(), new(fakeSource), plan, 1)
+	part, _ := measureAll(t.Context(), &fakeSource{broken: curator}, plan, 1)
+
+	var got []int
+	for _, m := range addRun(addRun(nil, plan, whole), plan, part) {
+		got = append(got, len(m.runs))
+	}
+
+	if want := []int{2, 2, 1, 1}; !slices.Equal(got, want) {
+		t.Errorf("got rows with %v runs, want %v", got, want)
+	}
+}
+
+func TestFailureKeepsTheCompletedRows(t *testing.T) {
+	_, plan := planFor(t, "-rows", "Python|Java")
+
+	completed, err := measureAll(t.Context(), &fakeSource{broken: curator}, plan, 1)
+
+	if !errors.Is(err, errBroken) || len(completed) != 2 {
+		t.Errorf("got %d rows and %v, want Python's two and %v", len(completed), err, errBroken)
+	}
+}
+
+func TestEveryMeasurementIsInATable(t *testing.T) {
+	o, plan := planFor(t, "-baseline", "old")
+	results, err := measureAll(t.Context(), new(fakeSource), plan, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, m := range addRun(nil, plan, results) {
+		text := markdown(o, nil, []measurement{m}, true)
+		for _, heading := range m.contenders {
+			if !strings.Contains(text, "| "+heading+" |") {
+				t.Errorf("%s: no column for %s in:\n%s", m, heading, text)
+			}
+		}
+	}
+}
+
+func TestBadOptionsAreRefusedBeforeAnythingStarts(t *testing.T) {
+	for args, want := range map[string]string{
+		"-runs 0": "-runs", "-rounds 0": "-rounds", "-turn 0": "-turn", "-warm-up -1s": "-warm-up", "-rows Cobol": "matches no row", "stray": "stray",
+	} {
+		err := run(t.Context(), strings.Fields(args))
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", args, err, want)
+		}
+	}
+}

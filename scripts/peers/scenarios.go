@@ -1,0 +1,105 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"fencepost/scripts/peers/load"
+)
+
+// A contender is a system with one way to reach it. These names are the tables' headings.
+const (
+	ours      = "fencepost"
+	oursTLS   = "fencepost with TLS" // and with permissions
+	oursHTTP  = "fencepost by plain HTTP"
+	baseline  = "baseline"
+	zooKeeper = "ZooKeeper"
+	etcd      = "etcd"
+	kazoo     = "kazoo"   // Python, on ZooKeeper
+	etcd3     = "etcd3"   // Node.js, on etcd
+	curator   = "Curator" // Java, on ZooKeeper
+)
+
+const (
+	golang     = "Go"
+	python     = "Python"
+	typeScript = "TypeScript"
+	java       = "Java"
+)
+
+// A scenario is a row of the tables: the same turn for each contender.
+type scenario struct {
+	language, callers string
+	turn              load.Turn
+	contenders        []string
+}
+
+func (s scenario) String() string {
+	return fmt.Sprintf("%s, %s: %s", s.language, s.callers, s.turn.Work)
+}
+
+func goScenarios(duration time.Duration) []scenario {
+	var scenarios []scenario
+	add := func(callers string, turn load.Turn, variants ...string) {
+		contenders := slices.Concat([]string{ours, zooKeeper, etcd, baseline}, variants)
+		scenarios = append(scenarios, scenario{golang, callers, turn, contenders})
+	}
+	addEachWork := func(callers string, turn load.Turn, variants ...string) {
+		for _, work := range []load.Work{load.Write, load.AcquireRelease, load.Read} {
+			turn.Work = work
+			add(callers, turn, variants...)
+		}
+	}
+	addEachWork("256 goroutines on 4 clients", load.Turn{Callers: 256, Clients: 4, Duration: duration}, oursTLS)
+	addEachWork("256 clients", load.Turn{Callers: 256, Clients: 256, Duration: duration}, oursHTTP)
+	addEachWork("1 client", load.Turn{Callers: 1, Clients: 1, Duration: duration}, oursTLS, oursHTTP)
+	arrivals := load.Turn{Work: load.Write, Callers: 256, Clients: 4, Arrivals: 2000, Duration: duration * 5 / 2}
+	add("2,000 independent arrivals a second, on 4 clients", arrivals, oursTLS)
+	return scenarios
+}
+
+func programScenarios(language, unit, library string, duration time.Duration) []scenario {
+	one := load.Turn{Work: load.AcquireRelease, Callers: 1, Clients: 1, Duration: duration}
+	many := load.Turn{Work: load.AcquireRelease, Callers: 64, Clients: 1, Duration: duration}
+	contenders := []string{ours, oursTLS, library, baseline}
+	return []scenario{
+		{language, "1 " + unit, one, contenders},
+		{language, "64 " + unit + "s on 1 client", many, contenders},
+	}
+}
+
+// chooseScenarios returns what the options select.
+func chooseScenarios(o options) ([]scenario, error) {
+	all := slices.Concat(
+		goScenarios(o.turn),
+		programScenarios(python, "thread", kazoo, o.turn),
+		programScenarios(typeScript, "task", etcd3, o.turn),
+		programScenarios(java, "thread", curator, o.turn),
+	)
+	var chosen []scenario
+	for _, s := range all {
+		if !o.rows.MatchString(s.String()) {
+			continue
+		}
+		s.contenders = slices.DeleteFunc(slices.Clone(s.contenders), func(name string) bool {
+			return name != ours && o.without.MatchString(name) || name == baseline && o.baseline == ""
+		})
+		if o.smoke {
+			s.turn = shrink(s.turn)
+		}
+		chosen = append(chosen, s)
+	}
+	if len(chosen) == 0 {
+		return nil, errors.New("-rows matches no row; a row's name is like \"" + all[0].String() + "\"")
+	}
+	return chosen, nil
+}
+
+func shrink(turn load.Turn) load.Turn {
+	turn.Callers = min(turn.Callers, 4)
+	turn.Clients = min(turn.Clients, 2)
+	turn.Arrivals = min(turn.Arrivals, 100)
+	return turn
+}

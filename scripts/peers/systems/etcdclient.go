@@ -1,0 +1,84 @@
+//go:build etcd
+
+package systems
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+	"go.uber.org/zap"
+
+	"fencepost/scripts/peers/load"
+)
+
+// Connect returns a client of the leader. All its locks belong to one session, which is created here.
+func (e *Etcd) Connect(ctx context.Context) (load.Client, error) {
+	leader, err := e.awaitLeader(ctx, e.findLeader)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := dialEtcd(leader)
+	if err != nil {
+		return nil, err
+	}
+	session, err := concurrency.NewSession(conn, concurrency.WithContext(ctx))
+	if err != nil {
+		closeEtcd(conn)
+		return nil, err
+	}
+	return &etcdClient{conn: conn, session: session}, nil
+}
+
+func dialEtcd(address string) (*clientv3.Client, error) {
+	return clientv3.New(clientv3.Config{Endpoints: []string{address}, Logger: zap.NewNop()})
+}
+
+// closeEtcd drops the error of Close, which reports the client's own cancellation.
+func closeEtcd(conn *clientv3.Client) { _ = conn.Close() }
+
+type etcdClient struct {
+	conn    *clientv3.Client
+	session *concurrency.Session
+}
+
+func (c *etcdClient) Prepare(string) error { return nil }
+
+func (c *etcdClient) Acquire(ctx context.Context, name string) (load.Lock, error) {
+	mutex := concurrency.NewMutex(c.session, name)
+	if err := mutex.TryLock(ctx); err != nil {
+		return nil, err
+	}
+	return &etcdLock{conn: c.conn, mutex: mutex}, nil
+}
+
+func (c *etcdClient) Read(ctx context.Context, key string) error {
+	response, err := c.conn.Get(ctx, key)
+	if err == nil && response.Count == 0 {
+		return fmt.Errorf("key %s does not exist", key)
+	}
+	return err
+}
+
+// Close revokes the session's lease, which would otherwise expire during somebody's turn.
+func (c *etcdClient) Close() error {
+	defer closeEtcd(c.conn)
+	return c.session.Close()
+}
+
+type etcdLock struct {
+	conn  *clientv3.Client
+	mutex *concurrency.Mutex
+}
+
+func (l *etcdLock) Write(ctx context.Context, key string, value []byte) error {
+	response, err := l.conn.Txn(ctx).If(l.mutex.IsOwner()).Then(clientv3.OpPut(key, string(value))).Commit()
+	if err == nil && !response.Succeeded {
+		return errors.New("the lock is no longer held")
+	}
+	return err
+}
+
+func (l *etcdLock) Release(ctx context.Context) error { return l.mutex.Unlock(ctx) }

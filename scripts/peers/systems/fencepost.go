@@ -1,0 +1,55 @@
+package systems
+
+import (
+	"context"
+	"os/exec"
+	"strings"
+
+	"fencepost/scripts/testkit/nodes"
+)
+
+// Fencepost is a cluster of fencepost.
+type Fencepost struct {
+	cluster *nodes.Cluster
+}
+
+// Start waits until all nodes are healthy voters. Call Close even if it fails.
+func (f *Fencepost) Start(ctx context.Context, config nodes.Config) (err error) {
+	f.cluster, err = nodes.New(config)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	if err := f.cluster.Start(ctx); err != nil {
+		return err
+	}
+	return f.cluster.WaitHealthy(ctx)
+}
+
+// PIDs returns the server processes.
+func (f *Fencepost) PIDs() []int {
+	var pids []int
+	for _, node := range f.cluster.Nodes {
+		pids = append(pids, node.PID())
+	}
+	return pids
+}
+
+// Version returns the version of the servers.
+func (f *Fencepost) Version(ctx context.Context) (string, error) {
+	output, err := exec.CommandContext(ctx, f.cluster.Program, "version").Output()
+	firstLine, _, _ := strings.Cut(string(output), "\n")
+	return strings.TrimPrefix(firstLine, "fencepost "), err
+}
+
+// ProgramEnv returns the environment with which a [Program] uses this cluster.
+func (f *Fencepost) ProgramEnv(context.Context) ([]string, error) { return f.cluster.ClientEnv(), nil }
+
+// Close kills the servers.
+func (f *Fencepost) Close() error {
+	if f.cluster == nil {
+		return nil
+	}
+	return f.cluster.Close()
+}

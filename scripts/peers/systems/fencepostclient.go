@@ -1,0 +1,84 @@
+package systems
+
+import (
+	"context"
+	"net/http"
+
+	"fencepost/client"
+	"fencepost/scripts/peers/load"
+)
+
+// Connect returns a client of the leader, with the default options.
+func (f *Fencepost) Connect(ctx context.Context) (load.Client, error) { return f.connect(ctx, nil) }
+
+// PlainHTTP is a cluster of fencepost whose clients send an HTTP request for each call, and use no stream.
+type PlainHTTP struct{ *Fencepost }
+
+// Connect returns a client of the leader. A transport of its own keeps it from opening a stream.
+func (p PlainHTTP) Connect(ctx context.Context) (load.Client, error) {
+	return p.connect(ctx, &http.Transport{TLSClientConfig: p.cluster.TLS, DisableCompression: true})
+}
+
+func (f *Fencepost) connect(ctx context.Context, transport *http.Transport) (load.Client, error) {
+	leader, _, err := f.cluster.WaitLeader(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	var options []client.Option
+	if transport != nil {
+		options = append(options, client.WithTransport(transport))
+	} else if f.cluster.TLS != nil {
+		options = append(options, client.WithTLS(f.cluster.TLS))
+	}
+	if f.cluster.Token != "" {
+		options = append(options, client.WithBearerToken(f.cluster.Token))
+	}
+	api, err := client.New([]string{leader.URL()}, options...)
+	if err != nil {
+		return nil, err
+	}
+	return &fencepostClient{api: api, transport: transport}, nil
+}
+
+type fencepostClient struct {
+	api       *client.Client
+	transport *http.Transport // nil: the client's own
+}
+
+func (c *fencepostClient) Prepare(string) error { return nil }
+
+func (c *fencepostClient) Acquire(ctx context.Context, name string) (load.Lock, error) {
+	grant, err := c.api.Grant(ctx, name, client.TTL(lockTTL), client.Holder("bench"))
+	if err != nil {
+		return nil, err
+	}
+	return &fencepostLock{api: c.api, name: name, token: grant.Token}, nil
+}
+
+func (c *fencepostClient) Read(ctx context.Context, key string) error {
+	_, err := c.api.Get(ctx, key)
+	return err
+}
+
+func (c *fencepostClient) Close() error {
+	if c.transport != nil {
+		defer c.transport.CloseIdleConnections()
+	}
+	return c.api.Close()
+}
+
+type fencepostLock struct {
+	api   *client.Client
+	name  string
+	token uint64
+}
+
+func (l *fencepostLock) Write(ctx context.Context, key string, value []byte) error {
+	_, err := l.api.Put(ctx, key, value, client.Write{Token: l.token})
+	return err
+}
+
+func (l *fencepostLock) Release(ctx context.Context) error {
+	_, err := l.api.Release(ctx, l.name, l.token)
+	return err
+}

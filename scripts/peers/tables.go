@@ -1,0 +1,86 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+	"strings"
+
+	"fencepost/scripts/peers/load"
+	"fencepost/scripts/peers/report"
+)
+
+// A section is a table, with the choice of its rows.
+type section struct {
+	shows func(scenario) bool
+	table report.Table
+}
+
+// markdown returns the tables for which something was measured.
+func markdown(o options, versions map[string]string, measurements []measurement, complete bool) string {
+	if len(measurements) == 0 {
+		return ""
+	}
+	parts := []string{introduction(o, versions, complete)}
+	for _, s := range sections() {
+		var rows []report.Row
+		for _, m := range measurements {
+			if s.shows(m.scenario) {
+				rows = append(rows, report.Row{Callers: m.callers, Work: string(m.turn.Work), Runs: m.runs})
+			}
+		}
+		if text := s.table.Markdown(rows, o.ranges); text != "" {
+			parts = append(parts, text)
+		}
+	}
+	return strings.Join(parts, "\n")
+}
+
+func introduction(o options, versions map[string]string, complete bool) string {
+	text := "# fencepost beside its peers\n\n"
+	if o.smoke {
+		text += "**This was a smoke test with few callers. Its figures mean nothing.**\n\n"
+	}
+	if !complete {
+		text += "**The benchmark stopped early, so rows or runs are missing.**\n\n"
+	}
+	text += fmt.Sprintf("Cores: %d. Runs: %d. Rounds in each: %d. ", runtime.NumCPU(), o.runs, o.rounds)
+	text += "Ratios are taken within a round. Each cell is the median of a run's rounds, and then of the runs.\n\n"
+	for _, name := range slices.Sorted(maps.Keys(versions)) {
+		text += fmt.Sprintf("- %s: %s\n", name, versions[name])
+	}
+	return text
+}
+
+func sections() []section {
+	var all []section
+	add := func(title string, shows func(scenario) bool, figures []report.Figure, subjects []string, peers ...string) {
+		all = append(all, section{shows, report.Table{Title: title, Figures: figures, Subjects: subjects, Peers: peers}})
+	}
+	throughput := []report.Figure{report.PerSecond}
+	latency := []report.Figure{report.MedianMillis, report.P99Millis}
+	processor := []report.Figure{report.ServerMicros, report.ClientMicros}
+
+	add("Operations a second", goAtFullSpeed, throughput, []string{ours}, zooKeeper, etcd, baseline)
+	add("Latency in ms, median / 99th percentile", goAtLightLoad, latency, []string{ours}, zooKeeper, etcd, baseline)
+	add("Processor time of an operation in µs, servers / clients", inLanguage(golang), processor, []string{ours}, zooKeeper, etcd, baseline)
+	add("Operations a second, with TLS and permissions", goAtFullSpeed, throughput, []string{oursTLS}, ours, zooKeeper)
+	add("Latency in ms, with TLS and permissions", goAtLightLoad, latency, []string{oursTLS}, ours, zooKeeper)
+	add("Operations a second, without the stream", goAtFullSpeed, throughput, []string{oursHTTP}, ours, zooKeeper)
+	for _, language := range []string{python, typeScript, java} {
+		add("Locks a second in "+language, inLanguage(language), throughput, []string{ours, oursTLS}, kazoo, etcd3, curator, baseline)
+	}
+	return all
+}
+
+func inLanguage(language string) func(scenario) bool {
+	return func(s scenario) bool { return s.language == language }
+}
+
+func goAtFullSpeed(s scenario) bool { return s.language == golang && s.turn.Arrivals == 0 }
+
+// goAtLightLoad leaves out many callers at full speed, whose latency is mostly their own queue.
+func goAtLightLoad(s scenario) bool {
+	return s.language == golang && s.turn.Work == load.Write && (s.turn.Arrivals > 0 || s.turn.Callers == 1)
+}

@@ -1,0 +1,204 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"fencepost/scripts/peers/load"
+	"fencepost/scripts/peers/systems"
+	"fencepost/scripts/testkit/nodes"
+)
+
+// A cluster is a running system.
+type cluster interface {
+	load.Service
+	Version(context.Context) (string, error)
+	ProgramEnv(context.Context) ([]string, error)
+}
+
+// A testbed starts clusters and programs when they are first needed, and keeps them until it is closed.
+type testbed struct {
+	options   options
+	dir       string
+	installer installer
+	clusters  map[string]cluster
+	programs  map[string]*systems.Program
+	started   []io.Closer
+	versions  map[string]string // by the cluster's name
+}
+
+func newTestbed(o options, dir string) *testbed {
+	return &testbed{
+		options:   o,
+		dir:       dir,
+		installer: installer{},
+		clusters:  map[string]cluster{},
+		programs:  map[string]*systems.Program{},
+		versions:  map[string]string{},
+	}
+}
+
+func (b *testbed) runner(ctx context.Context, language, contender string) (runner, error) {
+	if language != golang {
+		program, err := b.program(ctx, language, contender)
+		if err != nil {
+			return nil, err
+		}
+		return program.Run, nil
+	}
+	c, err := b.cluster(ctx, clusterOf(contender))
+	if err != nil {
+		return nil, err
+	}
+	if contender == oursHTTP {
+		return goRunner(systems.PlainHTTP{Fencepost: c.(*systems.Fencepost)}), nil
+	}
+	return goRunner(c), nil
+}
+
+func goRunner(service load.Service) runner {
+	return func(ctx context.Context, turn load.Turn) (load.Result, error) { return load.Run(ctx, service, turn) }
+}
+
+func clusterOf(contender string) string {
+	switch contender {
+	case oursHTTP:
+		return ours
+	case kazoo, curator:
+		return zooKeeper
+	case etcd3:
+		return etcd
+	}
+	return contender
+}
+
+func (b *testbed) cluster(ctx context.Context, name string) (cluster, error) {
+	if c, ok := b.clusters[name]; ok {
+		return c, nil
+	}
+	fmt.Fprintln(os.Stderr, "starting", name)
+	c, err := b.startCluster(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	b.clusters[name] = c
+	b.versions[name], err = c.Version(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c, warmUp(ctx, goRunner(c), b.warmUpTime(name), load.AcquireRelease, load.Write, load.Read)
+}
+
+func (b *testbed) startCluster(ctx context.Context, name string) (cluster, error) {
+	dir := b.path(name)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
+	switch name {
+	case zooKeeper:
+		return b.startPeer(ctx, new(systems.ZooKeeper), name, dir)
+	case etcd:
+		p, err := newEtcd()
+		if err != nil {
+			return nil, err
+		}
+		return b.startPeer(ctx, p, name, dir)
+	}
+	config := nodes.Config{Program: b.options.program, Dir: dir, TLS: name == oursTLS, Permissions: name == oursTLS}
+	if name == baseline {
+		config.Program = b.options.baseline
+	}
+	if b.options.smoke {
+		config.Flags = nodes.StableFlags()
+	}
+	c := new(systems.Fencepost)
+	b.started = append(b.started, c)
+	return c, c.Start(ctx, config)
+}
+
+// A peer is a cluster of ZooKeeper or etcd.
+type peer interface {
+	cluster
+	io.Closer
+	Start(ctx context.Context, dir string, command []string) error
+}
+
+func (b *testbed) startPeer(ctx context.Context, p peer, name, dir string) (cluster, error) {
+	command, err := b.installer.command(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	b.started = append(b.started, p)
+	return p, p.Start(ctx, dir, command)
+}
+
+func (b *testbed) program(ctx context.Context, language, contender string) (*systems.Program, error) {
+	name := language + " " + contender
+	if program, ok := b.programs[name]; ok {
+		return program, nil
+	}
+	command, err := b.installer.command(ctx, language)
+	if err != nil {
+		return nil, err
+	}
+	c, err := b.cluster(ctx, clusterOf(contender))
+	if err != nil {
+		return nil, err
+	}
+	env, err := c.ProgramEnv(ctx)
+	if err != nil {
+		return nil, err
+	}
+	program, err := systems.StartProgram(command, env, b.path(name)+".log")
+	if err != nil {
+		return nil, err
+	}
+	b.started = append(b.started, program)
+	b.programs[name] = program
+	return program, warmUp(ctx, program.Run, b.warmUpTime(language), load.AcquireRelease)
+}
+
+// warmUpTime is long for a JVM, which is slow until it has compiled its hot code.
+func (b *testbed) warmUpTime(clusterOrLanguage string) time.Duration {
+	switch clusterOrLanguage {
+	case zooKeeper:
+		return b.options.warmUp
+	case java:
+		return b.options.warmUp / 3
+	}
+	return b.options.warmUp / 20
+}
+
+// warmUp loads a contender before it is measured.
+func warmUp(ctx context.Context, run runner, total time.Duration, works ...load.Work) error {
+	duration := total / time.Duration(len(works))
+	if duration == 0 {
+		return nil
+	}
+	for _, work := range works {
+		if _, err := run(ctx, load.Turn{Work: work, Callers: 64, Clients: 64, Duration: duration}); err != nil {
+			return fmt.Errorf("warming up: %w", err)
+		}
+	}
+	return nil
+}
+
+func (b *testbed) path(name string) string {
+	return filepath.Join(b.dir, strings.ReplaceAll(name, " ", "-"))
+}
+
+// close ends the programs before the clusters that they use.
+func (b *testbed) close() error {
+	var err error
+	for _, started := range slices.Backward(b.started) {
+		err = errors.Join(err, started.Close())
+	}
+	return err
+}
