@@ -62,8 +62,8 @@ integrations: build ## the Python and TypeScript packages, Kubernetes controller
 java: build ## the Java modules: Checkstyle, and their tests on Java 17 and 25
 	GO=$(GO) scripts/java.sh
 
-java-bench: ## the Java rows of bench-peers: the client beside Curator on ZooKeeper (two minutes)
-	$(MAKE) bench-peers BENCHFLAGS="-rows Java -ranges -warm-up $${WARM_UP:-30}s -rounds $${ROUNDS:-9}"
+java-bench: ## the Java rows of bench-peers: the client beside Curator on ZooKeeper (four minutes)
+	$(MAKE) bench-peers BENCHFLAGS="-rows Java -ranges -warm-up $$((2 * $${WARM_UP:-30}))s -rounds $${ROUNDS:-9}"
 
 # These tests mostly wait for timeouts of other programs, so many run at once.
 edges: ## clients and recipes with nginx, HAProxy, DNS and a packet filter, in network namespaces (needs root)

@@ -47,11 +47,16 @@ install_python() {
   command_is "$downloads/python/bin/python" "$root/client/python/benchmarks/lock_turns.py"
 }
 
+# npm_install FOLDER does nothing if the packages are newer than the lock file.
+npm_install() {
+  [[ $1/node_modules/.package-lock.json -nt $1/package-lock.json ]] || (cd "$1" && npm ci --prefer-offline --ignore-scripts --no-audit --no-fund)
+}
+
 install_typescript() {
-  local npm_ci=(npm ci --prefer-offline --ignore-scripts --no-audit --no-fund)
   need node npm
-  (cd client/typescript && "${npm_ci[@]}" && npx tsc)
-  (cd scripts/peers/typescript && "${npm_ci[@]}")
+  npm_install client/typescript
+  npm_install scripts/peers/typescript
+  (cd client/typescript && npx tsc)
   command_is node "$root/scripts/peers/typescript/lock-rate.mjs"
 }
 

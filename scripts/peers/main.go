@@ -58,7 +58,7 @@ func runOnNewClusters(ctx context.Context, o options, plan []scenario, versions 
 		return nil, err
 	}
 	bed := newTestbed(o, dir)
-	results, err := measureAll(ctx, bed, plan, o.rounds)
+	results, err := measureAll(ctx, bed, plan)
 	err = errors.Join(err, bed.close())
 	maps.Copy(versions, bed.versions)
 	if err != nil && ctx.Err() == nil {

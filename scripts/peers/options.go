@@ -14,7 +14,8 @@ type options struct {
 	program, baseline string
 	dir               string
 	rows, without     *regexp.Regexp
-	runs, rounds      int
+	runs              int
+	rounds            int // 0: each scenario's own number
 	turn, warmUp      time.Duration
 	ranges, smoke     bool
 }
@@ -28,9 +29,9 @@ func parseOptions(args []string) (options, error) {
 	flags.TextVar(o.rows, "rows", o.rows, "measure only the rows whose \"LANGUAGE, CALLERS: WORK\" matches this `regexp`")
 	flags.TextVar(o.without, "without", o.without, "leave out the columns whose heading matches this `regexp`")
 	flags.IntVar(&o.runs, "runs", 1, "how often to measure everything, each time on new clusters")
-	flags.IntVar(&o.rounds, "rounds", 5, "how many turns each system gets in each row of a run")
+	flags.IntVar(&o.rounds, "rounds", 0, "how many turns each system gets in each row of a run (default: "+defaultRounds+")")
 	flags.DurationVar(&o.turn, "turn", 800*time.Millisecond, "how long a turn is measured; 2.5 times as long with independent arrivals")
-	flags.DurationVar(&o.warmUp, "warm-up", 30*time.Second, "how long ZooKeeper is loaded first; Java clients get a third of it, and all else a twentieth")
+	flags.DurationVar(&o.warmUp, "warm-up", 30*time.Second, "how long ZooKeeper is loaded first; Java clients get half of it, Python and TypeScript a tenth, other servers a twentieth")
 	flags.BoolVar(&o.ranges, "ranges", false, "show the lowest and the highest round beside each ratio")
 	flags.BoolVar(&o.smoke, "smoke", false, "only check that everything works: one short round with few callers, and no warm-up")
 	if err := flags.Parse(args); err != nil {
@@ -51,8 +52,8 @@ func (o options) validate() error {
 	switch {
 	case o.runs < 1:
 		return errors.New("-runs must be at least 1")
-	case o.rounds < 1:
-		return errors.New("-rounds must be at least 1")
+	case o.rounds < 0:
+		return errors.New("-rounds must not be negative")
 	case o.turn <= 0 || o.turn > time.Minute:
 		return errors.New("-turn must be above 0 and at most 1m")
 	case o.warmUp < 0 || o.warmUp > 5*time.Minute:

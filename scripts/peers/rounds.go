@@ -24,10 +24,10 @@ type measurement struct {
 }
 
 // measureAll makes one run. It returns the results in the order of the plan: after a failure, those that were completed.
-func measureAll(ctx context.Context, source runnerSource, plan []scenario, rounds int) ([]report.Run, error) {
+func measureAll(ctx context.Context, source runnerSource, plan []scenario) ([]report.Run, error) {
 	var completed []report.Run
 	for _, group := range groupByCallers(plan) {
-		results, err := measureGroup(ctx, source, group, rounds)
+		results, err := measureGroup(ctx, source, group)
 		if err != nil {
 			return completed, err
 		}
@@ -49,11 +49,12 @@ func groupByCallers(plan []scenario) [][]scenario {
 }
 
 // measureGroup goes through all scenarios in each round, so that a slow spell of the machine spoils few rounds of each.
-func measureGroup(ctx context.Context, source runnerSource, group []scenario, rounds int) ([]report.Run, error) {
+func measureGroup(ctx context.Context, source runnerSource, group []scenario) ([]report.Run, error) {
 	results := make([]report.Run, len(group))
 	for i := range results {
 		results[i] = report.Run{}
 	}
+	rounds := group[0].rounds
 	for round := range rounds {
 		for i, s := range group {
 			fmt.Fprintf(os.Stderr, "%s, round %d of %d\n", s, round+1, rounds)

@@ -42,10 +42,10 @@ func planFor(t *testing.T, args ...string) (options, []scenario) {
 }
 
 func TestEachRoundBeginsWithAnotherContender(t *testing.T) {
-	_, plan := planFor(t, "-rows", "Go, 1 client: write", "-without", "etcd|TLS|HTTP", "-baseline", "old")
+	_, plan := planFor(t, "-rows", "Go, 1 client: write", "-without", "etcd|TLS|HTTP", "-baseline", "old", "-rounds", "2")
 	source := new(fakeSource)
 
-	_, err := measureAll(t.Context(), source, plan, 2)
+	_, err := measureAll(t.Context(), source, plan)
 
 	want := []string{ours, zooKeeper, baseline, zooKeeper, baseline, ours}
 	if err != nil || !slices.Equal(source.turns, want) {
@@ -55,8 +55,8 @@ func TestEachRoundBeginsWithAnotherContender(t *testing.T) {
 
 func TestRunThatStopsEarlyAddsToTheRowsThatItCompleted(t *testing.T) {
 	_, plan := planFor(t, "-rows", "Python|Java")
-	whole, _ := measureAll(t.Context(), new(fakeSource), plan, 1)
-	part, _ := measureAll(t.Context(), &fakeSource{broken: curator}, plan, 1)
+	whole, _ := measureAll(t.Context(), new(fakeSource), plan)
+	part, _ := measureAll(t.Context(), &fakeSource{broken: curator}, plan)
 
 	var got []int
 	for _, m := range addRun(addRun(nil, plan, whole), plan, part) {
@@ -71,7 +71,7 @@ func TestRunThatStopsEarlyAddsToTheRowsThatItCompleted(t *testing.T) {
 func TestFailureKeepsTheCompletedRows(t *testing.T) {
 	_, plan := planFor(t, "-rows", "Python|Java")
 
-	completed, err := measureAll(t.Context(), &fakeSource{broken: curator}, plan, 1)
+	completed, err := measureAll(t.Context(), &fakeSource{broken: curator}, plan)
 
 	if !errors.Is(err, errBroken) || len(completed) != 2 {
 		t.Errorf("got %d rows and %v, want Python's two and %v", len(completed), err, errBroken)
@@ -80,7 +80,7 @@ func TestFailureKeepsTheCompletedRows(t *testing.T) {
 
 func TestEveryMeasurementIsInATable(t *testing.T) {
 	o, plan := planFor(t, "-baseline", "old")
-	results, err := measureAll(t.Context(), new(fakeSource), plan, 1)
+	results, err := measureAll(t.Context(), new(fakeSource), plan)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func TestEveryMeasurementIsInATable(t *testing.T) {
 
 func TestBadOptionsAreRefusedBeforeAnythingStarts(t *testing.T) {
 	for args, want := range map[string]string{
-		"-runs 0": "-runs", "-rounds 0": "-rounds", "-turn 0": "-turn", "-warm-up -1s": "-warm-up", "-rows Cobol": "matches no row", "stray": "stray",
+		"-runs 0": "-runs", "-rounds -1": "-rounds", "-turn 0": "-turn", "-warm-up -1s": "-warm-up", "-rows Cobol": "matches no row", "stray": "stray",
 	} {
 		err := run(t.Context(), strings.Fields(args))
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -29,11 +30,19 @@ const (
 	java       = "Java"
 )
 
+// A run would take too long if every row had the full number of rounds.
+const (
+	fullRounds    = 5
+	fewerRounds   = 3
+	defaultRounds = "5, but 3 with 256 clients and in other languages than Go"
+)
+
 // A scenario is a row of the tables: the same turn for each contender.
 type scenario struct {
 	language, callers string
 	turn              load.Turn
 	contenders        []string
+	rounds            int
 }
 
 func (s scenario) String() string {
@@ -44,7 +53,11 @@ func goScenarios(duration time.Duration) []scenario {
 	var scenarios []scenario
 	add := func(callers string, turn load.Turn, variants ...string) {
 		contenders := slices.Concat([]string{ours, zooKeeper, etcd, baseline}, variants)
-		scenarios = append(scenarios, scenario{golang, callers, turn, contenders})
+		rounds := fullRounds
+		if turn.Clients > 4 {
+			rounds = fewerRounds // connecting them makes each turn long
+		}
+		scenarios = append(scenarios, scenario{golang, callers, turn, contenders, rounds})
 	}
 	addEachWork := func(callers string, turn load.Turn, variants ...string) {
 		for _, work := range []load.Work{load.Write, load.AcquireRelease, load.Read} {
@@ -52,8 +65,9 @@ func goScenarios(duration time.Duration) []scenario {
 			add(callers, turn, variants...)
 		}
 	}
-	addEachWork("256 goroutines on 4 clients", load.Turn{Callers: 256, Clients: 4, Duration: duration}, oursTLS)
+	// These long turns come first, because ZooKeeper still gets faster after its warm-up.
 	addEachWork("256 clients", load.Turn{Callers: 256, Clients: 256, Duration: duration}, oursHTTP)
+	addEachWork("256 goroutines on 4 clients", load.Turn{Callers: 256, Clients: 4, Duration: duration}, oursTLS)
 	addEachWork("1 client", load.Turn{Callers: 1, Clients: 1, Duration: duration}, oursTLS, oursHTTP)
 	arrivals := load.Turn{Work: load.Write, Callers: 256, Clients: 4, Arrivals: 2000, Duration: duration * 5 / 2}
 	add("2,000 independent arrivals a second, on 4 clients", arrivals, oursTLS)
@@ -65,8 +79,8 @@ func programScenarios(language, unit, library string, duration time.Duration) []
 	many := load.Turn{Work: load.AcquireRelease, Callers: 64, Clients: 1, Duration: duration}
 	contenders := []string{ours, oursTLS, library, baseline}
 	return []scenario{
-		{language, "1 " + unit, one, contenders},
-		{language, "64 " + unit + "s on 1 client", many, contenders},
+		{language, "1 " + unit, one, contenders, fewerRounds},
+		{language, "64 " + unit + "s on 1 client", many, contenders, fewerRounds},
 	}
 }
 
@@ -86,6 +100,7 @@ func chooseScenarios(o options) ([]scenario, error) {
 		s.contenders = slices.DeleteFunc(slices.Clone(s.contenders), func(name string) bool {
 			return name != ours && o.without.MatchString(name) || name == baseline && o.baseline == ""
 		})
+		s.rounds = cmp.Or(o.rounds, s.rounds)
 		if o.smoke {
 			s.turn = shrink(s.turn)
 		}

@@ -45,7 +45,11 @@ func introduction(o options, versions map[string]string, complete bool) string {
 	if !complete {
 		text += "**The benchmark stopped early, so rows or runs are missing.**\n\n"
 	}
-	text += fmt.Sprintf("Cores: %d. Runs: %d. Rounds in each: %d. ", runtime.NumCPU(), o.runs, o.rounds)
+	rounds := defaultRounds
+	if o.rounds > 0 {
+		rounds = fmt.Sprint(o.rounds)
+	}
+	text += fmt.Sprintf("Cores: %d. Runs: %d. Rounds in each: %s. ", runtime.NumCPU(), o.runs, rounds)
 	text += "Ratios are taken within a round. Each cell is the median of a run's rounds, and then of the runs.\n\n"
 	for _, name := range slices.Sorted(maps.Keys(versions)) {
 		text += fmt.Sprintf("- %s: %s\n", name, versions[name])

@@ -171,7 +171,9 @@ func (b *testbed) warmUpTime(clusterOrLanguage string) time.Duration {
 	case zooKeeper:
 		return b.options.warmUp
 	case java:
-		return b.options.warmUp / 3
+		return b.options.warmUp / 2
+	case python, typeScript:
+		return b.options.warmUp / 10
 	}
 	return b.options.warmUp / 20
 }

@@ -5,8 +5,10 @@ import "context"
 
 // A Service is a running cluster.
 type Service interface {
-	// Connect returns a new client of the current leader.
-	Connect(ctx context.Context) (Client, error)
+	// Leader waits for a leader, and returns its address.
+	Leader(ctx context.Context) (string, error)
+	// Connect returns a new client of that address.
+	Connect(ctx context.Context, leader string) (Client, error)
 	// PIDs returns the server processes.
 	PIDs() []int
 }

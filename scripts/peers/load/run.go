@@ -39,7 +39,11 @@ func Run(ctx context.Context, service Service, turn Turn) (result Result, err er
 	watchdog := time.AfterFunc(turn.Duration+spareTime, func() { cancel(errors.New("the turn timed out")) })
 	defer watchdog.Stop()
 
-	clients, err := createAll(turn.Clients, func(int) (Client, error) { return service.Connect(ctx) })
+	leader, err := service.Leader(ctx)
+	if err != nil {
+		return Result{}, err
+	}
+	clients, err := createAll(turn.Clients, func(int) (Client, error) { return service.Connect(ctx, leader) })
 	defer func() { err = errors.Join(err, forAll(clients, Client.Close)) }()
 	if err != nil {
 		return Result{}, fmt.Errorf("connecting: %w", err)

@@ -16,7 +16,7 @@ type fakeService struct {
 	clients, held atomic.Int64
 }
 
-func (s *fakeService) Connect(context.Context) (Client, error) {
+func (s *fakeService) Connect(context.Context, string) (Client, error) {
 	s.clients.Add(1)
 	return s, nil
 }
@@ -36,6 +36,7 @@ func (s *fakeService) Release(context.Context) error {
 	return nil
 }
 
+func (s *fakeService) Leader(context.Context) (string, error)      { return "leader", nil }
 func (s *fakeService) PIDs() []int                                 { return nil }
 func (s *fakeService) Prepare(string) error                        { return nil }
 func (s *fakeService) Read(context.Context, string) error          { return nil }

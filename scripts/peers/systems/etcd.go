@@ -52,11 +52,16 @@ func (e *Etcd) Start(ctx context.Context, dir string, command []string) (err err
 	if err != nil {
 		return err
 	}
-	_, err = e.awaitLeader(ctx, e.findLeader)
+	_, err = e.Leader(ctx)
 	return err
 }
 
 func etcdName(index int) string { return fmt.Sprint("etcd", index+1) }
+
+// Leader waits until all nodes answer, and returns the address of the one that leads.
+func (e *Etcd) Leader(ctx context.Context) (string, error) {
+	return e.awaitLeader(ctx, e.findLeader)
+}
 
 // findLeader fails unless all nodes answer.
 func (e *Etcd) findLeader(ctx context.Context) (string, error) {
@@ -93,7 +98,7 @@ func (e *Etcd) Version(ctx context.Context) (string, error) {
 
 // ProgramEnv returns the environment with which a [Program] uses this cluster.
 func (e *Etcd) ProgramEnv(ctx context.Context) ([]string, error) {
-	leader, err := e.awaitLeader(ctx, e.findLeader)
+	leader, err := e.Leader(ctx)
 	return peerEnv(leader), err
 }
 

@@ -15,11 +15,7 @@ import (
 )
 
 // Connect returns a client of the leader. All its locks belong to one session, which is created here.
-func (e *Etcd) Connect(ctx context.Context) (load.Client, error) {
-	leader, err := e.awaitLeader(ctx, e.findLeader)
-	if err != nil {
-		return nil, err
-	}
+func (e *Etcd) Connect(ctx context.Context, leader string) (load.Client, error) {
 	conn, err := dialEtcd(leader)
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 // Fencepost is a cluster of fencepost.
 type Fencepost struct {
 	cluster *nodes.Cluster
+	token   string // the clients' bearer token; empty without permissions
 }
 
 // Start waits until all nodes are healthy voters. Call Close even if it fails.
@@ -19,12 +20,28 @@ func (f *Fencepost) Start(ctx context.Context, config nodes.Config) (err error) 
 	if err != nil {
 		return err
 	}
+	if config.Permissions {
+		// Services are no admins. An admin's release also costs a read, to find the lease's principal.
+		f.token, err = f.cluster.AddPrincipal("service", "--read=", "--write=", "--acquire=")
+		if err != nil {
+			return err
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err := f.cluster.Start(ctx); err != nil {
 		return err
 	}
 	return f.cluster.WaitHealthy(ctx)
+}
+
+// Leader waits for a leader, and returns its URL.
+func (f *Fencepost) Leader(ctx context.Context) (string, error) {
+	leader, _, err := f.cluster.WaitLeader(ctx, 0)
+	if err != nil {
+		return "", err
+	}
+	return leader.URL(), nil
 }
 
 // PIDs returns the server processes.
@@ -44,7 +61,13 @@ func (f *Fencepost) Version(ctx context.Context) (string, error) {
 }
 
 // ProgramEnv returns the environment with which a [Program] uses this cluster.
-func (f *Fencepost) ProgramEnv(context.Context) ([]string, error) { return f.cluster.ClientEnv(), nil }
+func (f *Fencepost) ProgramEnv(context.Context) ([]string, error) {
+	env := f.cluster.ClientEnv()
+	if f.token != "" {
+		env = append(env, "FENCEPOST_AUTH_TOKEN="+f.token) // the last value of a name counts
+	}
+	return env, nil
+}
 
 // Close kills the servers.
 func (f *Fencepost) Close() error {

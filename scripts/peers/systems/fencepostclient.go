@@ -9,31 +9,29 @@ import (
 )
 
 // Connect returns a client of the leader, with the default options.
-func (f *Fencepost) Connect(ctx context.Context) (load.Client, error) { return f.connect(ctx, nil) }
+func (f *Fencepost) Connect(_ context.Context, leader string) (load.Client, error) {
+	return f.connect(leader, nil)
+}
 
 // PlainHTTP is a cluster of fencepost whose clients send an HTTP request for each call, and use no stream.
 type PlainHTTP struct{ *Fencepost }
 
 // Connect returns a client of the leader. A transport of its own keeps it from opening a stream.
-func (p PlainHTTP) Connect(ctx context.Context) (load.Client, error) {
-	return p.connect(ctx, &http.Transport{TLSClientConfig: p.cluster.TLS, DisableCompression: true})
+func (p PlainHTTP) Connect(_ context.Context, leader string) (load.Client, error) {
+	return p.connect(leader, &http.Transport{TLSClientConfig: p.cluster.TLS, DisableCompression: true})
 }
 
-func (f *Fencepost) connect(ctx context.Context, transport *http.Transport) (load.Client, error) {
-	leader, _, err := f.cluster.WaitLeader(ctx, 0)
-	if err != nil {
-		return nil, err
-	}
+func (f *Fencepost) connect(leader string, transport *http.Transport) (load.Client, error) {
 	var options []client.Option
 	if transport != nil {
 		options = append(options, client.WithTransport(transport))
 	} else if f.cluster.TLS != nil {
 		options = append(options, client.WithTLS(f.cluster.TLS))
 	}
-	if f.cluster.Token != "" {
-		options = append(options, client.WithBearerToken(f.cluster.Token))
+	if f.token != "" {
+		options = append(options, client.WithBearerToken(f.token))
 	}
-	api, err := client.New([]string{leader.URL()}, options...)
+	api, err := client.New([]string{leader}, options...)
 	if err != nil {
 		return nil, err
 	}

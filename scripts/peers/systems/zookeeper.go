@@ -55,7 +55,7 @@ func (z *ZooKeeper) Start(ctx context.Context, dir string, command []string) (er
 			return err
 		}
 	}
-	_, err = z.awaitLeader(ctx, z.findLeader)
+	_, err = z.Leader(ctx)
 	return err
 }
 
@@ -88,6 +88,11 @@ func writeZooKeeperFiles(dataDir string, id, clientPort int, members string) (st
 	return config, os.WriteFile(config, settings, 0o600)
 }
 
+// Leader waits until all nodes answer, and returns the address of the one that leads.
+func (z *ZooKeeper) Leader(ctx context.Context) (string, error) {
+	return z.awaitLeader(ctx, z.findLeader)
+}
+
 // findLeader fails unless all nodes serve.
 func (z *ZooKeeper) findLeader(ctx context.Context) (string, error) {
 	leader := ""
@@ -113,7 +118,7 @@ func (z *ZooKeeper) Version(ctx context.Context) (string, error) {
 
 // ProgramEnv returns the environment with which a [Program] uses this cluster.
 func (z *ZooKeeper) ProgramEnv(ctx context.Context) ([]string, error) {
-	leader, err := z.awaitLeader(ctx, z.findLeader)
+	leader, err := z.Leader(ctx)
 	return peerEnv(leader), err
 }
 

@@ -16,11 +16,7 @@ import (
 )
 
 // Connect returns a client of the leader, with a session of its own.
-func (z *ZooKeeper) Connect(ctx context.Context) (load.Client, error) {
-	leader, err := z.awaitLeader(ctx, z.findLeader)
-	if err != nil {
-		return nil, err
-	}
+func (z *ZooKeeper) Connect(ctx context.Context, leader string) (load.Client, error) {
 	conn, events, err := zk.Connect([]string{leader}, lockTTL, zk.WithLogger(log.New(io.Discard, "", 0)))
 	if err != nil {
 		return nil, err
