@@ -32,7 +32,7 @@ func newCaller(ctx context.Context, work Work, client Client, number int) (*call
 	case Write:
 		return newWriter(ctx, client, fmt.Sprint("write/", number))
 	case AcquireRelease:
-		return newAcquirer(client, fmt.Sprint("acquire/", number))
+		return newAcquirer(ctx, client, fmt.Sprint("acquire/", number))
 	case Read:
 		return newReader(ctx, client, fmt.Sprint("read/", number))
 	}
@@ -55,7 +55,7 @@ func newWriter(ctx context.Context, client Client, prefix string) (*caller, erro
 	return &caller{operate: write, held: lock}, nil
 }
 
-func newAcquirer(client Client, prefix string) (*caller, error) {
+func newAcquirer(ctx context.Context, client Client, prefix string) (*caller, error) {
 	locks, err := prepareNames(client, prefix)
 	if err != nil {
 		return nil, err
@@ -67,7 +67,9 @@ func newAcquirer(client Client, prefix string) (*caller, error) {
 		}
 		return lock.Release(ctx)
 	}
-	return &caller{operate: acquireAndRelease}, nil
+	// Writers and readers also make a first call here. Without it, all callers of a new client would
+	// open a connection at once, and their TLS handshakes would last into the measurement.
+	return &caller{operate: acquireAndRelease}, acquireAndRelease(ctx, 0)
 }
 
 func newReader(ctx context.Context, client Client, prefix string) (*caller, error) {

@@ -21,7 +21,7 @@ func (f *Fencepost) Start(ctx context.Context, config nodes.Config) (err error) 
 		return err
 	}
 	if config.Permissions {
-		// Services are no admins. An admin's release also costs a read, to find the lease's principal.
+		// Services are no admins. An admin's release also costs a read and a line in the audit log.
 		f.token, err = f.cluster.AddPrincipal("service", "--read=", "--write=", "--acquire=")
 		if err != nil {
 			return err
