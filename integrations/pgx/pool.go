@@ -53,9 +53,8 @@ func bind(ctx context.Context, pool *pgxpool.Pool, outer *fencing.Scope, lease g
 		Resources: resources,
 		Dialect:   string(guard.Postgres),
 		Outer:     outer,
-		Begin: func(ctx context.Context) (fencing.DriverTx, error) {
-			tx, err := pool.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.ReadCommitted})
-			return driverTx{tx}, err
+		Begin: func(context.Context) (fencing.DriverTx, error) {
+			return &driverTx{pool: pool, options: pgx.TxOptions{IsoLevel: pgx.ReadCommitted}}, nil
 		},
 		Refused: func(resource string, cause error) error {
 			return &guard.RefusedError{Resource: resource, Token: guard.Of(lease), Reason: guard.Refusal(cause)}
@@ -85,17 +84,17 @@ func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, erro
 }
 
 func (p *Pool) begin(ctx context.Context, options pgx.TxOptions) (*transaction, error) {
-	var inner pgx.Tx
-	begin := func(ctx context.Context) (_ fencing.DriverTx, err error) {
-		inner, err = p.pool.BeginTx(ctx, options)
-		return driverTx{inner}, err
+	var driver *driverTx
+	begin := func(context.Context) (fencing.DriverTx, error) {
+		driver = &driverTx{pool: p.pool, options: options}
+		return driver, nil
 	}
 	readOnly := options.AccessMode == pgx.ReadOnly && options.BeginQuery == ""
 	guarded, err := p.scope.Begin(ctx, begin, readOnly)
 	if err != nil {
 		return nil, err
 	}
-	return &transaction{inner: inner, guarded: guarded, finish: guarded.After}, nil
+	return &transaction{inner: driver.tx, guarded: guarded, finish: guarded.After}, nil
 }
 
 // autoCommit begins a transaction that ends with its first statement.

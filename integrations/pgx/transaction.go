@@ -9,14 +9,6 @@ import (
 	"fencepost/internal/fencing"
 )
 
-// A driverTx is pgx's transaction, as package fencing uses it.
-type driverTx struct{ pgx.Tx }
-
-func (t driverTx) Exec(ctx context.Context, query string, args ...any) error {
-	_, err := t.Tx.Exec(ctx, query, args...)
-	return err
-}
-
 // A transaction is a guarded pgx.Tx, or a savepoint in one.
 type transaction struct {
 	inner   pgx.Tx
