@@ -137,7 +137,9 @@ func (m module) run(t *testing.T, model Model, judged string, graph bool) result
 	}
 	java = append(java, "-cp", jar, "tlc2.TLC", "-workers", "1", "-deadlock", "-checkpoint", "0", "-fpmem", "0.05", "-difftrace", "Run")
 	checker := exec.CommandContext(t.Context(), "java", java...)
-	checker.Dir, checker.Stdout, checker.Stderr = dir, output, output
+	checker.Dir = dir
+	checker.Stdout = output
+	checker.Stderr = output
 	failure := checker.Run()
 
 	_, err = output.Seek(0, io.SeekStart)

@@ -14,7 +14,9 @@ func TestPushTakesOverAClusterThatWasInstalledByHand(t *testing.T) {
 	}
 	t.Parallel()
 	s := newSite(t, v020, 3)
-	n1, n2, n3 := s.nodes[0], s.nodes[1], s.nodes[2]
+	n1 := s.nodes[0]
+	n2 := s.nodes[1]
+	n3 := s.nodes[2]
 	n2.install(current)
 	n3.install(vNfpm)
 	c := newConsole(s.lab, s.nodes...)

@@ -29,10 +29,13 @@ const (
 
 // observe finds out whether the node runs, and whether it uses the files on its machine.
 func (n *node) observe(ctx context.Context) {
-	if n.failure = n.readService(); n.failure != nil {
+	n.failure = n.readService()
+	if n.failure != nil {
 		return
 	}
-	n.status, n.pending, n.running = nil, nil, n.machine.service.running()
+	n.status = nil
+	n.pending = nil
+	n.running = n.machine.service.running()
 	if n.isNew() {
 		return
 	}

@@ -59,7 +59,9 @@ func (next *step) hold(what, until string, members []string) {
 
 // keepCertificate keeps a certificate and its key until all members trust the CA of the new one.
 func (s *survey) keepCertificate(n *node, use string, next *step) {
-	cert, key, bundle := use+".crt", use+".key", use+"-ca.crt"
+	cert := use + ".crt"
+	key := use + ".key"
+	bundle := use + "-ca.crt"
 	issuer := issuerOf(n.Files[cert], certificatesIn(n.Files[bundle]))
 	oldKey, hasKey := n.machine.files[key]
 	hasOldPair := n.has(cert) != nil && hasKey && oldKey.checksum != setup.Checksum(n.Files[key])
