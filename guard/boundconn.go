@@ -10,7 +10,7 @@ import (
 )
 
 // A boundConn is a connection of a bound handle: one that it has borrowed from the program's pool.
-// It runs statements only through a *sql.Tx, so none can reach the database outside a guarded transaction.
+// It runs statements only through inTransaction, so none can reach the database outside a guarded transaction.
 // database/sql never calls it, nor its statements and rows, concurrently.
 type boundConn struct {
 	scope *fencing.Scope
@@ -44,7 +44,7 @@ func (c *boundConn) BeginTx(ctx context.Context, options driver.TxOptions) (driv
 	if c.open != nil {
 		return nil, errors.New("this connection is already in a transaction")
 	}
-	tx, err := c.begin(ctx, &sql.TxOptions{Isolation: sql.IsolationLevel(options.Isolation), ReadOnly: options.ReadOnly})
+	tx, err := c.begin(ctx, options)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (c *boundConn) BeginTx(ctx context.Context, options driver.TxOptions) (driv
 	return tx, nil
 }
 
-func (c *boundConn) begin(ctx context.Context, options *sql.TxOptions) (*boundTx, error) {
+func (c *boundConn) begin(ctx context.Context, options driver.TxOptions) (*boundTx, error) {
 	var borrowed *borrowedTx
 	begin := func(ctx context.Context) (_ fencing.DriverTx, err error) {
 		borrowed, err = beginBorrowed(ctx, c.scope.Context(), c.conn, options)
@@ -62,14 +62,14 @@ func (c *boundConn) begin(ctx context.Context, options *sql.TxOptions) (*boundTx
 	if err != nil {
 		return nil, err
 	}
-	return &boundTx{ctx: ctx, conn: c, sql: borrowed.tx, guarded: guarded}, nil
+	return &boundTx{ctx: ctx, conn: c, borrowed: borrowed, guarded: guarded}, nil
 }
 
 // start returns the transaction in which a statement may run. The caller passes the outcome to its finish.
 func (c *boundConn) start(ctx context.Context, query string) (tx *boundTx, err error) {
 	tx = c.open
 	if tx == nil {
-		tx, err = c.begin(ctx, &sql.TxOptions{})
+		tx, err = c.begin(ctx, driver.TxOptions{})
 		if err != nil {
 			return nil, err
 		}
@@ -83,7 +83,9 @@ func (c *boundConn) ExecContext(ctx context.Context, query string, args []driver
 	if err != nil {
 		return nil, err
 	}
-	result, err := tx.sql.ExecContext(ctx, query, arguments(args)...)
+	result, err := inTransaction(ctx, tx.borrowed, func() (sql.Result, error) {
+		return c.conn.ExecContext(ctx, query, arguments(args)...)
+	})
 	return result, tx.finish(ctx, err)
 }
 
@@ -92,7 +94,9 @@ func (c *boundConn) QueryContext(ctx context.Context, query string, args []drive
 	if err != nil {
 		return nil, err
 	}
-	rows, err := tx.sql.QueryContext(ctx, query, arguments(args)...)
+	rows, err := inTransaction(ctx, tx.borrowed, func() (*sql.Rows, error) {
+		return c.conn.QueryContext(ctx, query, arguments(args)...)
+	})
 	if err != nil {
 		return nil, tx.finish(ctx, err)
 	}
@@ -127,7 +131,9 @@ func (s *boundStmt) start(ctx context.Context) (*boundTx, error) {
 	if err != nil || tx == s.tx {
 		return tx, err
 	}
-	prepared, err := tx.sql.PrepareContext(ctx, s.query)
+	prepared, err := inTransaction(ctx, tx.borrowed, func() (*sql.Stmt, error) {
+		return s.conn.conn.PrepareContext(ctx, s.query)
+	})
 	if err != nil {
 		return nil, tx.finish(ctx, err)
 	}
@@ -141,7 +147,9 @@ func (s *boundStmt) ExecContext(ctx context.Context, args []driver.NamedValue) (
 	if err != nil {
 		return nil, err
 	}
-	result, err := s.prepared.ExecContext(ctx, arguments(args)...)
+	result, err := inTransaction(ctx, tx.borrowed, func() (sql.Result, error) {
+		return s.prepared.ExecContext(ctx, arguments(args)...)
+	})
 	return result, tx.finish(ctx, err)
 }
 
@@ -150,7 +158,9 @@ func (s *boundStmt) QueryContext(ctx context.Context, args []driver.NamedValue) 
 	if err != nil {
 		return nil, err
 	}
-	rows, err := s.prepared.QueryContext(ctx, arguments(args)...)
+	rows, err := inTransaction(ctx, tx.borrowed, func() (*sql.Rows, error) {
+		return s.prepared.QueryContext(ctx, arguments(args)...)
+	})
 	if err != nil {
 		return nil, tx.finish(ctx, err)
 	}

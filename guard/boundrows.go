@@ -90,7 +90,7 @@ func sizeOf(row []any) (size int) {
 
 // finish ends the statement, and in auto-commit mode its transaction.
 func (r *boundRows) finish(err error) error {
-	if closeErr := r.rows.Close(); err == nil {
+	if closeErr := r.tx.borrowed.closeRows(); err == nil {
 		err = closeErr
 	}
 	r.rows = nil

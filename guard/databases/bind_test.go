@@ -51,6 +51,9 @@ func (p *shop) withParameter(text string) string {
 }
 
 func boundCases() []goCase {
+	const digits = "(SELECT 0 AS d UNION SELECT 1 UNION SELECT 2 UNION SELECT 3 UNION SELECT 4)"
+	// The handle does not read that many ahead.
+	manyRows := fmt.Sprintf("SELECT a.d FROM %s a, %[1]s b, %[1]s c, %[1]s e, %[1]s f", digits)
 	return []goCase{
 		{"a prepared statement is fenced wherever it runs", "patient", func(p *shop) {
 			handle := p.bind(p.db, p.lease())
@@ -102,7 +105,6 @@ func boundCases() []goCase {
 		}},
 		{"results are those of the pool", "patient", func(p *shop) {
 			handle := p.bind(p.db, p.lease())
-			const digits = "(SELECT 0 AS d UNION SELECT 1 UNION SELECT 2 UNION SELECT 3 UNION SELECT 4)"
 			query := fmt.Sprintf("SELECT a.d, REPEAT('é', b.d), NULL, 1.50, c.d, e.d, f.d FROM %s a, %[1]s b, %[1]s c, %[1]s e, %[1]s f ORDER BY 1, 2, 5, 6, 7", digits)
 			got, want := p.everything(handle, query), p.everything(p.db.SQL, query)
 			if len(want) < 3125 || !reflect.DeepEqual(got, want) {
@@ -139,6 +141,33 @@ func boundCases() []goCase {
 				p.t.Errorf("got %v, want the lease's loss", err)
 			}
 			p.wantSum(0)
+		}},
+		{"the end of the lease fails the rows that are being read", "patient", func(p *shop) {
+			lease := p.lease()
+			tx := must(p.bind(p.db, lease).Begin())
+			p.want(p.exec(tx, addOne), "")
+			rows := must(tx.Query(manyRows))
+			lease.end(errLeaseLost)
+			p.replaceBy(11) // it would wait for an hour
+			for rows.Next() {
+			}
+			if err := rows.Err(); !errors.Is(err, errLeaseLost) {
+				p.t.Errorf("got %v, want the lease's loss", err)
+			}
+			p.want(tx.Rollback(), "")
+			p.wantSum(0)
+		}},
+		{"a statement fails while rows are being read", "patient", func(p *shop) {
+			handle := p.bind(p.db, p.lease())
+			tx := must(handle.Begin())
+			rows := must(tx.Query(manyRows))
+			p.want(p.exec(tx, addOne), "close them before the next statement")
+			for rows.Next() {
+			}
+			p.want(rows.Err(), "close them before the next statement")
+			p.wantNoRefusal(tx.Commit())
+			p.want(p.exec(handle, addOne), "")
+			p.wantSum(1)
 		}},
 		{"a second handle does not wait for the first", "patient", func(p *shop) {
 			p.db.SQL.SetMaxOpenConns(2)
