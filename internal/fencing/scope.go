@@ -144,7 +144,10 @@ func (s *Scope) calls() []string {
 	// where a successor couldn't end the session, as with the SQL of 0.1.0.
 	const mayIdle = "CASE pg_catalog.current_setting('idle_in_transaction_session_timeout') WHEN '0' " +
 		"THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '24h', true) END"
-	return []string{"SELECT " + mayIdle + ", fencepost.guard($1, $2, $3, true)", "SELECT fencepost_guard($1, $2, $3)"}
+	// This is the body of fencepost_guard_concurrent. In a prepared statement, it saves a call of PL/pgSQL.
+	const concurrent = "CASE WHEN NOT fencepost.reenter($1, $2, $3, current_user, pg_catalog.current_schemas(false)) " +
+		"THEN fencepost.guard($1, $2, $3, true) END"
+	return []string{"SELECT " + mayIdle + ", " + concurrent, "SELECT fencepost_guard($1, $2, $3)"}
 }
 
 // isMissingCall reports whether the guard's statement has failed because the database lacks it.

@@ -18,6 +18,9 @@ const (
 // effectOf looks at the first words of each statement in a text. It guards against mistakes:
 // a program that wants to write unfenced has the original pool.
 func effectOf(text string, postgres bool) effect {
+	if isPlainStatement(text) {
+		return keepsTransaction
+	}
 	result := keepsTransaction
 	for words := range statements(text, postgres) {
 		if result != keepsTransaction { // this one might run after the transaction
@@ -33,6 +36,16 @@ func effectOf(text string, postgres bool) effect {
 		return max(result, mayEndTransaction) // where its strings end depends on sql_mode
 	}
 	return result
+}
+
+// isPlainStatement recognizes most of what ORMs send, without the cost of splitting it into words.
+func isPlainStatement(text string) bool {
+	verb, _, _ := strings.Cut(text, " ")
+	switch verb {
+	case "SELECT", "INSERT", "UPDATE", "DELETE", "select", "insert", "update", "delete":
+		return !strings.Contains(text, ";")
+	}
+	return false
 }
 
 // postgresEffect knows the few statements that end a transaction. Procedures can't do so inside BEGIN.

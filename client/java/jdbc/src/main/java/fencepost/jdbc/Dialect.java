@@ -15,6 +15,11 @@ enum Dialect {
     private static final String MAY_IDLE = "CASE pg_catalog.current_setting('idle_in_transaction_session_timeout') WHEN '0' "
             + "THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '24h', true) END";
 
+    // This is the body of fencepost_guard_concurrent. In a prepared statement, it saves a call of PL/pgSQL.
+    private static final String CONCURRENT =
+            "CASE WHEN NOT fencepost.reenter(resource, lease, token, current_user, pg_catalog.current_schemas(false)) "
+            + "THEN fencepost.guard(resource, lease, token, true) END FROM (VALUES (?, ?, ?)) holder (resource, lease, token)";
+
     static Dialect of(Connection connection) throws SQLException {
         DatabaseMetaData database = connection.getMetaData();
         String product = database.getDatabaseProductName();
@@ -32,7 +37,7 @@ enum Dialect {
      */
     List<String> guardCalls() {
         if (this == POSTGRES) {
-            return List.of("SELECT " + MAY_IDLE + ", fencepost.guard(?, ?, ?, true)", "SELECT fencepost_guard(?, ?, ?)");
+            return List.of("SELECT " + MAY_IDLE + ", " + CONCURRENT, "SELECT fencepost_guard(?, ?, ?)");
         }
         return List.of("CALL fencepost_guard_concurrent(?, ?, ?)", "CALL fencepost_guard(?, ?, ?)");
     }

@@ -26,6 +26,9 @@ enum Effect {
     }
 
     static Effect of(String text, Dialect dialect) {
+        if (isPlainStatement(text)) {
+            return KEEPS;
+        }
         List<List<String>> statements = SqlTokens.statements(text, dialect);
         boolean postgres = dialect == Dialect.POSTGRES;
         Effect result = KEEPS;
@@ -46,6 +49,15 @@ enum Effect {
 
     private Effect stronger(Effect other) {
         return compareTo(other) >= 0 ? this : other;
+    }
+
+    /** Recognizes most of what ORMs send, without the cost of splitting it into words. */
+    private static boolean isPlainStatement(String text) {
+        String verb = text.substring(0, Math.max(0, text.indexOf(' ')));
+        return switch (verb) {
+            case "SELECT", "INSERT", "UPDATE", "DELETE", "select", "insert", "update", "delete" -> text.indexOf(';') < 0;
+            default -> false;
+        };
     }
 
     private static boolean isSetTransaction(List<String> words) {

@@ -41,7 +41,10 @@ record Scopes(List<Fence> fences, boolean unfenced) {
     }
 
     List<Fence> on(FencedDataSource dataSource) {
-        return fences.isEmpty() ? fences : fences.stream().filter(fence -> fence.dataSource() == dataSource).toList();
+        if (fences.isEmpty() || fences.size() == 1 && fences.get(0).dataSource() == dataSource) {
+            return fences; // the usual cases, twice for each statement
+        }
+        return fences.stream().filter(fence -> fence.dataSource() == dataSource).toList();
     }
 
     /** Throws if one of the fences has ended. */
