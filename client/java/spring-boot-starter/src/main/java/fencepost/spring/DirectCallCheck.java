@@ -10,7 +10,9 @@ import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.core.annotation.MergedAnnotation;
 import org.springframework.core.annotation.MergedAnnotations;
+import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ConcurrentReferenceHashMap;
@@ -21,6 +23,7 @@ import org.springframework.util.ConcurrentReferenceHashMap;
  */
 final class DirectCallCheck implements BeanPostProcessor {
     private static final List<String> LIFECYCLE = List.of("jakarta.annotation.PostConstruct", "jakarta.annotation.PreDestroy");
+    private static final String MESSAGE_MAPPING = "org.springframework.messaging.handler.annotation.MessageMapping";
 
     private final ConfigurableListableBeanFactory beans;
     private final Map<Class<?>, List<Method>> leasedMethods = new ConcurrentReferenceHashMap<>();
@@ -40,7 +43,7 @@ final class DirectCallCheck implements BeanPostProcessor {
         return bean;
     }
 
-    /** In a cycle, the other beans get an early proxy, but the scheduler gets the bean as it is here. */
+    /** In a cycle, the other beans get an early proxy, but the scheduler and the listener containers get the bean as it is here. */
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
         if (AopUtils.isAopProxy(bean)) {
@@ -48,11 +51,27 @@ final class DirectCallCheck implements BeanPostProcessor {
         }
         for (Method method : leasedMethodsOf(bean)) {
             if (!AnnotatedElementUtils.findMergedRepeatableAnnotations(method, Scheduled.class).isEmpty()) {
-                throw LeasedMethod.misconfigured(method, "the bean '" + name + "' is part of a circular reference, "
-                        + "so the scheduler would call it without its proxy: break the cycle, for example with @Lazy", null);
+                throw inCycle(method, name, "the scheduler");
+            }
+            if (isMessageListener(method)) {
+                throw inCycle(method, name, "its listener container");
             }
         }
         return bean;
+    }
+
+    private static IllegalStateException inCycle(Method method, String name, String caller) {
+        return LeasedMethod.misconfigured(method, "the bean '" + name + "' is part of a circular reference, so " + caller
+                + " would call it without its proxy: break the cycle, for example with @Lazy", null);
+    }
+
+    /**
+     * The listener annotations for Kafka, RabbitMQ and JMS are themselves annotated with MessageMapping.
+     * A controller that has that annotation directly is looked up by its name, so it keeps its proxy.
+     */
+    private static boolean isMessageListener(Method method) {
+        MergedAnnotations annotations = MergedAnnotations.from(method, SearchStrategy.TYPE_HIERARCHY);
+        return annotations.stream(MESSAGE_MAPPING).anyMatch(MergedAnnotation::isMetaPresent);
     }
 
     private List<Method> leasedMethodsOf(Object bean) {

@@ -33,6 +33,8 @@ import org.springframework.context.annotation.Lazy;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.jms.annotation.JmsListener;
+import org.springframework.messaging.handler.annotation.MessageMapping;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.transaction.support.TransactionTemplate;
 
@@ -100,6 +102,39 @@ class SilentMistakesTest {
         }
     }
 
+    static class Listening {
+        @JmsListener(destination = "orders")
+        @Leased("job")
+        public void run() {
+        }
+    }
+
+    static class CircularListener extends Listening {
+        @Autowired
+        CircularListener self;
+    }
+
+    static class CircularListenerOfTwoQueues {
+        @Autowired
+        CircularListenerOfTwoQueues self;
+
+        @JmsListener(destination = "orders")
+        @JmsListener(destination = "refunds")
+        @Leased("job")
+        public void run() {
+        }
+    }
+
+    static class CircularController {
+        @Autowired
+        CircularController self;
+
+        @MessageMapping("orders")
+        @Leased("job")
+        public void run() {
+        }
+    }
+
     static class Named {
         @Leased("${lease}")
         public void run(Object customer) {
@@ -156,6 +191,14 @@ class SilentMistakesTest {
     void aScheduledJobInACycleIsRefused() {
         assertThatThrownBy(() -> start(Circular.class)).hasMessageContaining("circular reference");
         start(LazilyCircular.class).close();
+    }
+
+    @Test
+    void aMessageListenerInACycleIsRefused() {
+        assertThatThrownBy(() -> start(CircularListener.class)).hasMessageContaining("its listener container would call it without");
+        assertThatThrownBy(() -> start(CircularListenerOfTwoQueues.class)).hasMessageContaining("its listener container would call it without");
+        start(Listening.class).close();
+        start(CircularController.class).close();
     }
 
     @Test
