@@ -11,27 +11,32 @@ import (
 // Fenced and unfenced rounds alternate in one process, and the result is the median of their ratios.
 func Cost(b *testing.B, tools *Tools, server *Server, a Adapter) {
 	const (
-		rounds       = 15
+		warmUps      = 4
+		rounds       = 31
 		transactions = 50 // in each half of a round
+		untimed      = 2  // before those: a new scope's ORM object has empty caches, and the pool's has not
 		goal         = 0.7
 	)
 	db := server.newDatabase(b, tools, patient)
 	r := startRunner(b, tools, a, tools.StartNode(b))
 	c := newCallbacks(b)
-	work := repeat(transactions, transaction(read(), write("a"), write("b"), read(), write("c")))
+	one := transaction(read(), write("a"), write("b"), read(), write("c"))
+	work := repeat(transactions, one)
 	timed := func(seconds *[]float64) step {
 		var began time.Time
-		return block(c.do(func() { began = time.Now() }), work, c.do(func() { *seconds = append(*seconds, time.Since(began).Seconds()) }))
+		start := c.do(func() { began = time.Now() })
+		stop := c.do(func() { *seconds = append(*seconds, time.Since(began).Seconds()) })
+		return block(repeat(untimed, one), start, work, stop)
 	}
 	var without, with []float64
-	warmUp := repeat(4, work, fenced(work))
+	warmUp := repeat(warmUps, work, fenced(work))
 
 	answer := r.run(b, db.job(1, lease("payroll", warmUp, repeat(rounds, timed(&without), fenced(timed(&with))))), c)
 
 	if len(answer.Errors) > 0 {
 		b.Fatal(answer.Errors)
 	}
-	if got, want := db.number(b, "SELECT count(*) FROM entries"), (4+rounds)*2*transactions*3; got != want {
+	if got, want := db.number(b, "SELECT count(*) FROM entries"), (warmUps*transactions+rounds*(untimed+transactions))*2*3; got != want {
 		b.Fatalf("%d rows were written, want %d", got, want)
 	}
 	var ratios []float64
