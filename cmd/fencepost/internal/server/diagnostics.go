@@ -9,11 +9,11 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	metrics "github.com/hashicorp/go-metrics/compat"
-	sink "github.com/hashicorp/go-metrics/compat/prometheus"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/raftmetrics"
 )
 
 // processMetrics are what is measured once for a process: Go's and the kernel's view of it,
@@ -22,15 +22,12 @@ import (
 func processMetrics(log hclog.Logger) prometheus.Gatherer {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	s, err := sink.NewPrometheusSinkFrom(sink.PrometheusOpts{Registerer: registry})
-	if err == nil {
-		c := metrics.DefaultConfig("fencepost")
-		c.EnableHostname, c.EnableRuntimeMetrics = false, false
-		// A sample for every single entry, on every node, costs more than it tells.
-		c.BlockedPrefixes = []string{"fencepost.raft.fsm.apply"}
-		_, err = metrics.NewGlobal(c, s)
-	}
-	if err != nil {
+	sink := raftmetrics.New("fencepost_")
+	registry.MustRegister(sink)
+	config := metrics.DefaultConfig("") // with a service name, it would copy the key of every sample
+	config.EnableHostname = false
+	config.EnableRuntimeMetrics = false
+	if _, err := metrics.NewGlobal(config, sink); err != nil {
 		log.Warn("Raft's own metrics are not served", "error", err)
 	}
 	return registry
