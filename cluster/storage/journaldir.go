@@ -23,11 +23,6 @@ type journalDir struct {
 	set  func(key, value []byte) error
 }
 
-// diskFile is a file of which only the data matters.
-type diskFile struct{ *os.File }
-
-func (f diskFile) Sync() error { return dataSync(f.File) }
-
 func (d journalDir) file(id uint32) string { return filepath.Join(d.path, journalName(id)) }
 
 // listedBytes is what a file takes in the list: its number and its generation.
@@ -66,17 +61,24 @@ func (d journalDir) open(id uint32) (blockFile, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return diskFile{f}, nil
+	if d.flag == os.O_RDONLY {
+		return &diskFile{cached: f}, nil
+	}
+	return newDiskFile(f), nil
 }
+
+// zeroBytes is how much of a new file is written at a time. Appends to the active file wait behind that much.
+const zeroBytes = 256 << 10
 
 // make writes all blocks of the file, so that no write to it has to wait for the file system's own
 // journal, or can find the disk full.
 func (d journalDir) make(id uint32) (blockFile, error) {
-	f, err := os.OpenFile(d.file(id), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	created, err := os.OpenFile(d.file(id), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	zeros := make([]byte, 1<<20)
+	f := newDiskFile(created)
+	zeros := make([]byte, zeroBytes)
 	for at := int64(0); at < journalBytes && err == nil; at += int64(len(zeros)) {
 		_, err = f.WriteAt(zeros, at)
 	}
@@ -84,9 +86,9 @@ func (d journalDir) make(id uint32) (blockFile, error) {
 		err = datadir.SyncPath(d.path) // the file's first record flushes the rest
 	}
 	if err != nil {
-		return nil, errors.Join(err, f.Close(), os.Remove(f.Name())) // its room is needed
+		return nil, errors.Join(err, f.Close(), d.remove(id)) // its room is needed
 	}
-	return diskFile{f}, nil
+	return f, nil
 }
 
 func (d journalDir) remove(id uint32) error { return os.Remove(d.file(id)) }
