@@ -15,13 +15,13 @@ import (
 
 // Limits of a node.
 const (
-	CommonPlaces  = 64
+	CommonPlaces  = 256 // mostly for acquisitions, whose entries share appends and flushes
 	KeyPlaces     = 256 // for reads and writes of keys, which share entries and confirmations
 	HeavyPlaces   = 4   // for lists, metrics and large bodies, which take milliseconds of work
 	HistoryPlaces = 4   // for queries of the history, which may wait for its files or for other nodes
 	BatchPlaces   = 2   // for renewals of very many leases
 	RenewPlaces   = 128 // for all other renewals: what they wait for is mostly the disk
-	EndPlaces     = 64  // for releases and cancels
+	EndPlaces     = 128 // for releases and cancels
 	Uploads       = 4   // of backups, which share the disk with the log
 
 	HeavyBytes = 64 << 10 // a body from this size on is heavy
