@@ -18,9 +18,10 @@ for i in 1 2 3; do
   curl -fsS --max-time 120 -o "$work/n$i.pprof" "http://$address/debug/pprof/profile?seconds=100" &
   pids+=($!)
 done
-for shared in 0 4; do
-  bin/fencepost bench --endpoints "$endpoints" --works acquire-release,renew,write,read --clients 256 --shared-clients "$shared" --duration 12s
-done
+bench() { bin/fencepost bench --endpoints "$endpoints" --works acquire-release,renew,write,read --duration 8s "$@"; }
+bench --clients 256
+bench --clients 256 --shared-clients 4
+bench --clients 1
 for pid in "${pids[@]}"; do wait "$pid"; done
 pids=()
 # Naming the program replaces its absolute path in the profile.
