@@ -14,6 +14,7 @@ import org.springframework.core.annotation.MergedAnnotation;
 import org.springframework.core.annotation.MergedAnnotations;
 import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
 import org.springframework.scheduling.annotation.Scheduled;
+import org.springframework.stereotype.Controller;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ConcurrentReferenceHashMap;
 
@@ -53,7 +54,7 @@ final class DirectCallCheck implements BeanPostProcessor {
             if (!AnnotatedElementUtils.findMergedRepeatableAnnotations(method, Scheduled.class).isEmpty()) {
                 throw inCycle(method, name, "the scheduler");
             }
-            if (isMessageListener(method)) {
+            if (isMessageListener(method, bean)) {
                 throw inCycle(method, name, "its listener container");
             }
         }
@@ -67,11 +68,15 @@ final class DirectCallCheck implements BeanPostProcessor {
 
     /**
      * The listener annotations for Kafka, RabbitMQ and JMS are themselves annotated with MessageMapping.
-     * A controller that has that annotation directly is looked up by its name, so it keeps its proxy.
+     * A controller that has that annotation directly, or through one of the application's own, is looked up by its name,
+     * so it keeps its proxy.
      */
-    private static boolean isMessageListener(Method method) {
-        MergedAnnotations annotations = MergedAnnotations.from(method, SearchStrategy.TYPE_HIERARCHY);
-        return annotations.stream(MESSAGE_MAPPING).anyMatch(MergedAnnotation::isMetaPresent);
+    private static boolean isMessageListener(Method method, Object bean) {
+        boolean isController = AnnotatedElementUtils.hasAnnotation(bean.getClass(), Controller.class);
+        return MergedAnnotations.from(method, SearchStrategy.TYPE_HIERARCHY).stream(MESSAGE_MAPPING)
+                .filter(MergedAnnotation::isMetaPresent)
+                .map(mapping -> mapping.getMetaSource().getType().getName())
+                .anyMatch(carrier -> !isController || carrier.startsWith("org.springframework."));
     }
 
     private List<Method> leasedMethodsOf(Object bean) {

@@ -14,6 +14,8 @@ import fencepost.junit.FencepostExtension;
 import fencepost.shedlock.FencepostLockProvider;
 import fencepost.spring.Leased;
 import jakarta.annotation.PostConstruct;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
@@ -36,6 +38,7 @@ import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.jms.annotation.JmsListener;
 import org.springframework.messaging.handler.annotation.MessageMapping;
 import org.springframework.scheduling.annotation.Scheduled;
+import org.springframework.stereotype.Controller;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** Set-ups in which a job could seem to work, while it runs without its lease, never runs, or loses its writes. */
@@ -135,6 +138,28 @@ class SilentMistakesTest {
         }
     }
 
+    @Retention(RetentionPolicy.RUNTIME)
+    @MessageMapping("orders")
+    @interface OrdersMapping {
+    }
+
+    @Controller
+    static class CircularControllerWithOwnMapping {
+        @Autowired
+        CircularControllerWithOwnMapping self;
+
+        @OrdersMapping
+        @Leased("job")
+        public void run() {
+        }
+    }
+
+    @Controller
+    static class CircularListeningController extends Listening {
+        @Autowired
+        CircularListeningController self;
+    }
+
     static class Named {
         @Leased("${lease}")
         public void run(Object customer) {
@@ -199,6 +224,12 @@ class SilentMistakesTest {
         assertThatThrownBy(() -> start(CircularListenerOfTwoQueues.class)).hasMessageContaining("its listener container would call it without");
         start(Listening.class).close();
         start(CircularController.class).close();
+    }
+
+    @Test
+    void aControllersOwnMappingIsNoListener() {
+        start(CircularControllerWithOwnMapping.class).close();
+        assertThatThrownBy(() -> start(CircularListeningController.class)).hasMessageContaining("its listener container would call it without");
     }
 
     @Test
