@@ -109,6 +109,13 @@ func inTransaction[T any](ctx context.Context, t *borrowedTx, call func() (T, er
 	return result, nil
 }
 
+// isReading reports whether the rows of a query are still open.
+func (t *borrowedTx) isReading() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.rows != nil
+}
+
 // closeRows closes the rows of the last query. It fails if the transaction has ended, which may have cut them short.
 func (t *borrowedTx) closeRows() error {
 	t.mu.Lock()

@@ -13,17 +13,28 @@ import (
 // It runs statements only through inTransaction, so none can reach the database outside a guarded transaction.
 // database/sql never calls it, nor its statements and rows, concurrently.
 type boundConn struct {
-	scope *fencing.Scope
-	conn  *sql.Conn
-	open  *boundTx // the program's transaction; nil in auto-commit mode
+	scope  *fencing.Scope
+	conn   *sql.Conn
+	open   *boundTx // the program's transaction; nil in auto-commit mode
+	single *boundTx // that of a statement in auto-commit mode, until the statement finishes
 }
 
 func (c *boundConn) Close() error {
 	if c.open != nil {
 		c.open.Rollback()
 	}
+	c.rollBackSingle()
 	c.conn.Close() // it fails only if a broken connection has been given back before
 	return nil
+}
+
+// rollBackSingle ends the transaction of a statement that never finished, because an argument or the driver panicked.
+// database/sql doesn't know of that transaction, and would leave it open for the connection's next user.
+func (c *boundConn) rollBackSingle() {
+	if c.single != nil {
+		c.single.Rollback()
+		c.single = nil
+	}
 }
 
 func (c *boundConn) Ping(ctx context.Context) error {
@@ -53,6 +64,10 @@ func (c *boundConn) BeginTx(ctx context.Context, options driver.TxOptions) (driv
 }
 
 func (c *boundConn) begin(ctx context.Context, options driver.TxOptions) (*boundTx, error) {
+	if c.single != nil && c.single.borrowed.isReading() {
+		return nil, errRowsOpen
+	}
+	c.rollBackSingle()
 	var borrowed *borrowedTx
 	begin := func(ctx context.Context) (_ fencing.DriverTx, err error) {
 		borrowed, err = beginBorrowed(ctx, c.scope.Context(), c.conn, options)
@@ -74,6 +89,7 @@ func (c *boundConn) start(ctx context.Context, query string) (tx *boundTx, err e
 			return nil, err
 		}
 		tx.autoCommit = true
+		c.single = tx
 	}
 	return tx, tx.guarded.Before(ctx, query)
 }

@@ -28,6 +28,7 @@ func (t *boundTx) Rollback() error {
 // finish takes the outcome of a statement, and returns the error for the program.
 func (t *boundTx) finish(ctx context.Context, err error) error {
 	if t.autoCommit {
+		t.conn.single = nil
 		return t.guarded.Finish(ctx, err)
 	}
 	return t.guarded.After(ctx, err)

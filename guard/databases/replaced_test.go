@@ -30,6 +30,7 @@ func TestGoCalls(t *testing.T) {
 			t.Parallel()
 			s := newStore(t, d)
 			cases := append(replacedCases(), boundCases()...)
+			cases = append(cases, leftoverCases()...)
 			if s.isMySQL() {
 				cases = append(cases, boundMySQLCases()...)
 			}
