@@ -17,7 +17,7 @@ import (
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	err := run(ctx, os.Args[1:])
 	stop()
 	if err != nil && !errors.Is(err, flag.ErrHelp) {
@@ -33,6 +33,9 @@ func run(ctx context.Context, args []string) error {
 	}
 	plan, err := chooseScenarios(o)
 	if err != nil {
+		return err
+	}
+	if err := o.checkPrograms(); err != nil {
 		return err
 	}
 	clearSettings()

@@ -5,10 +5,15 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
+	"os/exec"
 	"regexp"
 	"time"
 )
+
+// noColumn is the default of -without.
+const noColumn = "^$"
 
 type options struct {
 	program, baseline string
@@ -21,7 +26,7 @@ type options struct {
 }
 
 func parseOptions(args []string) (options, error) {
-	o := options{rows: regexp.MustCompile(""), without: regexp.MustCompile("^$")}
+	o := options{rows: regexp.MustCompile(""), without: regexp.MustCompile(noColumn)}
 	flags := flag.NewFlagSet("peers", flag.ContinueOnError)
 	flags.StringVar(&o.program, "program", cmp.Or(os.Getenv("FENCEPOST_BIN"), "bin/fencepost"), "the `path` of the server to measure")
 	flags.StringVar(&o.baseline, "baseline", "", "the `path` of another build of the server, to compare with")
@@ -34,8 +39,15 @@ func parseOptions(args []string) (options, error) {
 	flags.DurationVar(&o.warmUp, "warm-up", 30*time.Second, "how long ZooKeeper is loaded first; Java clients get half of it, Python and TypeScript a tenth, other servers a twentieth")
 	flags.BoolVar(&o.ranges, "ranges", false, "show the lowest and the highest round beside each ratio")
 	flags.BoolVar(&o.smoke, "smoke", false, "only check that everything works: one short round with few callers, and no warm-up")
-	if err := flags.Parse(args); err != nil {
+	flags.SetOutput(io.Discard) // the caller prints the error
+	err := flags.Parse(args)
+	if errors.Is(err, flag.ErrHelp) {
+		flags.SetOutput(os.Stderr)
+		flags.Usage()
 		return o, err
+	}
+	if err != nil {
+		return o, fmt.Errorf("%w; -help lists the flags", err)
 	}
 	if flags.NArg() > 0 {
 		return o, fmt.Errorf("unexpected argument %q: -help lists the flags", flags.Arg(0))
@@ -46,6 +58,20 @@ func parseOptions(args []string) (options, error) {
 		o.warmUp = 0
 	}
 	return o, o.validate()
+}
+
+// checkPrograms finds a wrong path before the peers have spent a minute on warming up.
+func (o options) checkPrograms() error {
+	if _, err := exec.LookPath(o.program); err != nil {
+		return fmt.Errorf("-program: %w", err)
+	}
+	if o.baseline == "" {
+		return nil
+	}
+	if _, err := exec.LookPath(o.baseline); err != nil {
+		return fmt.Errorf("-baseline: %w", err)
+	}
+	return nil
 }
 
 func (o options) validate() error {

@@ -2,9 +2,9 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"fencepost/scripts/peers/load"
@@ -92,6 +92,9 @@ func chooseScenarios(o options) ([]scenario, error) {
 		programScenarios(typeScript, "task", etcd3, o.turn),
 		programScenarios(java, "thread", curator, o.turn),
 	)
+	if err := checkFilters(o, all); err != nil {
+		return nil, err
+	}
 	var chosen []scenario
 	for _, s := range all {
 		if !o.rows.MatchString(s.String()) {
@@ -106,10 +109,27 @@ func chooseScenarios(o options) ([]scenario, error) {
 		}
 		chosen = append(chosen, s)
 	}
-	if len(chosen) == 0 {
-		return nil, errors.New("-rows matches no row; a row's name is like \"" + all[0].String() + "\"")
-	}
 	return chosen, nil
+}
+
+// checkFilters refuses a pattern that matches nothing, and lists what it could match.
+func checkFilters(o options, all []scenario) error {
+	var rows, columns []string
+	for _, s := range all {
+		rows = append(rows, s.String())
+		for _, name := range s.contenders {
+			if name != ours && !slices.Contains(columns, name) {
+				columns = append(columns, name)
+			}
+		}
+	}
+	if !slices.ContainsFunc(rows, o.rows.MatchString) {
+		return fmt.Errorf("-rows matches no row. The rows are:\n  %s", strings.Join(rows, "\n  "))
+	}
+	if o.without.String() != noColumn && !slices.ContainsFunc(columns, o.without.MatchString) {
+		return fmt.Errorf("-without matches no column that can be left out. Those are:\n  %s", strings.Join(columns, "\n  "))
+	}
+	return nil
 }
 
 func shrink(turn load.Turn) load.Turn {

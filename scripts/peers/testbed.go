@@ -83,7 +83,7 @@ func (b *testbed) cluster(ctx context.Context, name string) (cluster, error) {
 	if c, ok := b.clusters[name]; ok {
 		return c, nil
 	}
-	fmt.Fprintln(os.Stderr, "starting", name)
+	fmt.Fprintf(os.Stderr, "starting %s, which then warms up for %s\n", name, b.warmUpTime(name))
 	c, err := b.startCluster(ctx, name)
 	if err != nil {
 		return nil, err
