@@ -13,22 +13,24 @@ import (
 // Every write is flushed at once and seldom read, so the page cache only adds work. Writes therefore use
 // direct I/O where the file system offers it. That makes nothing durable: Sync is needed either way.
 // Reads use the cache, for its read-ahead. The kernel drops the cached pages that a direct write replaces.
-//
-// One goroutine writes at a time. Others may read meanwhile.
 type diskFile struct {
 	cached *os.File
-	direct *os.File // the same file; nil: writes go through the cache
-}
 
-// newDiskFile takes a file that is open for reading and writing.
-func newDiskFile(f *os.File) *diskFile {
-	return &diskFile{cached: f, direct: openDirect(f.Name())}
+	mu      sync.Mutex // guards what follows; held during a write
+	writing bool       // it has been written since it was opened, or since StopWriting
+	direct  *os.File   // the same file; nil: writes go through the cache
 }
 
 func (f *diskFile) ReadAt(b []byte, at int64) (int, error) { return f.cached.ReadAt(b, at) }
 
 // WriteAt writes whole pages, as all records are, directly.
 func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.writing {
+		f.writing = true
+		f.direct = openDirect(f.cached.Name())
+	}
 	wholePages := at%journalPage == 0 && len(b)%journalPage == 0
 	if f.direct == nil || !wholePages {
 		return f.cached.WriteAt(b, at)
@@ -38,8 +40,7 @@ func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 		return n, err
 	}
 	// The file system has accepted the flag, but wants larger blocks, or has no direct I/O after all.
-	_ = f.direct.Close()
-	f.direct = nil
+	f.closeDirect()
 	return f.cached.WriteAt(b, at)
 }
 
@@ -57,11 +58,25 @@ func (f *diskFile) writeDirectly(b []byte, at int64) (written int, err error) {
 // Sync flushes the file's data, whichever way it was written.
 func (f *diskFile) Sync() error { return dataSync(f.cached) }
 
-func (f *diskFile) Close() error {
-	if f.direct == nil {
-		return f.cached.Close()
+// StopWriting frees the second file descriptor until the next write. A long log has hundreds of files.
+func (f *diskFile) StopWriting() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.writing = false
+	f.closeDirect()
+}
+
+// closeDirect is called with the lock held. Errors of the writes come from the writes, and from Sync.
+func (f *diskFile) closeDirect() {
+	if f.direct != nil {
+		_ = f.direct.Close()
+		f.direct = nil
 	}
-	return errors.Join(f.direct.Close(), f.cached.Close())
+}
+
+func (f *diskFile) Close() error {
+	f.StopWriting()
+	return f.cached.Close()
 }
 
 // directBytes is the most that one direct write takes.

@@ -10,11 +10,15 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 func madeDiskFile(t *testing.T) *diskFile {
 	t.Helper()
-	made, err := journalDir{path: t.TempDir()}.make(0)
+	made, err := journalDir{path: t.TempDir(), progress: func() {}}.make(0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,10 +81,7 @@ func TestReadsSeeDirectWrites(t *testing.T) {
 
 func TestWritesWithoutDirectIO(t *testing.T) {
 	f := madeDiskFile(t)
-	if f.direct != nil {
-		f.direct.Close()
-		f.direct = nil
-	}
+	f.closeDirect()
 	checkWrites(t, f)
 }
 
@@ -94,9 +95,7 @@ func TestARefusedDirectWriteGoesThroughTheCache(t *testing.T) {
 		t.Skipf("the stand-in answers %v", err)
 	}
 	f := madeDiskFile(t)
-	if f.direct != nil {
-		f.direct.Close()
-	}
+	f.closeDirect()
 	f.direct = refusing
 
 	page := bytes.Repeat([]byte("x"), journalPage)
@@ -119,9 +118,7 @@ func TestAFailedDirectWriteIsReported(t *testing.T) {
 		t.Skip(err)
 	}
 	f := madeDiskFile(t)
-	if f.direct != nil {
-		f.direct.Close()
-	}
+	f.closeDirect()
 	f.direct = full
 	if _, err := f.WriteAt(make([]byte, journalPage), 0); !isFull(err) {
 		t.Errorf("got %v, want a full disk", err)
@@ -160,4 +157,59 @@ func TestReadAheadKeepsNoOldPages(t *testing.T) {
 		written.Add(1)
 	}
 	reader.Wait()
+}
+
+// On a slow disk, the writes of a new file together take longer than the watchdog allows for one.
+func TestANewFileReportsItsProgress(t *testing.T) {
+	var sizes []int64
+	dir := journalDir{path: t.TempDir()}
+	dir.progress = func() {
+		info, err := os.Stat(dir.file(0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		sizes = append(sizes, info.Size())
+	}
+	f, err := dir.make(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if len(sizes) != journalBytes/zeroBytes || sizes[0] != zeroBytes {
+		t.Errorf("progress at the sizes %v, want it after each write", sizes)
+	}
+}
+
+// A node keeps only so many file descriptors back from its clients.
+func TestAFullFileNeedsOneDescriptor(t *testing.T) {
+	var list []byte
+	dir := journalDir{
+		path: t.TempDir(), flag: os.O_RDWR, progress: func() {},
+		get: func([]byte) ([]byte, error) { return list, nil },
+		set: func(_, value []byte) error { list = value; return nil },
+	}
+	j, err := readJournal(dir, journalBytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer j.close()
+	gauge := prometheus.NewGauge(prometheus.GaugeOpts{Name: "full"})
+	if err := j.begin(newDisk(hclog.NewNullLogger(), gauge, func(why string) { t.Error(why) })); err != nil {
+		t.Fatal(err)
+	}
+	const filled = 3
+	for i := range uint64(filled + 1) {
+		if err := j.StoreLog(&raft.Log{Index: i + 1, Data: make([]byte, journalBytes*2/3)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	j.making.Wait()
+	if j.active.f.(*diskFile).direct == nil {
+		t.Skipf("%s has no direct I/O", dir.path)
+	}
+	for _, f := range j.list[:filled] {
+		if f.f.(*diskFile).direct != nil {
+			t.Errorf("file %d is full, and still open for direct writes", f.id)
+		}
+	}
 }

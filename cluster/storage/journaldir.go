@@ -21,6 +21,8 @@ type journalDir struct {
 	flag int // to open them with
 	get  func(key []byte) ([]byte, error)
 	set  func(key, value []byte) error
+
+	progress func() // called when the disk has taken a part of a new file
 }
 
 func (d journalDir) file(id uint32) string { return filepath.Join(d.path, journalName(id)) }
@@ -61,10 +63,7 @@ func (d journalDir) open(id uint32) (blockFile, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	if d.flag == os.O_RDONLY {
-		return &diskFile{cached: f}, nil
-	}
-	return newDiskFile(f), nil
+	return &diskFile{cached: f}, nil
 }
 
 // zeroBytes is how much of a new file is written at a time. Appends to the active file wait behind that much.
@@ -77,10 +76,11 @@ func (d journalDir) make(id uint32) (blockFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := newDiskFile(created)
+	f := &diskFile{cached: created}
 	zeros := make([]byte, zeroBytes)
 	for at := int64(0); at < journalBytes && err == nil; at += int64(len(zeros)) {
 		_, err = f.WriteAt(zeros, at)
+		d.progress()
 	}
 	if err == nil {
 		err = datadir.SyncPath(d.path) // the file's first record flushes the rest

@@ -34,6 +34,7 @@ type blockFile interface {
 	io.ReaderAt
 	io.WriterAt
 	Sync() error
+	StopWriting() // no write will come soon
 	Close() error
 }
 
