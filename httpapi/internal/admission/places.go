@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"unique"
 
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
@@ -21,15 +22,22 @@ type places struct {
 	mu      sync.Mutex // guards what follows
 	free    int        // 0 while anybody waits
 	room    int        // bytes that more waiting requests may take
-	waiting []*applicant
+	waiting []position
 	turn    uint64            // of whoever was admitted last
 	turns   map[string]uint64 // of clients, for their next request
 }
 
+// A position is a place in the queue. It has all that a walk along the queue compares, so that the walk
+// follows no pointers: in a flood, each refusal walks past thousands, with the lock held.
+type position struct {
+	owner     unique.Handle[string] // the applicant's client
+	urgency   uint64                // the lowest first,
+	turn      uint64                // and then the lowest
+	applicant *applicant
+}
+
 type applicant struct {
 	client  string
-	urgency uint64 // the lowest first,
-	turn    uint64 // and then the lowest
 	bytes   int
 	decided chan bool // buffer of one: whether it was admitted
 }
@@ -58,12 +66,13 @@ func (p *places) apply(client string, urgency uint64, bytes int) *applicant {
 		p.free--
 		return nil
 	}
-	a := &applicant{client, urgency, max(p.turn, p.turns[client]), bytes, make(chan bool, 1)}
-	p.turns[client] = a.turn + 1
-	at, _ := slices.BinarySearchFunc(p.waiting, a, func(w, a *applicant) int {
-		return cmp.Or(cmp.Compare(w.urgency, a.urgency), cmp.Compare(w.turn, a.turn), -1)
+	a := &applicant{client, bytes, make(chan bool, 1)}
+	own := position{unique.Make(client), urgency, max(p.turn, p.turns[client]), a}
+	p.turns[client] = own.turn + 1
+	at, _ := slices.BinarySearchFunc(p.waiting, own, func(w, own position) int {
+		return cmp.Or(cmp.Compare(w.urgency, own.urgency), cmp.Compare(w.turn, own.turn), -1)
 	})
-	p.waiting = slices.Insert(p.waiting, at, a)
+	p.waiting = slices.Insert(p.waiting, at, own)
 	for p.room -= bytes; p.room < 0; {
 		p.decide(len(p.waiting)-1, false)
 	}
@@ -74,7 +83,8 @@ func (p *places) apply(client string, urgency uint64, bytes int) *applicant {
 func (p *places) withdraw(a *applicant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if i := slices.Index(p.waiting, a); i >= 0 {
+	i := slices.IndexFunc(p.waiting, func(w position) bool { return w.applicant == a })
+	if i >= 0 {
 		p.decide(i, false)
 	} else if <-a.decided {
 		p.pass()
@@ -106,29 +116,37 @@ func (p *places) pass() {
 
 // decide ends the wait of one. The caller has the lock.
 func (p *places) decide(i int, admitted bool) {
-	a := p.waiting[i]
-	if !admitted { // its client's later requests move up by one turn each
-		for j := i + 1; j < len(p.waiting); j++ {
-			if w := p.waiting[j]; w.client == a.client && w.urgency == a.urgency {
-				w.turn, a.turn = a.turn, w.turn
-				p.waiting[i], p.waiting[j], i = w, a, j
-			}
-		}
-		if p.turns[a.client] == a.turn+1 {
-			p.turns[a.client] = a.turn
+	a := p.waiting[i].applicant
+	if admitted {
+		p.turn = max(p.turn, p.waiting[i].turn)
+	} else {
+		i = p.moveUp(i)
+		if turn := p.waiting[i].turn; p.turns[a.client] == turn+1 {
+			p.turns[a.client] = turn
 		}
 	}
 	p.waiting = slices.Delete(p.waiting, i, i+1)
 	p.room += a.bytes
-	if admitted {
-		p.turn = max(p.turn, a.turn)
-	}
 	if len(p.waiting) == 0 {
 		clear(p.turns)
 	} else if len(p.turns) > 2*len(p.waiting)+CommonPlaces {
 		maps.DeleteFunc(p.turns, func(_ string, next uint64) bool { return next <= p.turn })
 	}
 	a.decided <- admitted
+}
+
+// moveUp lets a client's later requests move up by one turn each, because the one at a position has left.
+// It returns the position that is free afterwards. The caller has the lock.
+func (p *places) moveUp(free int) int {
+	waiting := p.waiting
+	left := waiting[free]
+	for i := free + 1; i < len(waiting) && waiting[i].urgency == left.urgency; i++ {
+		if waiting[i].owner == left.owner {
+			waiting[free].applicant = waiting[i].applicant
+			free = i
+		}
+	}
+	return free
 }
 
 // await waits until the applicant has a place.
