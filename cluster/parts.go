@@ -53,9 +53,9 @@ func (n *Node) openParts() (*parts, error) {
 	}, nil
 }
 
-// maxAppendEntries bounds what one message and one disk write carry: 32 MiB if
-// every entry has the largest value.
-const maxAppendEntries = 64
+// maxAppendEntries is how many entries the leader reads for one append to a follower: 64 MiB if
+// every entry has the largest value. All acquisitions that a node admits at once fit into one append.
+const maxAppendEntries = 128
 
 func (n *Node) raftConfig(notify chan bool) *raft.Config {
 	c := raft.DefaultConfig()

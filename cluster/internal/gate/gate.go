@@ -15,9 +15,8 @@ import (
 const (
 	// Slots is how many proposals may be in flight at Raft, whose own
 	// queue is first come, first served: what has gone through the gate can no
-	// longer be overtaken. Four times what one disk write carries: one of these is
-	// being written here, one by the followers, one is being applied and
-	// answered, and one stands ready. Half as many cost over a third of the writes
+	// longer be overtaken. It is twice what one append carries, so that the next one stands
+	// ready. Half as many cost over a third of the writes
 	// at 256 clients, in simulation with a disk of 4 ms.
 	Slots = 256
 	// Bound is how long a proposal waits for its turn at the gate, and then

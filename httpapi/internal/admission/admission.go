@@ -15,7 +15,7 @@ import (
 
 // Limits of a node.
 const (
-	CommonPlaces  = 256 // mostly for acquisitions, whose entries share appends and flushes
+	CommonPlaces  = 128 // mostly for acquisitions. Their entries fit into one append, so they delay a renewal by one flush
 	KeyPlaces     = 256 // for reads and writes of keys, which share entries and confirmations
 	HeavyPlaces   = 4   // for lists, metrics and large bodies, which take milliseconds of work
 	HistoryPlaces = 4   // for queries of the history, which may wait for its files or for other nodes
