@@ -13,12 +13,3 @@ func dataSync(f *os.File) error {
 		}
 	}
 }
-
-// openDirect opens a file for writes that bypass the page cache. It returns nil if that is not possible.
-func openDirect(path string) *os.File {
-	f, err := os.OpenFile(path, os.O_WRONLY|syscall.O_DIRECT, 0)
-	if err != nil {
-		return nil
-	}
-	return f
-}

@@ -252,9 +252,6 @@ func (j *journal) rotate() error {
 	if err != nil {
 		return err
 	}
-	if j.active != nil {
-		j.active.f.StopWriting()
-	}
 	j.mu.Lock()
 	j.active = next
 	j.mu.Unlock()

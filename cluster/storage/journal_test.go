@@ -75,8 +75,6 @@ func (f *cutFile) WriteAt(b []byte, at int64) (int, error) {
 	return len(b), nil
 }
 
-func (f *cutFile) StopWriting() {}
-
 func (f *cutFile) Sync() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -21,9 +21,12 @@ type journalDir struct {
 	flag int // to open them with
 	get  func(key []byte) ([]byte, error)
 	set  func(key, value []byte) error
-
-	progress func() // called when the disk has taken a part of a new file
 }
+
+// diskFile is a file of which only the data matters.
+type diskFile struct{ *os.File }
+
+func (f diskFile) Sync() error { return dataSync(f.File) }
 
 func (d journalDir) file(id uint32) string { return filepath.Join(d.path, journalName(id)) }
 
@@ -63,32 +66,31 @@ func (d journalDir) open(id uint32) (blockFile, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &diskFile{cached: f}, nil
+	return diskFile{f}, nil
 }
 
-// zeroBytes is how much of a new file is written at a time. Appends to the active file wait behind that much.
-const zeroBytes = 256 << 10
+// zeroBytes is how much of a new file is written at a time. Linux caches a large write in large pieces,
+// and later walks through a whole piece for every append of one page.
+const zeroBytes = 16 << 10
 
 // make writes all blocks of the file, so that no write to it has to wait for the file system's own
 // journal, or can find the disk full.
 func (d journalDir) make(id uint32) (blockFile, error) {
-	created, err := os.OpenFile(d.file(id), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := os.OpenFile(d.file(id), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	f := &diskFile{cached: created}
 	zeros := make([]byte, zeroBytes)
 	for at := int64(0); at < journalBytes && err == nil; at += int64(len(zeros)) {
 		_, err = f.WriteAt(zeros, at)
-		d.progress()
 	}
 	if err == nil {
 		err = datadir.SyncPath(d.path) // the file's first record flushes the rest
 	}
 	if err != nil {
-		return nil, errors.Join(err, f.Close(), d.remove(id)) // its room is needed
+		return nil, errors.Join(err, f.Close(), os.Remove(f.Name())) // its room is needed
 	}
-	return f, nil
+	return diskFile{f}, nil
 }
 
 func (d journalDir) remove(id uint32) error { return os.Remove(d.file(id)) }

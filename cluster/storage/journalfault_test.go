@@ -419,7 +419,6 @@ func TestJournalKeepsLittleInMemory(t *testing.T) {
 type discard struct{ io.ReaderAt }
 
 func (discard) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
-func (discard) StopWriting()                           {}
 func (discard) Sync() error                            { return nil }
 func (discard) Close() error                           { return nil }
 

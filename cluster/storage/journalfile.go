@@ -34,7 +34,6 @@ type blockFile interface {
 	io.ReaderAt
 	io.WriterAt
 	Sync() error
-	StopWriting() // no write will come soon
 	Close() error
 }
 

@@ -57,8 +57,7 @@ func Open(o Options) (*Store, error) {
 	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit), bolt: bolt}
 	values := &checksumStore{bolt, s.disk}
 	files := &storedFiles{dir: o.Dir.Path, id: o.Identity, bolt: bolt}
-	dir := journalDir{path: o.Dir.Path, flag: os.O_RDWR, get: files.value, set: values.Set, progress: func() { s.journal.progress() }}
-	if s.journal, err = readJournal(dir, journalBytes); err != nil {
+	if s.journal, err = readJournal(journalDir{o.Dir.Path, os.O_RDWR, files.value, values.Set}, journalBytes); err != nil {
 		return nil, errors.Join(adviseWipe(err), bolt.Close())
 	}
 	files.journal = s.journal
