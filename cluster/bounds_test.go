@@ -101,6 +101,7 @@ func TestDaysOfSteadyLoad(t *testing.T) {
 			})
 		}
 		var bound, most size
+		time.Sleep(30 * time.Second) // on the full minute, a sample would race with the holders' writes
 		for time.Since(began) < run {
 			time.Sleep(20 * time.Minute)
 			s := n.size(t)

@@ -107,7 +107,7 @@ func TestQuota(t *testing.T) {
 	if err := write(put); err != nil {
 		t.Fatal(err)
 	}
-	n.machine.View(func(s *fsm.State) { n.cfg.MaxDataBytes = s.Counts().DataBytes + opBytes(put) }) // no room for the name of the lease
+	n.machine.Lock(func(s *fsm.State) { n.cfg.MaxDataBytes = s.Counts().DataBytes + opBytes(put) }) // no room for the name of the lease
 	if _, ok := write(put).(*QuotaError); !ok {
 		t.Fatal("a put above the quota went through")
 	}
