@@ -3,7 +3,6 @@ package call
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
@@ -13,6 +12,7 @@ import (
 	"fencepost/client/internal/clock"
 	"fencepost/client/internal/endpoints"
 	"fencepost/client/internal/idempotency"
+	"fencepost/client/internal/flatjson"
 	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
 )
@@ -55,7 +55,7 @@ func (a *Answer) Malformed(err error) error {
 
 // decode reads the answer into a pointer to a struct.
 func (a *Answer) decode(document any) error {
-	if err := json.Unmarshal(a.Body, document); err != nil {
+	if err := flatjson.Unmarshal(a.Body, document); err != nil {
 		return a.Malformed(err)
 	}
 	value := reflect.ValueOf(document).Elem()

@@ -52,6 +52,7 @@ var layers = map[string][]string{
 	"client/internal/background":  {},
 	"client/internal/clock":       {},
 	"client/internal/retry":       {},
+	"client/internal/flatjson":    {},
 	"client/internal/credentials": {},
 	"client/internal/events":      {"httpapi/wire"},
 	"client/internal/idempotency": {"httpapi/wire"},
@@ -60,7 +61,7 @@ var layers = map[string][]string{
 	"client/internal/endpoints":   {"client/internal/clock", "client/internal/stream", "client/internal/transport", "client/internal/retry", "client/internal/background", "httpapi/wire"},
 	"client":                      {"client", "httpapi/wire"},
 	"client/internal/call": {
-		"client/internal/endpoints", "client/internal/stream", "client/internal/transport", "client/internal/idempotency",
+		"client/internal/endpoints", "client/internal/stream", "client/internal/transport", "client/internal/idempotency", "client/internal/flatjson",
 		"client/internal/credentials", "client/internal/retry", "client/internal/clock", "client/internal/background", "httpapi/wire",
 	},
 

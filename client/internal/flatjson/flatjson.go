@@ -1,0 +1,169 @@
+// Package flatjson decodes the most frequent answers several times as fast as encoding/json, which a
+// busy client would spend an eighth of its time in. The client's core may not use another library.
+//
+// It only reads a flat object without white space, whose values are whole numbers, booleans, empty
+// objects, and ASCII strings without escapes. It leaves all other input, and every error, to encoding/json.
+package flatjson
+
+import (
+	"bytes"
+	"encoding/json"
+	"reflect"
+	"strings"
+	"sync"
+)
+
+const (
+	maxMembers = 16
+	maxDigits  = 19 // any such number fits into a uint64
+)
+
+// A member is a field of a struct, and the value that was read for it.
+type member struct {
+	field
+	text   []byte
+	number uint64
+	truth  bool
+}
+
+// Unmarshal has the effect of json.Unmarshal. document must point to a struct that has no UnmarshalJSON method.
+func Unmarshal(data []byte, document any) error {
+	target := reflect.ValueOf(document).Elem()
+	var buffer [maxMembers]member
+	members, ok := parse(buffer[:0], data, fieldsOf(target.Type()))
+	if !ok {
+		return json.Unmarshal(data, document)
+	}
+	for _, m := range members {
+		m.store(target.Field(m.index))
+	}
+	return nil
+}
+
+// parse appends the members of an object. It returns false for all that it does not read.
+func parse(members []member, data []byte, fields map[string]field) ([]member, bool) {
+	rest, ok := bytes.CutPrefix(bytes.TrimSuffix(data, []byte("\n")), []byte("{"))
+	for ok && len(members) < maxMembers {
+		var m member
+		m, rest, ok = cutMember(rest, fields)
+		if !ok {
+			break
+		}
+		members = append(members, m)
+		if string(rest) == "}" {
+			return members, true
+		}
+		rest, ok = bytes.CutPrefix(rest, []byte(","))
+	}
+	return nil, false
+}
+
+func cutMember(data []byte, fields map[string]field) (m member, rest []byte, ok bool) {
+	name, rest, ok := cutString(data)
+	if !ok {
+		return m, nil, false
+	}
+	rest, ok = bytes.CutPrefix(rest, []byte(":"))
+	if !ok {
+		return m, nil, false
+	}
+	m.field = fields[string(name)]
+	switch m.kind {
+	case reflect.String, reflect.Pointer:
+		m.text, rest, ok = cutString(rest)
+	case reflect.Uint64:
+		m.number, rest, ok = cutNumber(rest)
+	case reflect.Bool:
+		m.truth, rest, ok = cutBool(rest)
+	case reflect.Map:
+		rest, ok = bytes.CutPrefix(rest, []byte("{}"))
+	default:
+		ok = false
+	}
+	return m, rest, ok
+}
+
+func cutString(data []byte) (text, rest []byte, ok bool) {
+	data, ok = bytes.CutPrefix(data, []byte(`"`))
+	if !ok {
+		return nil, nil, false
+	}
+	for i, c := range data {
+		if c == '"' {
+			return data[:i], data[i+1:], true
+		}
+		if c < ' ' || c > '~' || c == '\\' {
+			break
+		}
+	}
+	return nil, nil, false
+}
+
+func cutNumber(data []byte) (number uint64, rest []byte, ok bool) {
+	digits := 0
+	for digits < len(data) && data[digits] >= '0' && data[digits] <= '9' {
+		number = 10*number + uint64(data[digits]-'0')
+		digits++
+	}
+	leadingZero := digits > 1 && data[0] == '0'
+	return number, data[digits:], digits > 0 && digits <= maxDigits && !leadingZero
+}
+
+func cutBool(data []byte) (truth bool, rest []byte, ok bool) {
+	rest, ok = bytes.CutPrefix(data, []byte("true"))
+	if ok {
+		return true, rest, true
+	}
+	rest, ok = bytes.CutPrefix(data, []byte("false"))
+	return false, rest, ok
+}
+
+func (m *member) store(target reflect.Value) {
+	switch m.kind {
+	case reflect.String:
+		target.SetString(string(m.text))
+	case reflect.Pointer:
+		if target.IsNil() {
+			target.Set(reflect.ValueOf(new(string)))
+		}
+		target.Elem().SetString(string(m.text))
+	case reflect.Uint64:
+		target.SetUint(m.number)
+	case reflect.Bool:
+		target.SetBool(m.truth)
+	case reflect.Map:
+		if target.IsNil() {
+			target.Set(reflect.MakeMap(target.Type()))
+		}
+	}
+}
+
+// A field is one that this package can fill. Its kind is reflect.Pointer for a *string.
+type field struct {
+	index int
+	kind  reflect.Kind
+}
+
+// knownFields caches fieldsOf for each type.
+var knownFields sync.Map
+
+// fieldsOf returns the fields of a struct by their names in JSON.
+func fieldsOf(document reflect.Type) map[string]field {
+	if known, ok := knownFields.Load(document); ok {
+		return known.(map[string]field)
+	}
+	fields := map[string]field{}
+	for i := range document.NumField() {
+		f := document.Field(i)
+		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+		if name == "" || name == "-" || strings.Contains(options, "string") {
+			continue
+		}
+		switch f.Type {
+		case reflect.TypeFor[string](), reflect.TypeFor[*string](), reflect.TypeFor[uint64](), reflect.TypeFor[bool](), reflect.TypeFor[map[string]string]():
+			fields[name] = field{i, f.Type.Kind()}
+		}
+	}
+	knownFields.Store(document, fields)
+	return fields
+}
