@@ -36,6 +36,14 @@ def ceiling(priority: Priority) -> float:
     return math.inf if limit == resource.RLIM_INFINITY else limit - min(limit // 4, _MAX_HEADROOM)
 
 
+def is_scarce(descriptor: int) -> bool:
+    """Whether its number shows that the process uses a quarter of its descriptors."""
+    if sys.platform == "win32":
+        return False
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    return limit != resource.RLIM_INFINITY and descriptor >= limit // 4
+
+
 def open_socket(family: int, priority: Priority) -> socket.socket:
     """Raises NoDescriptor, or another OSError."""
     if priority is not Priority.HOLDER:

@@ -8,12 +8,13 @@ import weakref
 from typing import NamedTuple
 
 from . import _clock as clock
-from ._descriptors import Priority, ceiling
+from ._descriptors import Priority, ceiling, is_scarce
 from ._endpoints import Address
 from ._errors import NetworkError
 from ._socket import Socket
 
-_MAX_IDLE = 16  # for renewals and releases, and as many for other requests
+_MAX_IDLE = 64  # for renewals and releases, and as many for other requests
+_MAX_IDLE_WHEN_SCARCE = 16  # once the process uses a quarter of its file descriptors
 _MAX_POOLS = 8  # in a process that keep connections, since a program may make a client for each lease
 _IDLE_SECONDS = 25.0  # a node closes a connection after two minutes, and a proxy or a firewall may do so sooner
 
@@ -47,8 +48,10 @@ class Pool:
 
     def put(self, sock: Socket, address: Address, tls: ssl.SSLContext | None, priority: Priority) -> None:
         idle = self._idle(priority)
+        _close_expired(idle)
+        most = _MAX_IDLE_WHEN_SCARCE if is_scarce(sock.fileno()) else _MAX_IDLE
         short = priority is not Priority.HOLDER and sock.fileno() >= ceiling(Priority.WAITER)
-        if short or len(idle) >= _MAX_IDLE:
+        if short or len(idle) >= most:
             sock.close()
             return
         idle.append(_Idle(sock, address, tls, clock.after(clock.clocks(), _IDLE_SECONDS)))
@@ -82,6 +85,19 @@ def _pop(connections: collections.deque[_Idle]) -> _Idle | None:
         return connections.pop()
     except IndexError:
         return None
+
+
+def _close_expired(connections: collections.deque[_Idle]) -> None:
+    """After a burst, take() keeps finding a newer connection, and never reaches the oldest."""
+    now = clock.clocks()
+    for _ in range(len(connections)):
+        try:
+            if clock.until(connections[0].expires, now) > 0:
+                return
+            oldest = connections.popleft()  # another thread may have taken the expired one; any idle one may be closed
+        except IndexError:
+            return
+        oldest.socket.close()
 
 
 def _is_quiet(sock: Socket) -> bool:

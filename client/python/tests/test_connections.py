@@ -1,11 +1,14 @@
 """Kept connections, and the choice of the node."""
 
 import asyncio
+import concurrent.futures
 import os
+import threading
 import unittest
 import unittest.mock
 
-from fencepost import AsyncClient, Client, Lease, OutcomeUnknown, Refused
+from fencepost import AsyncClient, Client, Lease, OutcomeUnknown, Refused, _clock
+from fencepost._descriptors import is_scarce
 
 from .relay import DROP, Relay
 from .servers import Raw, be_patient, eventually, key, run_program
@@ -32,6 +35,52 @@ class Kept(unittest.TestCase):
         for client in clients:
             client.get("absent")
         eventually("all but the last eight are closed", lambda: len(relay.closed) == 12)
+
+    def burst(self, threads):
+        """A relay that answers so many reads only when all have arrived, and a function that sends them."""
+        arrived = threading.Barrier(threads)
+
+        def answer(seen):
+            if seen.path.endswith("/together"):
+                arrived.wait(120)
+
+        relay = Relay(self, answer)
+        client = Client(relay.url)
+        self.addCleanup(client.close)
+
+        def send():
+            with concurrent.futures.ThreadPoolExecutor(threads) as pool:
+                list(pool.map(client.get, ["together"] * threads))
+
+        return relay, client, send
+
+    @unittest.mock.patch("fencepost._pool.is_scarce", lambda descriptor: False)
+    def test_many_threads_keep_their_connections_up_to_a_limit(self):
+        relay, _, send = self.burst(70)
+        send()
+        send()
+        self.assertEqual(len(relay.sockets), 70 + 6)
+
+    @unittest.mock.patch("fencepost._descriptors.resource.getrlimit", lambda kind: (10_000, 10_000))
+    def test_descriptors_are_scarce_from_a_quarter_of_the_limit(self):
+        self.assertEqual((is_scarce(2499), is_scarce(2500)), (False, True))
+
+    @unittest.mock.patch("fencepost._pool.is_scarce", lambda descriptor: True)
+    def test_a_process_with_few_descriptors_keeps_fewer_connections(self):
+        relay, _, send = self.burst(20)
+        send()
+        send()
+        self.assertEqual(len(relay.sockets), 20 + 4)
+
+    def test_the_connections_of_a_burst_expire_while_one_stays_in_use(self):
+        relay, client, send = self.burst(5)
+        send()
+        pool = client._nodes._pool.get()
+        for i in range(4):
+            pool._others[i] = pool._others[i]._replace(expires=_clock.clocks())
+        client.get("absent")
+        eventually("the four older ones are closed", lambda: len(relay.closed) == 4)
+        self.assertEqual(len(relay.sockets), 5)
 
     def test_a_connection_outlives_its_event_loop(self):
         relay = Relay(self)
