@@ -4,7 +4,7 @@ BIN := bin/fencepost
 NODES ?= 3
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # Build tags of the suites that have their own target.
-TAGS := api,compat,conformance,deployments,edges,integrations,java,orms,partitions,spec,systemd
+TAGS := api,compat,conformance,deployments,edges,etcd,integrations,java,orms,partitions,spec,systemd
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 # The commit that the program shows. Without a clone it is empty, unless the caller sets it.
 # The test of .git keeps a source archive from taking the commit of a repository around it.
@@ -63,7 +63,7 @@ java: build ## the Java modules: Checkstyle, and their tests on Java 17 and 25
 	GO=$(GO) scripts/java.sh
 
 java-bench: ## the Java rows of bench-peers: the client beside Curator on ZooKeeper (four minutes)
-	$(MAKE) bench-peers BENCHFLAGS="-rows Java -ranges -warm-up $$((2 * $${WARM_UP:-30}))s -rounds $${ROUNDS:-9}"
+	$(MAKE) bench-peers BENCHFLAGS="-rows Java -ranges -warm-up $${WARM_UP:-30}s -rounds $${ROUNDS:-9}"
 
 # These tests mostly wait for timeouts of other programs, so many run at once.
 edges: ## clients and recipes with nginx, HAProxy, DNS and a packet filter, in network namespaces (needs root)

@@ -162,16 +162,14 @@ func (b *testbed) program(ctx context.Context, language, contender string) (*sys
 	}
 	b.started = append(b.started, program)
 	b.programs[name] = program
-	return program, warmUp(ctx, program.Run, b.warmUpTime(language), load.AcquireRelease)
+	return program, warmUpProgram(ctx, program.Run, b.warmUpTime(language))
 }
 
 // warmUpTime is long for a JVM, which is slow until it has compiled its hot code.
 func (b *testbed) warmUpTime(clusterOrLanguage string) time.Duration {
 	switch clusterOrLanguage {
-	case zooKeeper:
+	case zooKeeper, java:
 		return b.options.warmUp
-	case java:
-		return b.options.warmUp / 2
 	case python, typeScript:
 		return b.options.warmUp / 10
 	}
@@ -188,6 +186,22 @@ func warmUp(ctx context.Context, run runner, total time.Duration, works ...load.
 		if _, err := run(ctx, load.Turn{Work: work, Callers: 64, Clients: 64, Duration: duration}); err != nil {
 			return fmt.Errorf("warming up: %w", err)
 		}
+	}
+	return nil
+}
+
+// warmUpProgram also runs a single caller. Many leave a JVM's compiler threads so little processor
+// time that they would still be at work during the first rounds.
+func warmUpProgram(ctx context.Context, run runner, total time.Duration) error {
+	half := total / 2
+	if half == 0 {
+		return nil
+	}
+	if err := warmUp(ctx, run, half, load.AcquireRelease); err != nil {
+		return err
+	}
+	if _, err := run(ctx, load.Turn{Work: load.AcquireRelease, Callers: 1, Clients: 1, Duration: half}); err != nil {
+		return fmt.Errorf("warming up: %w", err)
 	}
 	return nil
 }
