@@ -33,8 +33,8 @@ func (l leases) acquire(x *exchange) error {
 		if err := x.stay(); err != nil {
 			return err
 		}
-		ctx = cluster.WithDisconnectCheck(ctx, func() bool { return connection.Gone(x.r.Context()) })
 	}
+	ctx = cluster.WithDisconnectCheck(ctx, func() bool { return connection.Gone(x.r.Context()) })
 	if x.forwarded() {
 		ctx = cluster.Forwarded(ctx)
 	}

@@ -3,14 +3,11 @@ package httpapi
 import (
 	"io"
 	"log"
-	"net"
 	"net/http"
-	"runtime"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"fencepost/httpapi/internal/admission"
 	"fencepost/httpapi/internal/connection"
 )
 
@@ -94,21 +91,4 @@ func (b *pacedBody) Read(p []byte) (int, error) {
 		_ = b.control.SetReadDeadline(time.Time{})
 	}
 	return n, err
-}
-
-// Yielding is a listener that lets others have a turn between some connections and the next.
-// Thousands that connect at once would otherwise all want the processor together, and Raft's
-// heartbeats would wait behind them. One goroutine may call Accept.
-func Yielding(l net.Listener) net.Listener { return &yielding{Listener: l} }
-
-type yielding struct {
-	net.Listener
-	accepted int
-}
-
-func (l *yielding) Accept() (net.Conn, error) {
-	if l.accepted++; l.accepted%admission.StepItems == 0 {
-		runtime.Gosched()
-	}
-	return l.Listener.Accept()
 }

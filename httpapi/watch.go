@@ -188,6 +188,9 @@ func (s *stream) run(ctx context.Context) error {
 			quiet = 0
 		}
 		entries, err := s.watcher.Next(ctx, quiet)
+		if err != nil || time.Since(s.wrote) >= watchBeat { // the feed paces only those that it wakes for an event
+			s.x.ticket.Control.Watches.Pass()
+		}
 		if err != nil {
 			return s.end(err)
 		}

@@ -62,7 +62,12 @@ type signal struct {
 
 // wakeAtOnce is how many watchers are woken before others have a turn: if thousands wanted the
 // processor at once, Raft's heartbeats would wait behind them.
-const wakeAtOnce = 32
+func wakeAtOnce() int {
+	if runtime.GOMAXPROCS(0) == 1 {
+		return 8
+	}
+	return 32
+}
 
 // New makes a feed that keeps so many events and, beside them, so many
 // renewals, for at most so many watchers at a time.
@@ -174,10 +179,11 @@ func (f *Feed) Announce() {
 	}
 	f.mu.Unlock()
 	woken := 0
+	step := wakeAtOnce()
 	for _, waiting := range told {
 		for w := range waiting {
 			await.Signal(w.wake)
-			if woken++; woken%wakeAtOnce == 0 {
+			if woken++; woken%step == 0 {
 				runtime.Gosched()
 			}
 		}

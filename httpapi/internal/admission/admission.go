@@ -63,11 +63,13 @@ func (c Class) keepsLeases() bool { return c == Renewal || c == Batch || c == En
 
 // Control is the admission control of a node. It is safe for concurrent use.
 type Control struct {
-	Low LowTurn
+	Low     LowTurn
+	Watches Turnstile // for watches that a timer has woken, or that have ended
 
 	places          map[Class]*places
 	clients         clients
 	refusals        refusals
+	delayed         Turnstile // for refusals whose wait has ended
 	bodies, answers *transfers
 	states          *transfers
 	uploads         chan struct{} // holds one for each backup that is being uploaded
@@ -80,13 +82,15 @@ func New() *Control {
 		part = 4 // heartbeats and requests all queue for that one processor
 	}
 	return &Control{
-		Low: make(LowTurn, 1),
+		Low:     make(LowTurn, 1),
+		Watches: NewTurnstile(StepItems / part),
 		places: map[Class]*places{
 			Common: newPlaces(CommonPlaces / part), Keys: newPlaces(KeyPlaces / part), Heavy: newPlaces(HeavyPlaces),
 			Renewal: newPlaces(RenewPlaces / part), Batch: newPlaces(BatchPlaces), Ending: newPlaces(EndPlaces / part), History: newPlaces(HistoryPlaces),
 		},
 		clients:  clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}},
 		refusals: refusals{next: map[string]time.Time{}},
+		delayed:  NewTurnstile(StepItems),
 		bodies:   newTransfers(TransferBytes), answers: newTransfers(TransferBytes), states: newStateTransfers(), uploads: make(chan struct{}, Uploads),
 	}
 }

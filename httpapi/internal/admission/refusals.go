@@ -60,10 +60,7 @@ func (t *Ticket) PaceRefusal(ctx context.Context, pause *ReadPause) {
 	t.Leave()
 	t.Transferred()
 	t.DropState()
-	select {
-	case <-time.After(delay):
-	case <-ctx.Done():
-	}
+	t.Control.delayed.passAfter(ctx, time.After(delay))
 }
 
 // A ReadPause keeps a stream from being read while refusals of its own are held up. Else

@@ -38,6 +38,7 @@ func (t *Ticket) Enter(ctx context.Context, class Class, bytes int, urgency func
 		}
 		if a := p.apply(t.Client, rank, bytes+waitingCost); a != nil {
 			if err := p.await(ctx, a, turnedAway); err != nil {
+				t.Control.delayed.Pass()
 				return err
 			}
 		}

@@ -17,12 +17,14 @@ func Of(ctx context.Context) net.Conn {
 	return c
 }
 
-// TCP is the same, but below TLS.
-func TCP(ctx context.Context) net.Conn {
-	if secure, ok := Of(ctx).(interface{ NetConn() net.Conn }); ok {
-		return secure.NetConn()
+// TCP is the same, but below TLS and other wrappers.
+func TCP(ctx context.Context) net.Conn { return unwrap(Of(ctx)) }
+
+func unwrap(c net.Conn) net.Conn {
+	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
+		return unwrap(wrapper.NetConn())
 	}
-	return Of(ctx)
+	return c
 }
 
 // Gone reports whether the client of a request has disconnected.

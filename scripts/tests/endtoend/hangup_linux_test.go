@@ -35,3 +35,24 @@ func TestP12_AWaiterThatHasJustDisconnectedDoesNotKeepTheLease(t *testing.T) {
 		})
 	}
 }
+
+// Here the bytes after the request exceed the buffer of net/http, to the same effect.
+func TestP12_AnAcquireThatDoesNotWaitIsCheckedForADisconnectToo(t *testing.T) {
+	t.Parallel()
+	c := testtools.StartNodes(t, 1, "--waiter-grace", "100ms")
+	n := c.Leader()
+	conn, err := net.Dial("tcp", strings.TrimPrefix(n.URL(), "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const body = `{"holder":"gone","ttl_ms":3600000}`
+	c.Pause(n)
+	fmt.Fprintf(conn, "POST /v1/leases/l/acquire HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+	fmt.Fprint(conn, strings.Repeat("\n", 8<<10))
+	conn.Close()
+	c.Resume(n)
+	poll.Eventually(t, "the grant is taken back", func() bool {
+		l := n.Do("GET", "/v1/leases/l", "")
+		return l.Status == 200 && l.Number("last_token") > 0 && l.Number("token") == 0
+	})
+}

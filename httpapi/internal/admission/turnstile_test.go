@@ -1,0 +1,47 @@
+package admission
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"fencepost/scripts/testkit/herd"
+)
+
+func TestP15_RefusalsThatAreDueTogetherRunAFewAtATime(t *testing.T) {
+	defer herd.OneProcessor()()
+	for name, wait := range map[string]func(context.Context, *Ticket) bool{
+		"no place": func(ctx context.Context, ticket *Ticket) bool {
+			return ticket.Enter(ctx, Common, 0, nil, func() {}) != nil
+		},
+		"paced": func(ctx context.Context, ticket *Ticket) bool {
+			ticket.PaceRefusal(ctx, nil)
+			return ctx.Err() != nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const requests = 2000
+				c := New()
+				c.places[Common] = newPlaces(0)
+				c.refusals.next["flood"] = time.Now().Add(time.Hour)
+				ctx, disconnect := context.WithCancel(t.Context())
+				refused := herd.New(requests)
+				for range requests {
+					go func() {
+						defer refused.Ran()
+						if !wait(ctx, &Ticket{Control: c, Client: "flood"}) {
+							t.Error("a request did not wait")
+						}
+					}()
+				}
+				synctest.Wait()
+				disconnect()
+				if got := refused.MostInOneRound(); got > 4*StepItems {
+					t.Errorf("%d refusals ran ahead of a heartbeat, want about %d", got, StepItems)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,71 @@
+package httpapi
+
+import (
+	"errors"
+	"net"
+	"os"
+	"runtime"
+	"sync/atomic"
+
+	"fencepost/httpapi/internal/admission"
+)
+
+// connectionsAtOnce is how many connections begin or end in one round of the scheduler. A connection's first
+// request takes several times as long as a later one, because its stack and its buffers are new.
+const connectionsAtOnce = 64
+
+// Yielding is a listener that lets others have a turn between some connections and the next, both when
+// they open and when they close. Thousands that do so at once would otherwise all want the processor
+// together, and Raft's heartbeats would wait behind them. One goroutine may call Accept.
+//
+// The NetConn method of its connections returns those of l.
+func Yielding(l net.Listener) net.Listener {
+	return &yielding{Listener: l, turnstile: admission.NewTurnstile(connectionsAtOnce)}
+}
+
+type yielding struct {
+	net.Listener
+	accepted  int
+	turnstile admission.Turnstile
+}
+
+func (l *yielding) Accept() (net.Conn, error) {
+	l.accepted++
+	if l.accepted%admission.StepItems == 0 {
+		runtime.Gosched()
+	}
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &yieldingConn{Conn: c, turnstile: l.turnstile}, nil
+}
+
+// A yieldingConn waits for its turn before it returns its first bytes, and before it reports that its peer is gone.
+type yieldingConn struct {
+	net.Conn
+	turnstile admission.Turnstile
+	begun     atomic.Bool
+}
+
+func (c *yieldingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	first := !c.begun.Swap(true)
+	// After each request, net/http ends its background read with a deadline.
+	gone := err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
+	if first || gone {
+		c.turnstile.Pass()
+	}
+	return n, err
+}
+
+// CloseWrite lets net/http deliver a refusal before it closes a connection with unread data.
+func (c *yieldingConn) CloseWrite() error {
+	tcp, ok := c.Conn.(interface{ CloseWrite() error })
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	return tcp.CloseWrite()
+}
+
+func (c *yieldingConn) NetConn() net.Conn { return c.Conn }
