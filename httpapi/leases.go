@@ -1,6 +1,8 @@
 package httpapi
 
 import (
+	"context"
+	"net/http"
 	"strconv"
 
 	"github.com/go-json-experiment/json"
@@ -34,12 +36,17 @@ func (l leases) acquire(x *exchange) error {
 			return err
 		}
 	}
-	ctx = cluster.WithDisconnectCheck(ctx, func() bool { return connection.Gone(x.r.Context()) })
+	ctx = checkingDisconnect(ctx, x.r)
 	if x.forwarded() {
 		ctx = cluster.Forwarded(ctx)
 	}
 	r, err := l.service.Acquire(ctx, &x.caller, q)
 	return respond(x, r, err)
+}
+
+// checkingDisconnect makes an acquire look at the request's connection just before it answers with a lease.
+func checkingDisconnect(ctx context.Context, r *http.Request) context.Context {
+	return cluster.WithDisconnectCheck(ctx, func() bool { return connection.Gone(r.Context()) })
 }
 
 // claims says that a node forwards no acquire, but a claim of the lease that it got.

@@ -106,7 +106,8 @@ func (s states) lock(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	r, err := s.backend.Lock(x.r.Context(), &x.caller, stateOf(x), lock, x.body, x.query.ttlMS)
+	ctx := checkingDisconnect(x.r.Context(), x.r)
+	r, err := s.backend.Lock(ctx, &x.caller, stateOf(x), lock, x.body, x.query.ttlMS)
 	if other, ok := errors.AsType[*terraform.LockedError](err); ok {
 		x.note(r.Meta)
 		return x.send(http.StatusLocked, contentTypeJSON, x.encoder.Append(nil, &other.Lock))

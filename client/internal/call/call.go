@@ -11,8 +11,8 @@ import (
 
 	"fencepost/client/internal/clock"
 	"fencepost/client/internal/endpoints"
-	"fencepost/client/internal/idempotency"
 	"fencepost/client/internal/flatjson"
+	"fencepost/client/internal/idempotency"
 	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
 )

@@ -14,7 +14,7 @@ from ._errors import NetworkError
 from ._socket import Socket
 
 _MAX_IDLE = 64  # for renewals and releases, and as many for other requests
-_MAX_IDLE_WHEN_SCARCE = 16  # once the process uses a quarter of its file descriptors
+_MAX_IDLE_WHEN_SCARCE = 16  # for a connection that was opened while descriptors were scarce
 _MAX_POOLS = 8  # in a process that keep connections, since a program may make a client for each lease
 _IDLE_SECONDS = 25.0  # a node closes a connection after two minutes, and a proxy or a firewall may do so sooner
 

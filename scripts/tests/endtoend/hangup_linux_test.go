@@ -1,8 +1,10 @@
 package endtoend
 
 import (
+	"bufio"
 	"fmt"
 	"net"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -36,23 +38,44 @@ func TestP12_AWaiterThatHasJustDisconnectedDoesNotKeepTheLease(t *testing.T) {
 	}
 }
 
-// Here the bytes after the request exceed the buffer of net/http, to the same effect.
+// Here the node stops reading at the bytes after the request, to the same effect: they exceed the
+// buffer of net/http, or are no line of a stream.
 func TestP12_AnAcquireThatDoesNotWaitIsCheckedForADisconnectToo(t *testing.T) {
 	t.Parallel()
 	c := testtools.StartNodes(t, 1, "--waiter-grace", "100ms")
 	n := c.Leader()
-	conn, err := net.Dial("tcp", strings.TrimPrefix(n.URL(), "http://"))
-	if err != nil {
-		t.Fatal(err)
+	const acquire = `{"holder":"gone","ttl_ms":3600000}`
+	plain := func(target, body string) string {
+		return fmt.Sprintf("%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", target, len(body), body)
 	}
-	const body = `{"holder":"gone","ttl_ms":3600000}`
-	c.Pause(n)
-	fmt.Fprintf(conn, "POST /v1/leases/l/acquire HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
-	fmt.Fprint(conn, strings.Repeat("\n", 8<<10))
-	conn.Close()
-	c.Resume(n)
-	poll.Eventually(t, "the grant is taken back", func() bool {
-		l := n.Do("GET", "/v1/leases/l", "")
-		return l.Status == 200 && l.Number("last_token") > 0 && l.Number("token") == 0
-	})
+	for name, request := range map[string]string{
+		"plain":    plain("POST /v1/leases/plain/acquire", acquire),
+		"tf/state": plain("LOCK /tf/state?ttl=1h", `{"ID":"a","Who":"gone"}`),
+		"stream":   `{"id":1,"op":"acquire","name":"stream","idempotency_key":"a","body":` + acquire + "}\n",
+	} {
+		conn, err := net.Dial("tcp", strings.TrimPrefix(n.URL(), "http://"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if name == "stream" {
+			upgradeToStream(t, conn)
+		}
+		c.Pause(n)
+		fmt.Fprint(conn, request, strings.Repeat("x\n", 4<<10))
+		conn.Close()
+		c.Resume(n)
+		poll.Eventually(t, "the grant of "+name+" is taken back", func() bool {
+			l := n.Do("GET", "/v1/leases/"+name, "")
+			return l.Status == http.StatusOK && l.Number("last_token") > 0 && l.Number("token") == 0
+		})
+	}
+}
+
+func upgradeToStream(t *testing.T, conn net.Conn) {
+	t.Helper()
+	fmt.Fprint(conn, "GET /v1/stream HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: fencepost/1\r\n\r\n")
+	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil || response.StatusCode != http.StatusSwitchingProtocols {
+		t.Fatalf("opening a stream: got %v, %v", response, err)
+	}
 }
