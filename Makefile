@@ -115,7 +115,7 @@ bench: build ## speed, memory with 100,000 leases, and outage after kill -9: thr
 	$(GO) run ./scripts/cmd/killleaders -for 20s
 
 .PHONY: bench-peers
-bench-peers: build ## all four clients beside ZooKeeper and etcd, as Markdown tables (eight minutes; BENCHFLAGS=-help)
+bench-peers: build ## all four clients beside ZooKeeper and etcd, as Markdown tables (nine minutes; BENCHFLAGS=-help)
 	$(GO) build -C scripts/peers -tags etcd -o ../../bin/peers/peers
 	GO=$(GO) bin/peers/peers $(BENCHFLAGS)
 
