@@ -58,9 +58,11 @@ func (n *simNode) keep(name string, token uint64, ttl time.Duration, stop <-chan
 	}
 }
 
-// A disk that carries a fifth of what is asked of it costs nobody a lease: the
-// renewals go ahead.
+// A disk that can't carry what is asked of it costs nobody a lease: the renewals go ahead.
 func TestP7_OverloadCostsNoLiveHolderItsLease(t *testing.T) {
+	const flush = 100 * time.Millisecond
+	// Even if every append is full, only half of the clients get a turn before the gate's bound.
+	const clients = 2 * maxAppendEntries * int(gate.Bound/flush)
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		const ttl = 3 * time.Second
@@ -71,9 +73,9 @@ func TestP7_OverloadCostsNoLiveHolderItsLease(t *testing.T) {
 			g := l.mustAcquire(name, ttl)
 			go func() { kept <- l.keep(name, g.Token, ttl, stop) }()
 		}
-		s.slowDown(50 * time.Millisecond)
+		s.slowDown(flush)
 		var turnedAway atomic.Int64
-		end := crowd(4000, func(client, round int) {
+		end := crowd(clients, func(client, round int) {
 			var err error
 			if client%8 == 0 { // writes share entries
 				_, err = l.put(fmt.Sprintf("k%d", client), guard.Token, "v")
