@@ -183,7 +183,8 @@ func (f *Feed) Announce() {
 	for _, waiting := range told {
 		for w := range waiting {
 			await.Signal(w.wake)
-			if woken++; woken%step == 0 {
+			woken++
+			if woken%step == 0 {
 				runtime.Gosched()
 			}
 		}
