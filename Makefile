@@ -117,7 +117,7 @@ bench: build ## speed, memory with 100,000 leases, and outage after kill -9: thr
 .PHONY: bench-peers
 bench-peers: build ## all four clients beside ZooKeeper and etcd, as Markdown tables (nine minutes; BENCHFLAGS=-help)
 	$(GO) build -C scripts/peers -tags etcd -o ../../bin/peers/peers
-	GO=$(GO) bin/peers/peers $(BENCHFLAGS)
+	exec env GO=$(GO) bin/peers/peers $(BENCHFLAGS)
 
 pgo: build ## record a new CPU profile, by which the compiler optimizes 'make build' (two minutes)
 	scripts/pgo.sh
