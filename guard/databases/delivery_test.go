@@ -79,6 +79,7 @@ func TestEveryCommandArrives(t *testing.T) {
 				c.end(w)
 			}
 		}
+		s.awaitLastCommit(ctx, db)
 		until("commands are left", func() bool { return s.count(ctx, db, "SELECT count(*) FROM fencepost_outbox") == 0 })
 		rows, err := db.QueryContext(ctx, "SELECT token FROM history ORDER BY id")
 		if err != nil {

@@ -4,11 +4,14 @@ package databases
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"math/rand/v2"
 	"syscall"
 	"testing"
 	"time"
+
+	"fencepost/guard"
 )
 
 // Processes change a table under a lease that moves on without telling its former holders. They
@@ -42,6 +45,7 @@ func TestNoOlderTokenAfterANewerOne(t *testing.T) {
 		for _, w := range c.workers {
 			c.end(w)
 		}
+		s.awaitLastCommit(ctx, db)
 		made = s.count(ctx, db, "SELECT count(*) FROM history")
 		holders := s.count(ctx, db, holdersQuery)
 		if n := s.count(ctx, db, backwards); n > 0 {
@@ -72,4 +76,14 @@ func TestACheckInATransactionOfItsOwnIsFound(t *testing.T) {
 			}
 		}
 	})
+}
+
+// awaitLastCommit waits until the changes of killed workers have ended. A server completes a COMMIT
+// that it was sent, even if the client has died since. Until then, the change locks the balance.
+func (s *server) awaitLastCommit(ctx context.Context, db *sql.DB) {
+	s.t.Helper()
+	if s.dialect == guard.SQLite {
+		return // the worker commits by itself
+	}
+	s.count(ctx, db, "SELECT entries FROM balance FOR UPDATE")
 }
