@@ -58,7 +58,7 @@ func run(ctx context.Context, args []string) error {
 func runOnNewClusters(ctx context.Context, o options, plan []scenario, versions map[string]string) ([]report.Run, error) {
 	dir, err := os.MkdirTemp(o.dir, "fencepost-peers-")
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("-dir: %w", err)
 	}
 	bed := newTestbed(o, dir)
 	results, err := measureAll(ctx, bed, plan)

@@ -62,16 +62,27 @@ func parseOptions(args []string) (options, error) {
 
 // checkPrograms finds a wrong path before the peers have spent a minute on warming up.
 func (o options) checkPrograms() error {
-	if _, err := exec.LookPath(o.program); err != nil {
+	if err := checkProgram(o.program); err != nil {
 		return fmt.Errorf("-program: %w", err)
 	}
 	if o.baseline == "" {
 		return nil
 	}
-	if _, err := exec.LookPath(o.baseline); err != nil {
+	if err := checkProgram(o.baseline); err != nil {
 		return fmt.Errorf("-baseline: %w", err)
 	}
 	return nil
+}
+
+func checkProgram(path string) error {
+	_, err := exec.LookPath(path)
+	if err == nil {
+		return nil
+	}
+	if info, statErr := os.Stat(path); statErr == nil && info.IsDir() {
+		return fmt.Errorf("%s is a directory: give the path of the fencepost program", path)
+	}
+	return err
 }
 
 func (o options) validate() error {

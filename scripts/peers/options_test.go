@@ -18,6 +18,8 @@ func TestMistakesAreFoundBeforeAnythingStarts(t *testing.T) {
 		{[]string{"-smok"}, "-help lists the flags"},
 		{[]string{"-program", "no/such/file"}, "-program: "},
 		{[]string{"-baseline", "no/such/file"}, "-baseline: "},
+		{[]string{"-baseline", "."}, "-baseline: . is a directory"},
+		{nil, "-dir: "},
 		{[]string{"-rows", "1 clinet"}, "\n  Go, 1 client: write\n"},
 		{[]string{"-without", "ectd|tls"}, "\n  etcd\n"},
 		{[]string{"-without", "^fencepost$"}, "-without matches no column"},
