@@ -114,6 +114,7 @@ bench: build ## speed, memory with 100,000 leases, and outage after kill -9: thr
 	$(GO) test -vet=off -run '^$$' -bench '^BenchmarkMemory$$' -benchtime 1x ./fsm
 	$(GO) run ./scripts/cmd/killleaders -for 20s
 
+# With exec, no shell stands between make and the benchmark, so a SIGTERM to make ends both.
 .PHONY: bench-peers
 bench-peers: build ## all four clients beside ZooKeeper and etcd, as Markdown tables (nine minutes; BENCHFLAGS=-help)
 	$(GO) build -C scripts/peers -tags etcd -o ../../bin/peers/peers

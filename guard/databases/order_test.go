@@ -78,12 +78,12 @@ func TestACheckInATransactionOfItsOwnIsFound(t *testing.T) {
 	})
 }
 
-// awaitLastCommit waits until the changes of killed workers have ended. A server completes a COMMIT
-// that it was sent, even if the client has died since. Until then, the change locks the balance.
+// awaitLastCommit waits until the transactions of killed workers have ended. A server completes a
+// COMMIT even if its client has died since. Each transaction locks the balance's row until it ends.
 func (s *server) awaitLastCommit(ctx context.Context, db *sql.DB) {
 	s.t.Helper()
 	if s.dialect == guard.SQLite {
-		return // the worker commits by itself
+		return // there is no server that could commit later
 	}
 	s.count(ctx, db, "SELECT entries FROM balance FOR UPDATE")
 }
