@@ -40,6 +40,7 @@ func buildFileUser(t *testing.T, commit string) (program string) {
 	t.Helper()
 	temp := t.TempDir()
 	dir := "."
+	tags := ""
 	if commit != "" {
 		if exec.Command("git", "cat-file", "-e", commit).Run() != nil {
 			testtools.Missing(t, "needs the git history")
@@ -48,10 +49,11 @@ func buildFileUser(t *testing.T, commit string) (program string) {
 		runIn(t, temp, "tar", "-xf", "release.tar")
 		runIn(t, "..", "cp", "go.mod", "go.sum", temp)
 		dir = temp + "/guard"
+		tags = "noread"
 		fileMust(t, os.CopyFS(dir+"/testdata/fileuser", os.DirFS("testdata/fileuser")))
 	}
 	program = temp + "/fileuser"
-	runIn(t, dir, "go", "build", "-buildvcs=false", "-ldflags=-w", "-o", program, "./testdata/fileuser")
+	runIn(t, dir, "go", "build", "-tags="+tags, "-buildvcs=false", "-ldflags=-w", "-o", program, "./testdata/fileuser")
 	return program
 }
 

@@ -1,4 +1,5 @@
-// Fileuser is a user's program that guards files. It builds with every release.
+// Fileuser is a user's program that guards files. It builds with every release,
+// but 0.1.0 has no guard.ReadFile, and needs the build tag noread.
 //
 //	fileuser                              runs as it is
 //	fileuser ROOT UID [SOURCE TARGET]...  first becomes a container with these mounts and umask 077
@@ -8,6 +9,7 @@
 //	hold PATH TOKEN   waits for its turn
 //	try PATH TOKEN    is hold, but answers "waits" after a moment
 //	write PATH TOKEN
+//	read PATH TOKEN
 //	put DIR TOKEN     sends a request to guard.Files
 //	release
 package main
@@ -51,7 +53,7 @@ func main() {
 		case "write":
 			err = guard.WriteFile(context.Background(), path, []byte(token.String()), 0o644, token)
 		case "read":
-			_, err = guard.ReadFile(context.Background(), path, token)
+			err = read(path, token)
 		case "put":
 			err = put(path, token)
 		case "release":
