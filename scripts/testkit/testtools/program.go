@@ -41,8 +41,9 @@ func runTests(run func() int) error {
 	defer os.RemoveAll(dir)
 	program = sync.OnceValues(func() (string, error) { return build(dir) })
 	// Reports go to files: a server that is killed has no exit code, and nobody may read its log.
+	// Only these files fail the run. Without exitcode=0, even a tolerated race would make its process exit with 66.
 	reports := filepath.Join(dir, "race")
-	if err := os.Setenv("GORACE", fmt.Sprintf("%s atexit_sleep_ms=0 log_path=%q", os.Getenv("GORACE"), reports)); err != nil {
+	if err := os.Setenv("GORACE", fmt.Sprintf("%s atexit_sleep_ms=0 exitcode=0 log_path=%q", os.Getenv("GORACE"), reports)); err != nil {
 		return err
 	}
 	run() // the testing package exits with its result
@@ -56,16 +57,28 @@ func runTests(run func() int) error {
 		if err != nil {
 			return err
 		}
-		for report := range strings.SplitSeq(string(text), "==================") {
-			if strings.TrimSpace(report) != "" && !(raftWritesPeer.MatchString(report) && raftReadsPeer.MatchString(report)) {
-				races = append(races, report)
-			}
-		}
+		races = append(races, unexpectedRaces(string(text))...)
 	}
 	if len(races) == 0 {
 		return nil
 	}
 	return fmt.Errorf("%d data races in the processes that the tests started; the first:\n%s", len(races), races[0])
+}
+
+// raceCount is the line that the race detector adds to its log when a process exits normally.
+var raceCount = regexp.MustCompile(`(?m)^Found \d+ data race\(s\)$`)
+
+// unexpectedRaces returns the reports in a log of the race detector, except Raft's harmless one.
+func unexpectedRaces(log string) []string {
+	reports := raceCount.ReplaceAllString(log, "")
+	var races []string
+	for report := range strings.SplitSeq(reports, "==================") {
+		harmless := raftWritesPeer.MatchString(report) && raftReadsPeer.MatchString(report)
+		if strings.TrimSpace(report) != "" && !harmless {
+			races = append(races, report)
+		}
+	}
+	return races
 }
 
 // When a member's address changes, hashicorp/raft v1.7.3 replaces its record while updateLastAppended reads
