@@ -90,7 +90,7 @@ func (h *Handler) refuseUnreadState(x *exchange, err error) {
 			if _, err := io.CopyN(io.Discard, x.r.Body, drainStep); err != nil {
 				return
 			}
-			x.w.low.Step()
+			h.admission.Refused.Step()
 		}
 	}
 }

@@ -64,6 +64,7 @@ func (c Class) keepsLeases() bool { return c == Renewal || c == Batch || c == En
 // Control is the admission control of a node. It is safe for concurrent use.
 type Control struct {
 	Low     LowTurn
+	Refused LowTurn   // for draining refused bodies. On Low, they would delay batches of renewals
 	Watches Turnstile // for watches that a timer has woken, or that have ended
 
 	places          map[Class]*places
@@ -83,6 +84,7 @@ func New() *Control {
 	}
 	return &Control{
 		Low:     make(LowTurn, 1),
+		Refused: make(LowTurn, 1),
 		Watches: NewTurnstile(StepItems / part),
 		places: map[Class]*places{
 			Common: newPlaces(CommonPlaces / part), Keys: newPlaces(KeyPlaces / part), Heavy: newPlaces(HeavyPlaces),

@@ -1,6 +1,9 @@
 package admission
 
-import "runtime"
+import (
+	"io"
+	"runtime"
+)
 
 // LowTurn is how long work gets the processor only when nobody else wants it: between two steps
 // it stands at the end of the scheduler's queue. One at a time does so; the others wait for
@@ -24,6 +27,16 @@ const (
 // Item is called between the items of long work.
 func (t LowTurn) Item(i int) {
 	if i%StepItems == StepItems-1 {
+		t.Step()
+	}
+}
+
+// Drain reads and discards input in steps, until it ends or fails. The caller bounds it by size or by a deadline.
+func (t LowTurn) Drain(input io.Reader) {
+	for {
+		if _, err := io.CopyN(io.Discard, input, StepBytes); err != nil {
+			return
+		}
 		t.Step()
 	}
 }

@@ -30,6 +30,7 @@ const (
 type transfers struct {
 	head, patience time.Duration // see transferHead and transferWait
 	reserve        int           // the room that large transfers leave free
+	woken          Turnstile     // for those that wait: each transfer that ends wakes them all
 
 	mu    sync.Mutex // guards all, and every transfer
 	room  int
@@ -50,7 +51,7 @@ type transfer struct {
 }
 
 func newTransfers(room int) *transfers {
-	return &transfers{head: transferHead, patience: transferWait, room: room, taken: map[string]int{}}
+	return &transfers{head: transferHead, patience: transferWait, woken: NewTurnstile(StepItems), room: room, taken: map[string]int{}}
 }
 
 func (t *transfers) large(bytes int) bool { return bytes > t.reserve/4 }
@@ -141,6 +142,9 @@ func (t *transfers) wait(ctx context.Context, f *transfer, bytes int) bool {
 		case <-freed:
 		case <-look:
 		case <-ctx.Done():
+		}
+		t.woken.Pass()
+		if ctx.Err() != nil {
 			return false
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"runtime"
@@ -67,7 +66,7 @@ func (c *conn) serve(lines *bufio.Reader, p Protocol) error {
 	c.write(p.Farewell(c.ctx, why))
 	if half, ok := c.socket.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		_ = c.socket.SetReadDeadline(time.Now().Add(lingerBound))
-		_, _ = io.Copy(io.Discard, c.socket)
+		c.server.low.Drain(c.socket)
 	}
 	return why
 }

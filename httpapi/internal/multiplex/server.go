@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fencepost/httpapi/internal/admission"
 	"fencepost/httpapi/wire"
 )
 
@@ -72,7 +73,8 @@ type Server struct {
 	idle  atomic.Int64 // workers
 	work  chan job     // to an idle worker
 
-	starting chan struct{} // holds one for each line that counts towards MaxStarting
+	starting chan struct{}     // holds one for each line that counts towards MaxStarting
+	low      admission.LowTurn // for draining the connections that end
 
 	mu      sync.Mutex // guards the end of life against additions to running
 	life    context.Context
@@ -88,7 +90,7 @@ type job struct {
 
 // NewServer makes a Server without connections.
 func NewServer() *Server {
-	s := &Server{work: make(chan job), starting: make(chan struct{}, MaxStarting)}
+	s := &Server{work: make(chan job), starting: make(chan struct{}, MaxStarting), low: make(admission.LowTurn, 1)}
 	s.life, s.end = context.WithCancel(context.Background())
 	return s
 }

@@ -36,7 +36,7 @@ var layers = map[string][]string{
 	"httpapi/wire":                {},
 	"httpapi/access":              {"cluster/certs", "cluster/datadir", "fsm"},
 	"httpapi/internal/connection": {"cluster/certs", "cluster/datadir"},
-	"httpapi/internal/multiplex":  {"httpapi/wire"},
+	"httpapi/internal/multiplex":  {"httpapi/internal/admission", "httpapi/wire"},
 	"httpapi/internal/problem":    {"httpapi/wire", "cluster"},
 	"httpapi/internal/admission":  {"httpapi/internal/problem", "httpapi/wire", "cluster"},
 	"httpapi/internal/document":   {"httpapi/internal/admission", "httpapi/internal/problem", "httpapi/wire"},
