@@ -63,13 +63,13 @@ func TestP15_ConnectionsBeginAndEndAFewAtATime(t *testing.T) {
 		}
 		synctest.Wait()
 		close(script.send)
-		if got := begun.MostInOneRound(); got > 4*connectionsAtOnce {
-			t.Errorf("%d first requests ran ahead of a heartbeat, want about %d", got, connectionsAtOnce)
+		if got := begun.MostInOneRound(); got > connectionsAtOnce {
+			t.Errorf("%d first requests ran ahead of a heartbeat, want at most %d", got, connectionsAtOnce)
 		}
 		synctest.Wait()
 		close(script.hangUp)
-		if got := ended.MostInOneRound(); got > 4*connectionsAtOnce {
-			t.Errorf("%d disconnects ran ahead of a heartbeat, want about %d", got, connectionsAtOnce)
+		if got := ended.MostInOneRound(); got > connectionsAtOnce {
+			t.Errorf("%d disconnects ran ahead of a heartbeat, want at most %d", got, connectionsAtOnce)
 		}
 	})
 }

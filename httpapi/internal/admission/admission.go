@@ -76,16 +76,21 @@ type Control struct {
 	uploads         chan struct{} // holds one for each backup that is being uploaded
 }
 
+// concurrencyDivisor reduces how much runs at once if heartbeats and requests all queue for one processor.
+func concurrencyDivisor() int {
+	if runtime.GOMAXPROCS(0) == 1 {
+		return 4
+	}
+	return 1
+}
+
 // New makes a Control with all places free.
 func New() *Control {
-	part := 1
-	if runtime.GOMAXPROCS(0) == 1 {
-		part = 4 // heartbeats and requests all queue for that one processor
-	}
+	part := concurrencyDivisor()
 	return &Control{
 		Low:     make(LowTurn, 1),
 		Refused: make(LowTurn, 1),
-		Watches: NewTurnstile(StepItems / part),
+		Watches: NewTurnstile(StepItems),
 		places: map[Class]*places{
 			Common: newPlaces(CommonPlaces / part), Keys: newPlaces(KeyPlaces / part), Heavy: newPlaces(HeavyPlaces),
 			Renewal: newPlaces(RenewPlaces / part), Batch: newPlaces(BatchPlaces), Ending: newPlaces(EndPlaces / part), History: newPlaces(HistoryPlaces),

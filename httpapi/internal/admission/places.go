@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -149,24 +150,43 @@ func (p *places) moveUp(free int) int {
 	return free
 }
 
-// await waits until the applicant has a place.
-func (p *places) await(ctx context.Context, a *applicant, turnedAway func()) error {
+// await waits until the applicant has a place. If it gets none, it passes the turnstile before it is refused.
+func (p *places) await(ctx context.Context, a *applicant, refusals Turnstile, turnedAway func()) error {
 	bound := WaitBound + rand.N(WaitBound)
 	late := time.After(bound)
 	select {
 	case admitted := <-a.decided:
 		if admitted {
+			yieldAfterHandOver()
 			return nil
 		}
 		turnedAway()
-		select { // who is refused at once is back at once
-		case <-late:
-		case <-ctx.Done():
-		}
+		refusals.passAfter(ctx, late) // who is refused at once is back at once
 	case <-late:
-		p.withdraw(a)
+		p.withdrawInTurn(a, refusals)
 	case <-ctx.Done():
-		p.withdraw(a)
+		p.withdrawInTurn(a, refusals)
 	}
 	return problem.New(wire.CodeOverloaded, "this node has too much to do: no turn within "+bound.Round(time.Millisecond).String())
 }
+
+// withdrawInTurn passes the turnstile before it withdraws, because a withdrawal walks the whole queue, and
+// thousands can be due together. If it gets a place while it is parked, it passes that on first.
+func (p *places) withdrawInTurn(a *applicant, refusals Turnstile) {
+	select {
+	case refusals <- struct{}{}:
+		runtime.Gosched()
+		<-refusals
+		p.withdraw(a)
+	case admitted := <-a.decided:
+		if admitted {
+			yieldAfterHandOver()
+			p.leave()
+		}
+		refusals.Pass()
+	}
+}
+
+// yieldAfterHandOver moves a request that was handed a place to the scheduler's global queue. Requests
+// that wake one another would otherwise keep the local queue busy, and starve heartbeats (see Turnstile).
+func yieldAfterHandOver() { runtime.Gosched() }

@@ -14,8 +14,8 @@ import (
 // Turnstile they park at once, and a few at a time go on from the end of the global queue.
 type Turnstile chan struct{}
 
-// NewTurnstile makes a Turnstile that lets so many pass in one round of the scheduler.
-func NewTurnstile(width int) Turnstile { return make(Turnstile, width) }
+// NewTurnstile makes a Turnstile that lets so many pass in one round of the scheduler, and fewer on a single processor.
+func NewTurnstile(width int) Turnstile { return make(Turnstile, max(1, width/concurrencyDivisor())) }
 
 // Pass returns when it is the caller's turn.
 func (t Turnstile) Pass() {

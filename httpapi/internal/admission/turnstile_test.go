@@ -38,8 +38,8 @@ func TestP15_RefusalsThatAreDueTogetherRunAFewAtATime(t *testing.T) {
 				}
 				synctest.Wait()
 				disconnect()
-				if got := refused.MostInOneRound(); got > 4*StepItems {
-					t.Errorf("%d refusals ran ahead of a heartbeat, want about %d", got, StepItems)
+				if got := refused.MostInOneRound(); got > StepItems {
+					t.Errorf("%d refusals ran ahead of a heartbeat, want at most %d", got, StepItems)
 				}
 			})
 		})
@@ -76,10 +76,70 @@ func TestP15_TransfersThatWaitForMemoryWakeAFewAtATime(t *testing.T) {
 					disconnect()
 				}
 
-				if got := woken.MostInOneRound(); got > 4*StepItems {
-					t.Errorf("%d transfers ran ahead of a heartbeat, want about %d", got, StepItems)
+				if got := woken.MostInOneRound(); got > StepItems {
+					t.Errorf("%d transfers ran ahead of a heartbeat, want at most %d", got, StepItems)
 				}
 			})
 		})
 	}
+}
+
+func TestP15_ATimedOutRequestWithdrawsInItsTurnAndKeepsNoPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const requests = 10
+		p := newPlaces(0)
+		refusals := NewTurnstile(1)
+		refusals <- struct{}{} // another refusal has the turn
+		results := make(chan error, requests)
+		for range requests {
+			a := p.apply("flood", 0, waitingCost)
+			go func() { results <- p.await(t.Context(), a, refusals, func() {}) }()
+		}
+
+		time.Sleep(2 * WaitBound)
+		synctest.Wait()
+		if got := len(p.waiting); got != requests {
+			t.Errorf("%d requests withdrew before their turn", requests-got)
+		}
+
+		p.leave()
+		synctest.Wait()
+		if p.free != 1 || p.room != waitingBytes {
+			t.Errorf("%d places and %d bytes are free, want 1 and %d", p.free, p.room, waitingBytes)
+		}
+
+		<-refusals
+		for range requests {
+			if <-results == nil {
+				t.Error("a request was admitted after its timeout")
+			}
+		}
+	})
+}
+
+func TestP15_RequestsThatHandAPlaceOnLetHeartbeatsRun(t *testing.T) {
+	defer herd.OneProcessor()()
+	synctest.Test(t, func(t *testing.T) {
+		const requests = 2000
+		c := New()
+		c.places[Common] = newPlaces(0)
+		served := herd.New(requests)
+		for range requests {
+			go func() {
+				ticket := &Ticket{Control: c, Client: "flood"}
+				defer ticket.End()
+				if err := ticket.Enter(t.Context(), Common, 0, nil, func() {}); err != nil {
+					t.Error(err)
+				}
+				served.Ran()
+			}()
+		}
+		synctest.Wait()
+
+		c.places[Common].leave()
+
+		if got := served.MostInOneRound(); got > StepItems {
+			t.Errorf("%d requests ran ahead of a heartbeat, want at most %d", got, StepItems)
+		}
+	})
 }
