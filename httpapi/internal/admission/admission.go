@@ -71,6 +71,7 @@ type Control struct {
 	clients         clients
 	refusals        refusals
 	delayed         Turnstile // for refusals whose wait has ended
+	delayedHolders  Turnstile // the same for renewals, releases and cancels that got no place
 	bodies, answers *transfers
 	states          *transfers
 	uploads         chan struct{} // holds one for each backup that is being uploaded
@@ -95,10 +96,11 @@ func New() *Control {
 			Common: newPlaces(CommonPlaces / part), Keys: newPlaces(KeyPlaces / part), Heavy: newPlaces(HeavyPlaces),
 			Renewal: newPlaces(RenewPlaces / part), Batch: newPlaces(BatchPlaces), Ending: newPlaces(EndPlaces / part), History: newPlaces(HistoryPlaces),
 		},
-		clients:  clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}},
-		refusals: refusals{next: map[string]time.Time{}},
-		delayed:  NewTurnstile(StepItems),
-		bodies:   newTransfers(TransferBytes), answers: newTransfers(TransferBytes), states: newStateTransfers(), uploads: make(chan struct{}, Uploads),
+		clients:        clients{open: map[string]int{}, rates: map[string]*rate.Limiter{}},
+		refusals:       refusals{next: map[string]time.Time{}},
+		delayed:        NewTurnstile(StepItems),
+		delayedHolders: NewTurnstile(StepItems),
+		bodies:         newTransfers(TransferBytes), answers: newTransfers(TransferBytes), states: newStateTransfers(), uploads: make(chan struct{}, Uploads),
 	}
 }
 
@@ -116,4 +118,13 @@ func (c *Control) placesFor(class Class, bytes int) *places {
 		class = Common
 	}
 	return c.places[class]
+}
+
+// turnstileFor is where a request that got no place waits to be refused. A holder needs
+// that answer to try again, so it doesn't wait behind the refusals of other work.
+func (c *Control) turnstileFor(class Class) Turnstile {
+	if class.keepsLeases() {
+		return c.delayedHolders
+	}
+	return c.delayed
 }

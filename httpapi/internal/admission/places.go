@@ -163,8 +163,10 @@ func (p *places) await(ctx context.Context, a *applicant, refusals Turnstile, tu
 		turnedAway()
 		refusals.passAfter(ctx, late) // who is refused at once is back at once
 	case <-late:
+		turnedAway()
 		p.withdrawInTurn(a, refusals)
 	case <-ctx.Done():
+		turnedAway()
 		p.withdrawInTurn(a, refusals)
 	}
 	return problem.New(wire.CodeOverloaded, "this node has too much to do: no turn within "+bound.Round(time.Millisecond).String())

@@ -37,7 +37,7 @@ func (t *Ticket) Enter(ctx context.Context, class Class, bytes int, urgency func
 			rank = urgency()
 		}
 		if a := p.apply(t.Client, rank, bytes+waitingCost); a != nil {
-			if err := p.await(ctx, a, t.Control.delayed, turnedAway); err != nil {
+			if err := p.await(ctx, a, t.Control.turnstileFor(class), turnedAway); err != nil {
 				return err
 			}
 		}

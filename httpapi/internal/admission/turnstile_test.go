@@ -143,3 +143,66 @@ func TestP15_RequestsThatHandAPlaceOnLetHeartbeatsRun(t *testing.T) {
 		}
 	})
 }
+
+// blockRefusals takes every turn of the delayed refusals, as a flood does, until unblock is called.
+func blockRefusals(c *Control) (unblock func()) {
+	for range cap(c.delayed) {
+		c.delayed <- struct{}{}
+	}
+	return func() {
+		for range cap(c.delayed) {
+			<-c.delayed
+		}
+	}
+}
+
+func TestP15_ARequestDropsItsBodyBeforeItWaitsToBeRefused(t *testing.T) {
+	for name, patience := range map[string]time.Duration{"timed out": time.Hour, "disconnected": WaitBound / 2} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := New()
+				c.places[Common] = newPlaces(0)
+				defer blockRefusals(c)()
+				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				defer cancel()
+				dropped := false
+				ticket := &Ticket{Control: c, Client: "flood"}
+				go ticket.Enter(ctx, Common, SmallBytes, nil, func() { dropped = true })
+
+				time.Sleep(2 * WaitBound)
+				synctest.Wait()
+
+				if !dropped {
+					t.Error("the request still holds its body")
+				}
+			})
+		})
+	}
+}
+
+func TestP7_ATimedOutRenewalOrReleaseDoesNotWaitBehindOtherRefusals(t *testing.T) {
+	for name, request := range map[string]struct {
+		class Class
+		bytes int
+	}{"renewal": {Renewal, 0}, "batch": {Batch, HeavyBytes}, "release": {Ending, 0}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := New()
+				c.places[request.class] = newPlaces(0)
+				defer blockRefusals(c)()
+				refusal := make(chan error, 1)
+				go func() {
+					ticket := &Ticket{Control: c, Client: "holder"}
+					refusal <- ticket.Enter(t.Context(), request.class, request.bytes, func() uint64 { return 0 }, func() {})
+				}()
+
+				time.Sleep(2 * WaitBound)
+				synctest.Wait()
+
+				if len(refusal) == 0 || <-refusal == nil {
+					t.Error("the holder was not refused in time to try again")
+				}
+			})
+		})
+	}
+}
