@@ -47,6 +47,7 @@ type memory struct {
 	live       error
 
 	permissionsFile string
+	spoolDir        string // "": the system's, which other test processes share
 
 	nowMS atomic.Uint64
 	state *fsm.State // for a look when no request is under way

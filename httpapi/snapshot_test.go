@@ -34,7 +34,7 @@ func (m *memory) Backup() (b *backup.Backup, err error) {
 }
 
 func (m *memory) Spool(upload io.Reader, _ *fsmpb.Request) (*backup.Spool, error) {
-	return backup.NewSpool("", 1<<20, upload, nil)
+	return backup.NewSpool(m.spoolDir, 1<<20, upload, nil)
 }
 
 func (m *memory) Restore(_ context.Context, s *backup.Spool, o cluster.RestoreOptions) (cluster.Restored, error) {
@@ -151,6 +151,14 @@ func TestP14_UploadsThatAreRefused(t *testing.T) {
 // P10: what the node says of a restore is told as it is.
 func TestP10_AnswersToRestores(t *testing.T) {
 	a := newAPI(t)
+	a.node.spoolDir = t.TempDir()
+	spools := func() []os.DirEntry {
+		files, err := os.ReadDir(a.node.spoolDir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return files
+	}
 	whole := string(a.do("GET", "/v1/snapshot", "").raw)
 	broken := func(err error) error { return fmt.Errorf("%w: %w", cluster.ErrBrokenOff, err) }
 	for _, c := range []struct {
@@ -179,6 +187,9 @@ func TestP10_AnswersToRestores(t *testing.T) {
 			if !o.Force || o.Above != 7 || o.Request.Key != "mine" {
 				t.Errorf("options %+v", o)
 			}
+			if got := spools(); len(got) != 1 {
+				t.Errorf("spools during the restore: got %v, want one", got)
+			}
 			return cluster.Restored{}, c.err
 		}
 		got := a.do("POST", "/v1/snapshot/restore?force=true&above=7", whole, "Idempotency-Key", "mine").is(c.status, c.code)
@@ -193,14 +204,8 @@ func TestP10_AnswersToRestores(t *testing.T) {
 	if got := a.do("GET", "/v1/snapshot?consistency=stale", ""); got.status != 200 || got.header.Get("Fencepost-Lag-Ms") == "" {
 		t.Errorf("stale: %d %v", got.status, got.header)
 	}
-	left, err := os.ReadDir(os.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range left {
-		if strings.HasPrefix(f.Name(), "restore-") && strings.HasSuffix(f.Name(), ".spool") {
-			t.Errorf("%s was left behind", f.Name())
-		}
+	if left := spools(); len(left) > 0 {
+		t.Errorf("%v was left behind", left)
 	}
 }
 
