@@ -115,6 +115,7 @@ func (s *streamLayer) accept() {
 			}
 			continue
 		}
+		c = &recheckingConn{Conn: c}
 		if !s.greetings.add(c) {
 			c.Close()
 			continue
@@ -197,6 +198,7 @@ func (s *streamLayer) connect(address raft.ServerAddress, timeout time.Duration)
 	if err != nil {
 		return nil, "", err
 	}
+	c = &recheckingConn{Conn: c}
 	if s.tls != nil {
 		secured, err := s.tls.dialled(c, string(address), timeout)
 		if err != nil {
