@@ -14,19 +14,28 @@ import (
 // request takes several times as long as a later one, because its stack and its buffers are new.
 const connectionsAtOnce = 64
 
-// Yielding is a listener that lets others have a turn between some connections and the next, both when
-// they open and when they close. Thousands that do so at once would otherwise all want the processor
-// together, and Raft's heartbeats would wait behind them. One goroutine may call Accept.
+// requestsAtOnce is how many later requests begin in one round of the scheduler. It is more than admission
+// control lets in or refuses in a round, so that a flood queues there, where holders go first.
+const requestsAtOnce = 512
+
+// Yielding is a listener that lets others have a turn between some connections and the next: when they
+// open, when they send a request, and when they close. Thousands that do so at once would otherwise all want
+// the processor together, and Raft's heartbeats would wait behind them. One goroutine may call Accept.
 //
 // The NetConn method of its connections returns those of l.
 func Yielding(l net.Listener) net.Listener {
-	return &yielding{Listener: l, turnstile: admission.NewTurnstile(connectionsAtOnce)}
+	return &yielding{
+		Listener:    l,
+		connections: admission.NewTurnstile(connectionsAtOnce),
+		requests:    admission.NewOpenTurnstile(requestsAtOnce),
+	}
 }
 
 type yielding struct {
 	net.Listener
-	accepted  int
-	turnstile admission.Turnstile
+	accepted    int
+	connections admission.Turnstile
+	requests    *admission.OpenTurnstile // apart, so that a holder's renewal doesn't queue behind new connections
 }
 
 func (l *yielding) Accept() (net.Conn, error) {
@@ -38,14 +47,15 @@ func (l *yielding) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &yieldingConn{Conn: c, turnstile: l.turnstile}, nil
+	return &yieldingConn{Conn: c, listener: l}, nil
 }
 
-// A yieldingConn waits for its turn before it returns its first bytes, and before it reports that its peer is gone.
+// A yieldingConn waits for its turn before it returns the first bytes of a request, and before it reports that its peer is gone.
 type yieldingConn struct {
 	net.Conn
-	turnstile admission.Turnstile
-	begun     atomic.Bool
+	listener *yielding
+	begun    atomic.Bool
+	answered atomic.Bool // it has written since it last read, so the next bytes begin a request
 }
 
 func (c *yieldingConn) Read(b []byte) (int, error) {
@@ -54,9 +64,19 @@ func (c *yieldingConn) Read(b []byte) (int, error) {
 	// After each request, net/http ends its background read with a deadline.
 	gone := err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 	if first || gone {
-		c.turnstile.Pass()
+		c.listener.connections.Pass()
+		return n, err
+	}
+	if n > 0 && c.answered.Load() {
+		c.answered.Store(false)
+		c.listener.requests.Pass()
 	}
 	return n, err
+}
+
+func (c *yieldingConn) Write(b []byte) (int, error) {
+	c.answered.Store(true)
+	return c.Conn.Write(b)
 }
 
 // CloseWrite lets net/http deliver a refusal before it closes a connection with unread data.

@@ -74,6 +74,59 @@ func TestP15_ConnectionsBeginAndEndAFewAtATime(t *testing.T) {
 	})
 }
 
+// keptListener accepts any number of connections. Each sends one byte at once, and more after send is closed.
+type keptListener struct {
+	net.Listener
+	send chan struct{}
+}
+
+func (l keptListener) Accept() (net.Conn, error) { return &keptConn{send: l.send}, nil }
+
+type keptConn struct {
+	net.Conn
+	send chan struct{}
+	sent bool
+}
+
+func (c *keptConn) Read([]byte) (int, error) {
+	if c.sent {
+		<-c.send
+	}
+	c.sent = true
+	return 1, nil
+}
+
+func (c *keptConn) Write(b []byte) (int, error) { return len(b), nil }
+
+func TestP15_RequestsOnOpenConnectionsBeginAFewAtATime(t *testing.T) {
+	defer herd.OneProcessor()()
+	synctest.Test(t, func(t *testing.T) {
+		const connections = 4000
+		send := make(chan struct{})
+		l := Yielding(keptListener{send: send})
+		second := herd.New(connections)
+		for range connections {
+			c, _ := l.Accept()
+			go func() {
+				b := make([]byte, 1)
+				c.Read(b)
+				c.Write(b)
+				if n, err := c.Read(b); n != 1 || err != nil {
+					t.Errorf("the second request: got %d, %v", n, err)
+				}
+				second.Ran()
+			}()
+		}
+		synctest.Wait()
+
+		close(send)
+
+		if got := second.MostInOneRound(); got > requestsAtOnce {
+			t.Errorf("%d requests ran ahead of a heartbeat, want at most %d", got, requestsAtOnce)
+		}
+	})
+}
+
 func TestAYieldingListenerHidesNoAbilityOfTheSocket(t *testing.T) {
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
