@@ -18,9 +18,10 @@ import (
 
 // A node lets as much garbage accumulate as this part of what it uses, and at least so much. With
 // less, the collector would run dozens of times a second under load, as it does for a small heap.
+// More saves little time, because the packed leases and keys have no pointers to follow.
 const (
-	gcPercent    = 100
-	gcLeastBytes = 64 << 20
+	gcPercent    = 75
+	gcLeastBytes = 48 << 20
 )
 
 // collectSeldom adjusts the garbage collector now and after each of its runs. Call it once in a process.

@@ -58,8 +58,8 @@ func TestGarbageCollection(t *testing.T) {
 	metrics.Read(heap)
 	others := heap[0].Value.Uint64() // what earlier tests have left
 	for _, c := range []struct{ held, least, most uint64 }{
-		{1 << 20, 60 << 20, 80<<20 + others},     // below 4 MiB, live data is part of the 64 MiB
-		{400 << 20, 400 << 20, 420<<20 + others}, // as much again
+		{1 << 20, 44 << 20, 60<<20 + others},     // below 4 MiB, live data is part of the 48 MiB
+		{400 << 20, 300 << 20, 320<<20 + others}, // three quarters
 	} {
 		data := make([]byte, c.held)
 		garbage := uint64(0)
