@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/exec"
@@ -209,6 +210,7 @@ func (h *renewers) lostLeases() int {
 }
 
 func (h *renewers) close() {
+	slog.SetLogLoggerLevel(slog.LevelError) // else a warning for each lease that ends here buries the result
 	for _, c := range h.clients {
 		c.Close()
 	}
