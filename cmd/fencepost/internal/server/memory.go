@@ -16,12 +16,15 @@ import (
 	"fencepost/cmd/fencepost/internal/options"
 )
 
-// A node lets as much garbage accumulate as this part of what it uses, and at least so much. With
-// less, the collector would run dozens of times a second under load, as it does for a small heap.
-// More saves little time, because the packed leases and keys have no pointers to follow.
+// A node lets as much garbage accumulate as gcPercent of what it uses. More saves little time, because
+// the packed leases and keys have no pointers to follow.
+//
+// With a small heap, the collector would then run dozens of times a second under load. So a node
+// allows up to gcSmallGarbage, as far as that keeps the whole heap within gcSmallHeap.
 const (
-	gcPercent    = 75
-	gcLeastBytes = 48 << 20
+	gcPercent      = 75
+	gcSmallGarbage = 64 << 20
+	gcSmallHeap    = 96 << 20
 )
 
 // collectSeldom adjusts the garbage collector now and after each of its runs. Call it once in a process.
@@ -32,8 +35,9 @@ func collectSeldom() {
 	// GOGC is a percentage of the sum of these three, or of 4 MiB if that is more.
 	used := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"}}
 	metrics.Read(used)
-	sum := max(4<<20, used[0].Value.Uint64()+used[1].Value.Uint64()+used[2].Value.Uint64())
-	debug.SetGCPercent(int(max(gcPercent, 100*gcLeastBytes/sum)))
+	sum := int64(max(4<<20, used[0].Value.Uint64()+used[1].Value.Uint64()+used[2].Value.Uint64()))
+	garbage := min(gcSmallGarbage, gcSmallHeap-sum)
+	debug.SetGCPercent(int(max(gcPercent, 100*garbage/sum)))
 	// The next run finds this pointer, which nobody keeps, and calls the cleanup.
 	runtime.AddCleanup(new(*byte), func(struct{}) { collectSeldom() }, struct{}{})
 }

@@ -58,8 +58,9 @@ func TestGarbageCollection(t *testing.T) {
 	metrics.Read(heap)
 	others := heap[0].Value.Uint64() // what earlier tests have left
 	for _, c := range []struct{ held, least, most uint64 }{
-		{1 << 20, 44 << 20, 60<<20 + others},     // below 4 MiB, live data is part of the 48 MiB
-		{400 << 20, 300 << 20, 320<<20 + others}, // three quarters
+		{1 << 20, 60<<20 - min(others, 20<<20), 80<<20 + others}, // below 4 MiB, live data is part of the 64 MiB
+		{50 << 20, 37 << 20, 50<<20 + others},                    // what is left of 96 MiB
+		{400 << 20, 300 << 20, 320<<20 + others},                 // three quarters
 	} {
 		data := make([]byte, c.held)
 		garbage := uint64(0)
