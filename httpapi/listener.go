@@ -15,7 +15,7 @@ import (
 const connectionsAtOnce = 64
 
 // requestsAtOnce is how many later requests begin in one round of the scheduler. It is more than admission
-// control lets in or refuses in a round, so that a flood queues there, where holders go first.
+// control lets in or refuses of one class in a round, so that a flood queues there, where holders go first.
 const requestsAtOnce = 512
 
 // Yielding is a listener that lets others have a turn between some connections and the next: when they
@@ -35,7 +35,7 @@ type yielding struct {
 	net.Listener
 	accepted    int
 	connections admission.Turnstile
-	requests    *admission.OpenTurnstile // apart, so that a holder's renewal doesn't queue behind new connections
+	requests    *admission.OpenTurnstile // apart, so that a holder's renewal doesn't queue behind new connections' first bytes
 }
 
 func (l *yielding) Accept() (net.Conn, error) {
