@@ -89,6 +89,9 @@ func (f *storedFiles) openLog() error {
 	if err != nil {
 		return fmt.Errorf("open log store %s: %w", path, err)
 	}
+	if err := checkPages(path); err != nil && !errors.Is(err, errOneMetaPage) { // see OpenLog
+		return err
+	}
 	owner, err := f.value(logOwner)
 	if err != nil {
 		return fmt.Errorf("read whose log this is: %w", err)

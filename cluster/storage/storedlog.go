@@ -87,8 +87,9 @@ type StoredLog struct {
 }
 
 // OpenLog opens the log in a data directory, and changes nothing on the disk. It refuses what a
-// node would refuse to start with, and a directory that a process uses. The exception is a damaged
-// last record, since this may be the only survivor: Info.Tail reports it.
+// node would refuse to start with, and a directory that a process uses. Since this may be the only
+// survivor, there are two exceptions: a damaged last record, which Info.Tail reports, and one
+// damaged meta page of raft.db, for which it takes the other.
 func OpenLog(dir string) (*StoredLog, error) {
 	f, err := openStoredFiles(dir)
 	if err != nil {
