@@ -1,4 +1,5 @@
-// Testsample chooses about a quarter of the tests of some packages, for 'make test-long SAMPLE_SEED=N'.
+// Testsample chooses about a quarter of the tests of some packages, for 'make test-long SAMPLE_SEED=N'
+// and for .ci/run.
 //
 //	go run ./scripts/cmd/testsample SEED DIR...
 //
