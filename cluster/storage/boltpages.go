@@ -42,7 +42,7 @@ var errOneMetaPage = errors.New("the other one may not have the last change")
 //     node had not voted, or had no entries.
 //
 // It cannot find a wrong page number that leads to another whole page of settings. They have pages
-// of their own only if the list of the journal's files is long.
+// of their own only if the list of the journal's files is long, or ever was.
 //
 // It reads only. Nothing else may have the file open for writing.
 func checkPages(path string) error {
@@ -127,7 +127,10 @@ type bucketWalk struct {
 // inOrder takes the next key, and reports whether it may follow the one before.
 func (in *bucketWalk) inOrder(key []byte, branch bool) bool {
 	order := bytes.Compare(key, in.lastKey)
-	ok := order > 0 || order == 0 && in.afterBranch
+	ok := order > 0
+	if in.afterBranch {
+		ok = order == 0
+	}
 	in.lastKey, in.afterBranch = key, branch
 	return ok
 }

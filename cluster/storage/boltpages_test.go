@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -85,8 +86,8 @@ func structurePlaces(t *testing.T, path string, whole []byte) (places []int, bra
 	return places, branches
 }
 
-// lostSetting says how a file has lost a value without an error. A value that differs from its
-// checksum is no such loss, and nor is that of the owner: a node refuses both.
+// lostSetting says how a file has lost a value without an error, or is damaged by the next writes.
+// A value that differs from its checksum is no such loss, and nor is that of the owner: a node refuses both.
 func lostSetting(path string, values map[string][]byte) error {
 	bolt, err := openBolt(path)
 	if err != nil {
@@ -105,7 +106,12 @@ func lostSetting(path string, values map[string][]byte) error {
 			return fmt.Errorf("%s is %x, %v", key, got, err)
 		}
 	}
-	return nil
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if err := setValue(bolt, []byte(key), values[key]); err != nil {
+			return err
+		}
+	}
+	return checkPages(path)
 }
 
 // Each bit of raft.db's structure flips in turn. What checkPages lets through, bbolt must open
@@ -215,9 +221,34 @@ func TestP9_AHiddenListLosesNoJournal(t *testing.T) {
 	}
 }
 
+// A recovery is the last resort, so it reads past damage that hides no setting.
+func TestAReaderIgnoresDamageThatHidesNothing(t *testing.T) {
+	dir := killedDir(t)
+	want, err := stored(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(dir, "raft.db")
+	b, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	unused := slices.Concat([]byte("logs"), make([]byte, boltBucketHead+8)) // the kind of its page follows
+	b = bytes.ReplaceAll(b, slices.Concat(unused, []byte{boltLeaf}), slices.Concat(unused, []byte{0}))
+	if err := os.WriteFile(path, b, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if checkPages(path) == nil {
+		t.Fatal("it is not damaged")
+	}
+	if got, err := stored(dir); err != nil || got != want {
+		t.Errorf("a reader got %q, %v; want %q", got, err, want)
+	}
+}
+
 // The only survivor may have a damaged meta page. A node refuses it, but a recovery still can read it.
 func TestAReaderTakesTheMetaPageThatIsWhole(t *testing.T) {
-	original := killedDir(t)
+	original := madeLog(t, nil, 0, 0, 0) // it has not voted, so a reader looks for hidden settings
 	want, err := stored(original)
 	if err != nil {
 		t.Fatal(err)

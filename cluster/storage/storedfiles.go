@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -89,7 +90,7 @@ func (f *storedFiles) openLog() error {
 	if err != nil {
 		return fmt.Errorf("open log store %s: %w", path, err)
 	}
-	if err := checkPages(path); err != nil && !errors.Is(err, errOneMetaPage) { // see OpenLog
+	if err := f.checkNoSettingIsHidden(path); err != nil {
 		return err
 	}
 	owner, err := f.value(logOwner)
@@ -101,6 +102,22 @@ func (f *storedFiles) openLog() error {
 	}
 	f.journal, err = readJournal(journalDir{path: f.dir, flag: os.O_RDONLY, get: f.value}, journalBytes)
 	return err
+}
+
+// checkNoSettingIsHidden finds out whether a missing setting was never written, or is hidden by damage.
+// Settings that are there have checksums, so other damage to the pages need not stop a reader.
+func (f *storedFiles) checkNoSettingIsHidden(path string) error {
+	missing := func(key string) bool {
+		value, err := f.value([]byte(key))
+		return err == nil && value == nil
+	}
+	if !slices.ContainsFunc(settings(), missing) {
+		return nil
+	}
+	if err := checkPages(path); !errors.Is(err, errOneMetaPage) {
+		return err
+	}
+	return nil
 }
 
 func (f *storedFiles) close() error {

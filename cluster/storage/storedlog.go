@@ -88,8 +88,8 @@ type StoredLog struct {
 
 // OpenLog opens the log in a data directory, and changes nothing on the disk. It refuses what a
 // node would refuse to start with, and a directory that a process uses. Since this may be the only
-// survivor, there are two exceptions: a damaged last record, which Info.Tail reports, and one
-// damaged meta page of raft.db, for which it takes the other.
+// survivor, there are two exceptions: a damaged last record, which Info.Tail reports, and damage
+// to the pages of raft.db that hides no setting. For one damaged meta page, it takes the other.
 func OpenLog(dir string) (*StoredLog, error) {
 	f, err := openStoredFiles(dir)
 	if err != nil {
