@@ -14,9 +14,12 @@ trap 'rm -rf "$work"' EXIT
 hidden=$(find "${product[@]%/...}" -name '*_test.go' | sed 's/.*/"&": ""/' | paste -sd, -)
 echo "{\"Replace\": {$hidden}}" >"$work/overlay.json"
 
+# Nothing runs, so the compiler need not optimize. That saves about a quarter of its time.
+quick='-gcflags=all=-N -l -dwarf=false'
+
 for platform; do
   target=(env CGO_ENABLED=0 "GOOS=${platform%/*}" "GOARCH=${platform#*/}" "$go")
-  "${target[@]}" build -ldflags=-w -o "$work/fencepost" ./cmd/fencepost
-  "${target[@]}" vet -overlay "$work/overlay.json" "${product[@]}"
+  "${target[@]}" build "$quick" -ldflags=-w -o "$work/fencepost" ./cmd/fencepost
+  "${target[@]}" vet "$quick" -overlay "$work/overlay.json" "${product[@]}"
   echo "ok  $platform"
 done

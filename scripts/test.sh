@@ -6,7 +6,7 @@
 #   test.sh race [FLAG...]    everything at full size; the race detector wherever there is concurrency
 #
 # The flags go to 'go test'. Servers that a test starts have the race detector if the test has it.
-# With SAMPLE_SEED, a number, 'long' runs about a quarter of its tests.
+# With SAMPLE_SEED, a number, 'long' runs about a quarter of its tests, or an eighth with SAMPLE_PARTS=8.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 go=${GO:-go}
@@ -33,8 +33,9 @@ for package in $packages; do
 done
 
 if [[ $mode == long && -n ${SAMPLE_SEED:-} ]]; then
-  echo "running a quarter of the long tests: SAMPLE_SEED=$SAMPLE_SEED"
-  skipped=$("$go" run ./scripts/cmd/testsample "$SAMPLE_SEED" "${costly[@]}" "${sequential[@]}" "${cheap[@]}")
+  parts=${SAMPLE_PARTS:-4}
+  echo "running a sample of the long tests: SAMPLE_SEED=$SAMPLE_SEED SAMPLE_PARTS=$parts"
+  skipped=$("$go" run ./scripts/cmd/testsample -parts "$parts" "$SAMPLE_SEED" "${costly[@]}" "${sequential[@]}" "${cheap[@]}")
   flags+=(-skip "$skipped")
 fi
 

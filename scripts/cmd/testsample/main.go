@@ -1,15 +1,16 @@
-// Testsample chooses about a quarter of the tests of some packages, for 'make test-long SAMPLE_SEED=N'
+// Testsample chooses a part of the tests of some packages, for 'make test-long SAMPLE_SEED=N'
 // and for .ci/run.
 //
-//	go run ./scripts/cmd/testsample SEED DIR...
+//	go run ./scripts/cmd/testsample [-parts 4] SEED DIR...
 //
-// It prints a pattern for 'go test -skip'. The choice depends only on the seed and a test's name,
-// and the seeds 4n to 4n+3 together choose each test once.
+// It prints a pattern for 'go test -skip'. The choice depends only on the seed and a test's name.
+// With four parts, the seeds 4n to 4n+3 together choose each test once.
 package main
 
 import (
 	"crypto/sha256"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -19,13 +20,18 @@ import (
 )
 
 func main() {
-	if err := run(os.Args[1:]); err != nil {
+	parts := flag.Uint64("parts", 4, "the number of samples that together have all tests")
+	flag.Parse()
+	if err := run(*parts, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "testsample:", err)
 		os.Exit(1)
 	}
 }
 
-func run(args []string) error {
+func run(parts uint64, args []string) error {
+	if parts < 1 || parts > 256 {
+		return fmt.Errorf("-parts is %d: use 1 to 256", parts)
+	}
 	if len(args) == 0 {
 		return errors.New("give a seed, and the directories of packages")
 	}
@@ -41,7 +47,7 @@ func run(args []string) error {
 		}
 		names = append(names, found...)
 	}
-	fmt.Println(skipPattern(seed, names))
+	fmt.Println(skipPattern(seed, parts, names))
 	return nil
 }
 
@@ -68,15 +74,12 @@ func testNames(dir string) ([]string, error) {
 	return names, nil
 }
 
-// parts is the number of samples that together have all tests.
-const parts = 4
-
 // skipPattern matches the names that the seed leaves out.
-func skipPattern(seed uint64, names []string) string {
+func skipPattern(seed, parts uint64, names []string) string {
 	var skipped []string
 	for _, name := range names {
 		hash := sha256.Sum256(fmt.Append(nil, seed/parts, name))
-		if uint64(hash[0]%parts) != seed%parts {
+		if uint64(hash[0])%parts != seed%parts {
 			skipped = append(skipped, name)
 		}
 	}
