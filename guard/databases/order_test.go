@@ -70,10 +70,10 @@ func TestACheckInATransactionOfItsOwnIsFound(t *testing.T) {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), 10*time.Minute, errors.New("the bug was not found"))
 		defer cancel()
 		for s.count(ctx, db, backwards) == 0 {
-			c.signal(c.workers[rand.IntN(workers)], syscall.SIGSTOP)
-			for _, w := range c.workers {
-				w.Process.Signal(syscall.SIGCONT)
-			}
+			w := c.workers[rand.IntN(workers)]
+			c.signal(w, syscall.SIGSTOP)
+			time.Sleep(100 * time.Millisecond) // so that the lease can move on, and its next holder write
+			c.signal(w, syscall.SIGCONT)
 		}
 	})
 }
