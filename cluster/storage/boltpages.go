@@ -260,9 +260,14 @@ func readElements(b []byte) (elements []element, used int, err error) {
 		e := element{branch: kind == boltBranch}
 		var pos, keySize, valueSize uint32
 		if e.branch {
-			pos, keySize, e.page = u32(head), u32(head[4:]), u64(head[8:])
+			pos = u32(head)
+			keySize = u32(head[4:])
+			e.page = u64(head[8:])
 		} else {
-			e.flags, pos, keySize, valueSize = u32(head), u32(head[4:]), u32(head[8:]), u32(head[12:])
+			e.flags = u32(head)
+			pos = u32(head[4:])
+			keySize = u32(head[8:])
+			valueSize = u32(head[12:])
 		}
 		data := b[used:]
 		size := uint64(keySize) + uint64(valueSize)
