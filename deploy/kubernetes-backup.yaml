@@ -35,7 +35,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
-              image: fencepost:0.3.0-dev
+              image: fencepost:0.4.0-dev
               args: [snapshot, save, /backups, --keep=7, "--endpoints=http://fencepost:7001", --auth-token-file=/run/fencepost/token, --timeout=1m]
               resources:
                 requests: {cpu: 100m, memory: 128Mi}

@@ -42,7 +42,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: fencepost
-          image: fencepost:0.3.0-dev
+          image: fencepost:0.4.0-dev
           args:
             - server
             - --name=$(POD_NAME)
