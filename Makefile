@@ -139,7 +139,7 @@ planted: ## put known bugs into a copy of the sources: each must be found (about
 
 compat: ## check upgrades, stored data, clients and names against the released commits (needs the git history, and the databases)
 	$(GO) test -tags compat -count 1 -v -parallel 4 -timeout 30m ./scripts/tests/compat
-	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags compat,only -vet=off -count 1
+	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags compat,only -vet=off -count 1 -timeout 30m
 
 # This is no suite of its own: it repeats one test of 'make test' more often.
 cuts: ## 50 times: a host under 'fencepost lock' is cut off, and the next takes over

@@ -45,12 +45,14 @@ func buildFileUser(t *testing.T, commit string) (program string) {
 		if exec.Command("git", "cat-file", "-e", commit).Run() != nil {
 			testtools.Missing(t, "needs the git history")
 		}
-		runIn(t, "..", "git", "archive", "-o", temp+"/release.tar", commit, "guard")
+		runIn(t, "..", "git", "archive", "-o", temp+"/release.tar", commit)
 		runIn(t, temp, "tar", "-xf", "release.tar")
-		runIn(t, "..", "cp", "go.mod", "go.sum", temp)
 		dir = temp + "/guard"
-		tags = "noread"
-		fileMust(t, os.CopyFS(dir+"/testdata/fileuser", os.DirFS("testdata/fileuser")))
+		if _, err := os.Stat(dir + "/testdata/fileuser"); err != nil { // releases before 0.3.0 lack the program
+			runIn(t, "..", "cp", "go.mod", "go.sum", temp)
+			tags = "noread"
+			fileMust(t, os.CopyFS(dir+"/testdata/fileuser", os.DirFS("testdata/fileuser")))
+		}
 	}
 	program = temp + "/fileuser"
 	runIn(t, dir, "go", "build", "-tags="+tags, "-buildvcs=false", "-ldflags=-w", "-o", program, "./testdata/fileuser")
@@ -199,7 +201,11 @@ func TestReleasedProgramsShareFilesWithTodays(t *testing.T) {
 	t.Parallel()
 	needContainers(t)
 	current := buildFileUser(t, "")
-	for version, commit := range map[string]string{"0.1.0": "28f7d6ae82104d1a4321868c75f1c198bb43e082", "0.2.0": "90f177254a181252384ae801ca39ac292c09df70"} {
+	for version, commit := range map[string]string{
+		"0.1.0": "28f7d6ae82104d1a4321868c75f1c198bb43e082",
+		"0.2.0": "90f177254a181252384ae801ca39ac292c09df70",
+		"0.3.0": "98bb882d60084bee5ac8953b986692328e863ef6",
+	} {
 		t.Run(version, func(t *testing.T) {
 			released := buildFileUser(t, commit)
 			old, now := startFileUser(t, 0, released), startFileUser(t, 0, current)
@@ -219,7 +225,7 @@ func TestReleasedProgramsShareFilesWithTodays(t *testing.T) {
 			volume, root := newVolume(t), t.TempDir()
 			takeTurns(startFileUser(t, containerNamespaces, released, root, "0", volume, "/data"), "/data",
 				startFileUser(t, containerNamespaces, current, root, "0", volume, "/data"), "/data")
-			if version == "0.2.0" { // it finds the watermark in the volume from another container, too
+			if version != "0.1.0" { // it finds the watermark in the volume from another container, too
 				volume := newVolume(t)
 				takeTurns(startContainer(t, current, 1001, volume, "/data"), "/data", startContainer(t, released, 0, volume, "/data"), "/data")
 			}

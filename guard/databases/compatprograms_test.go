@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"fencepost/guard"
+	"fencepost/guard/outbox"
 )
 
 // Programs of a release and of today take turns on one database, which the release has set up.
@@ -26,6 +27,7 @@ func TestCompatWithReleasedPrograms(t *testing.T) {
 			t.Run(commit[:7]+"/"+string(d), func(t *testing.T) {
 				t.Parallel()
 				u := setUpWith(t, released, d)
+				offered := publicSQL(u.shop)
 				takeTurns := func() {
 					t.Helper()
 					u.work(current)
@@ -43,6 +45,11 @@ func TestCompatWithReleasedPrograms(t *testing.T) {
 				u.protect(current)
 				takeTurns()
 				u.dispatch(released)
+
+				wantPublicSQL(u.shop, offered)
+				fresh := u.shop.emptyDatabase(t, "fresh") // an upgrade may leave in place what today's SQL no longer creates
+				fresh.setUp(must(d.Schema()) + must(outbox.Schema(d)))
+				wantPublicSQL(fresh, offered)
 			})
 		}
 	}

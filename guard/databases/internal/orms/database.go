@@ -68,11 +68,13 @@ const (
 	missing   setup = "missing"   // there is no guard
 	release1  setup = "0.1.0"
 	release2  setup = "0.2.0"
+	release3  setup = "0.3.0"
 )
 
 var releases = map[setup]string{
 	release1: "28f7d6ae82104d1a4321868c75f1c198bb43e082",
 	release2: "90f177254a181252384ae801ca39ac292c09df70",
+	release3: "98bb882d60084bee5ac8953b986692328e863ef6",
 }
 
 // script returns the SQL that installs the guard.

@@ -84,7 +84,7 @@ func (tools *Tools) NodeProject(t testing.TB) string {
 func (tools *Tools) releasedSchema(t testing.TB, commit, dialect string) string {
 	t.Helper()
 	dir := tools.cached(t, `
-		git -C "$ROOT" archive `+commit+` go.mod guard | tar -x --no-same-owner
+		git -C "$ROOT" archive `+commit+` | tar -x --no-same-owner
 		sed "s|\".*/guard\"|\"$(go list -m)/guard\"|" "$ROOT/`+runners+`schema/main.go" >main.go
 		go build -buildvcs=false -ldflags=-w -o schema main.go`, runners+"schema")
 	text, err := exec.Command(filepath.Join(dir, "schema"), dialect).Output()
