@@ -15,21 +15,27 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"fencepost/fsm"
 )
 
 // patience ends a check that hangs. No check depends on how fast anything is.
 const patience = 3 * time.Minute
 
 // A version is a source tree and the program built from it.
-type version struct{ name, commit, source, module, program string }
+type version struct {
+	name, commit, source, module, program string
+	logFormat                             int // the newest that a release understands
+}
 
 var (
 	// format1 came before 0.1.0. Its data moves through a backup.
 	format1 = &version{name: "2ad92b1", commit: "2ad92b1c0082d5d847ccb5eb286b05b004a69610"}
-	v010    = &version{name: "28f7d6a", commit: "28f7d6ae82104d1a4321868c75f1c198bb43e082"}
-	v020    = &version{name: "90f1772", commit: "90f177254a181252384ae801ca39ac292c09df70"}
+	v010    = &version{name: "28f7d6a", commit: "28f7d6ae82104d1a4321868c75f1c198bb43e082", logFormat: 1}
+	v020    = &version{name: "90f1772", commit: "90f177254a181252384ae801ca39ac292c09df70", logFormat: 3}
+	v030    = &version{name: "98bb882", commit: "98bb882d60084bee5ac8953b986692328e863ef6", logFormat: 4}
 	// releases are upgraded node by node. The oldest comes first.
-	releases = []*version{v010, v020}
+	releases = []*version{v010, v020, v030}
 	older    = append([]*version{format1}, releases...)
 	current  = &version{name: "current"}
 )
@@ -40,6 +46,22 @@ func since(first *version) []*version { return releases[slices.Index(releases, f
 // has reports whether v is this release, or later.
 func (v *version) has(release *version) bool {
 	return v == current || slices.Contains(since(release), v)
+}
+
+// withOlderLogFormat returns the releases that can't read the log of an upgraded cluster.
+func withOlderLogFormat() []*version {
+	return slices.DeleteFunc(slices.Clone(releases), func(v *version) bool { return v.logFormat == fsm.Understands })
+}
+
+// sample leaves out the older releases that SAMPLE_SEED does not choose, so that CI takes no longer with each release.
+func sample(t *testing.T, versions []*version) []*version {
+	seed := os.Getenv("SAMPLE_SEED")
+	if seed == "" {
+		return versions
+	}
+	candidates := releases[:len(releases)-1]
+	chosen := candidates[number(t, seed)%uint64(len(candidates))]
+	return slices.DeleteFunc(slices.Clone(versions), func(v *version) bool { return v != chosen && slices.Contains(candidates, v) })
 }
 
 func TestMain(m *testing.M) {
@@ -92,7 +114,7 @@ func (v *version) build(dir string) error {
 		v.source = dir
 		steps = [][]string{{"git", "-C", current.source, "archive", "-o", dir + ".tar", v.commit}, {"tar", "xf", dir + ".tar"}}
 	}
-	steps = append(steps, []string{"go", "build", "-buildvcs=false", "-o", v.program, "./cmd/fencepost"})
+	steps = append(steps, []string{"go", "build", "-buildvcs=false", "-ldflags=-w", "-o", v.program, "./cmd/fencepost"})
 	if _, err := os.Stat(v.program); err == nil {
 		steps = nil // an earlier run has built this commit
 	}
@@ -130,6 +152,16 @@ func mustOutput(t *testing.T, cmd *exec.Cmd) string {
 	out, err := output(cmd)
 	must(t, err)
 	return strings.TrimSpace(out)
+}
+
+// mustPass runs a compiler or a test runner, which may report on either stream, and returns both.
+func mustPass(t *testing.T, cmd *exec.Cmd) string {
+	t.Helper()
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	return string(out)
 }
 
 // mustFail returns the error message of a command that has to exit with this code, and name the reason.

@@ -117,13 +117,19 @@ func (c *cluster) firstRefusal(v *version) (event map[string]any) {
 
 // buildGoProgram builds a program of testdata in a module of its own, with the client of a version.
 func buildGoProgram(t *testing.T, v *version, name string) string {
-	dir := t.TempDir()
 	source, err := os.ReadFile(testdata(name + "/main.go"))
 	must(t, err)
-	source = bytes.ReplaceAll(source, []byte(`"`+current.module+"/"), []byte(`"`+v.module+"/")) // 'make module' renames it
-	must(t, os.WriteFile(filepath.Join(dir, "main.go"), source, 0o600))
+	dir := newGoModule(t, v, "main.go", source, current)
+	mustOutput(t, command(t.Context(), dir, "go", "build", "-buildvcs=false", "-ldflags=-w"))
+	return filepath.Join(dir, "goclient")
+}
+
+// newGoModule makes a module of one file that requires version v. The source has the import paths of writtenFor.
+func newGoModule(t *testing.T, v *version, file string, source []byte, writtenFor *version) (dir string) {
+	dir = t.TempDir()
+	source = bytes.ReplaceAll(source, []byte(`"`+writtenFor.module+"/"), []byte(`"`+v.module+"/")) // 'make module' renames it
+	must(t, os.WriteFile(filepath.Join(dir, file), source, 0o600))
 	mod := fmt.Appendf(nil, "module goclient\ngo 1.26.0\nrequire %s v0.0.0\nreplace %[1]s => %q\n", v.module, v.source)
 	must(t, os.WriteFile(filepath.Join(dir, "go.mod"), mod, 0o600))
-	mustOutput(t, command(t.Context(), dir, "go", "build", "-buildvcs=false"))
-	return filepath.Join(dir, "goclient")
+	return dir
 }

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/fsm"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
@@ -137,7 +138,7 @@ func TestFormat1MigratesAsItsErrorSays(t *testing.T) {
 }
 
 func TestDataDirectoryAndPermissionsOpenWhole(t *testing.T) {
-	forEach(t, releases, func(t *testing.T, v *version) {
+	forEach(t, sample(t, releases), func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		token := c.fill(v)
 		reader := c.cli(v, "auth", "add", "reader", "--read=pl", "--read=größe/", "--watch=w/")
@@ -159,11 +160,34 @@ func TestDataDirectoryAndPermissionsOpenWhole(t *testing.T) {
 		mustFail(t, c.client(current.program, "kv", "get", "empty", "--auth-token", reader), 1, "forbidden")
 		c.cli(current, "auth", "add", "later", "--read=")
 		c.cli(v, "auth", "can", "later", "read") // nodes of both versions share the file during an upgrade
+
+		if v.logFormat == fsm.Understands { // the way back stays open
+			c.awaitNewSnapshot(c.Nodes[0])
+			want = c.keys()
+			c.Kill(c.Nodes...)
+			c.start(v, c.Nodes...)
+			c.wantKeys(want)
+		}
 	})
 }
 
+// The tests of fsm and cluster replay these vectors. Regenerated ones would hide a change of the format.
+func TestReleasedVectorsAreFrozen(t *testing.T) {
+	newest := releases[len(releases)-1]
+	for format := 1; format <= newest.logFormat; format++ {
+		dir := fmt.Sprint("testdata/format/", format)
+		if _, err := os.Stat(filepath.Join(current.source, dir, "released")); err != nil {
+			t.Errorf("log format %d is not marked as released: %v", format, err)
+		}
+		diff := command(t.Context(), current.source, "git", "diff", "--name-only", newest.commit, "--", dir, ":!"+dir+"/released")
+		if changed := mustOutput(t, diff); changed != "" {
+			t.Errorf("released vectors have changed; restore them from commit %s:\n%s", newest.name, changed)
+		}
+	}
+}
+
 func TestBackupsRestoreWholeInBothDirections(t *testing.T) {
-	forEach(t, releases, func(t *testing.T, v *version) {
+	forEach(t, sample(t, releases), func(t *testing.T, v *version) {
 		old, c := startCluster(t, v), startCluster(t, current)
 		old.fill(v)
 		want, file := old.keys(), filepath.Join(t.TempDir(), "backup.fp")

@@ -1,6 +1,8 @@
 // Package compat checks the working tree against the released commits, which it builds from git
-// history. Run it with 'make compat'. It needs Linux, git, tar, python3, mypy, Node.js and npm.
+// history. Run it with 'make compat'. It needs Linux, git, tar, python3, mypy, pytest, Node.js, npm,
+// JDK 17 and Maven.
 //
 // After a release, add its commit to releases in builds_test.go. COMPAT_DIR names a directory
-// that keeps the releases' builds, which makes the next run faster.
+// that keeps the releases' builds, which makes the next run faster. With SAMPLE_SEED, the slow checks
+// use only the newest release and one older release, which the seed chooses.
 package compat

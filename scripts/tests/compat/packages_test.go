@@ -52,22 +52,20 @@ func TestNoPythonNameOrParameterIsGone(t *testing.T) {
 func TestPythonProgramOfAReleasePassesTheTypeCheck(t *testing.T) {
 	t.Parallel()
 	mypy := command(t.Context(), t.TempDir(), "mypy", "--strict", "--follow-imports=silent", testdata("pyclient020.py"))
-	if out, err := withPython(mypy, current).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	mustPass(t, withPython(mypy, current))
 }
 
 // The clients of 0.2.0 and later are built only here, because that takes a while.
 func TestClientPackages(t *testing.T) {
 	t.Parallel()
-	versions := append(slices.Clone(since(v020)), current)
+	versions := sample(t, append(slices.Clone(since(v020)), current))
 	packages := map[*version]string{}
 	for _, v := range versions {
 		packages[v] = typescript.Build(t, v.source)
 	}
 
 	t.Run("NoTypeScriptNameOrParameterIsGone", func(t *testing.T) {
-		forEach(t, since(v020), func(t *testing.T, v *version) {
+		forEach(t, sample(t, since(v020)), func(t *testing.T, v *version) {
 			names := func(v *version) surface {
 				return linesOf(t, command(t.Context(), packages[v], "node", testdata("tssurface.cjs")))
 			}
@@ -77,13 +75,22 @@ func TestClientPackages(t *testing.T) {
 		})
 	})
 
+	t.Run("TypeScriptFixture", func(t *testing.T) {
+		checkFixture(t, "# pass ", func(t *testing.T, release, fixture *version) *exec.Cmd {
+			tests := buildTypeScriptProgram(t, packages[fixture], example(t, release, "testing.md", "ts", "fencepost/testing"))
+			return command(t.Context(), "", "node", "--test-reporter=tap", tests)
+		})
+	})
+
 	t.Run("ProgramsOfAReleaseWork", func(t *testing.T) {
+		tsSource, err := os.ReadFile(testdata("tsclient020.mts"))
+		must(t, err)
 		goPrograms, tsPrograms := map[*version]string{}, map[*version]string{}
 		for _, v := range versions {
 			goPrograms[v] = buildGoProgram(t, v, "goclient020")
-			tsPrograms[v] = buildTypeScriptProgram(t, packages[v])
+			tsPrograms[v] = buildTypeScriptProgram(t, packages[v], tsSource)
 		}
-		forEach(t, append(slices.Clone(releases), current), func(t *testing.T, nodes *version) {
+		forEach(t, sample(t, append(slices.Clone(releases), current)), func(t *testing.T, nodes *version) {
 			c := startCluster(t, nodes)
 			// All share one record of runs, so only the first runs the job. New nodes get
 			// the oldest client first, and old nodes the newest.
@@ -141,18 +148,14 @@ func (c *cluster) streamedOperations() (total float64) {
 }
 
 // buildTypeScriptProgram compiles the user's program in a project that has the built package installed.
-func buildTypeScriptProgram(t *testing.T, built string) (program string) {
+func buildTypeScriptProgram(t *testing.T, built string, source []byte) (program string) {
 	project := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(project, "node_modules"), 0o700))
 	must(t, os.Symlink(built, filepath.Join(project, "node_modules/fencepost")))
 	must(t, os.Symlink(filepath.Join(built, "node_modules/@types"), filepath.Join(project, "node_modules/@types")))
-	source, err := os.ReadFile(testdata("tsclient020.mts"))
-	must(t, err)
 	must(t, os.WriteFile(filepath.Join(project, "main.mts"), source, 0o600))
 	tsc := command(t.Context(), project, filepath.Join(built, "node_modules/.bin/tsc"),
 		"--strict", "--skipLibCheck", "--target", "es2022", "--module", "node16", "--types", "node", "main.mts")
-	if out, err := tsc.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	mustPass(t, tsc)
 	return filepath.Join(project, "main.mjs")
 }

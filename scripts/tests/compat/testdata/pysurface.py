@@ -1,10 +1,13 @@
 """Prints what a program may rely on in the package fencepost, one fact a line."""
 
 import ast
+import importlib
 import inspect
 import os
+import pkgutil
 import textwrap
 from collections.abc import Callable, Iterator
+from types import ModuleType
 
 import fencepost
 
@@ -54,15 +57,22 @@ def class_facts(name: str, cls: type) -> Iterator[str]:
                     yield from function_facts(f"{name}.{attribute}", method)
 
 
+def module_facts(prefix: str, module: ModuleType) -> Iterator[str]:
+    for name in module.__all__:
+        yield f"{prefix}{name} is exported"
+        value = getattr(module, name)
+        if inspect.isclass(value):
+            yield from class_facts(prefix + name, value)
+        elif callable(value):
+            yield from function_facts(prefix + name, value)
+
+
 def package_facts() -> Iterator[str]:
     yield from (f"{name} is a setting" for name in dir(fencepost) if name.isupper() and not name.startswith("_"))
-    for name in fencepost.__all__:
-        yield f"{name} is exported"
-        value = getattr(fencepost, name)
-        if inspect.isclass(value):
-            yield from class_facts(name, value)
-        elif callable(value):
-            yield from function_facts(name, value)
+    yield from module_facts("", fencepost)
+    for module in pkgutil.iter_modules(getattr(fencepost, "__path__", [])):  # 0.1.0 is a single file
+        if not module.name.startswith("_"):
+            yield from module_facts(f"{module.name}.", importlib.import_module(f"fencepost.{module.name}"))
 
 
 if __name__ == "__main__":

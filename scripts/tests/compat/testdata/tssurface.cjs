@@ -6,7 +6,8 @@ const root = process.cwd();
 const ts = require(path.join(root, "node_modules/typescript"));
 const manifest = require(path.join(root, "package.json"));
 const index = path.join(root, manifest.exports["."].types);
-const program = ts.createProgram([index], { strict: true, target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.Node16, types: ["node"] });
+const declarations = Object.values(manifest.exports).map((entry) => path.join(root, entry.types));
+const program = ts.createProgram(declarations, { strict: true, target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.Node16, types: ["node"] });
 const checker = program.getTypeChecker();
 
 // Who makes a value decides which changes break a program. The package may add a field to
@@ -60,12 +61,20 @@ function describeObject(name, type, origin, outer) {
   }
 }
 
-for (const exported of checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(index)))) {
-  const symbol = exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
-  if (symbol.flags & ts.SymbolFlags.Type) describe(`type ${exported.name}`, checker.getDeclaredTypeOfSymbol(symbol), FROM_EITHER, []);
+function describeEntryPoint(prefix, entry) {
+  const entrySymbol = checker.getSymbolAtLocation(program.getSourceFile(path.join(root, entry.types)));
+  for (const exported of checker.getExportsOfModule(entrySymbol)) {
+    const symbol = exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
+    if (symbol.flags & ts.SymbolFlags.Type) describe(`type ${prefix}${exported.name}`, checker.getDeclaredTypeOfSymbol(symbol), FROM_EITHER, []);
+  }
+  for (const [name, value] of Object.entries(require(path.join(root, entry.default)))) {
+    const exported = checker.tryGetMemberInModuleExports(name, entrySymbol);
+    describe(prefix + name, checker.getTypeOfSymbol(exported), FROM_PACKAGE, []);
+    for (let base = Object.getPrototypeOf(value); base?.name; base = Object.getPrototypeOf(base)) console.log(`${prefix}${name} extends ${base.name}`);
+  }
 }
-for (const [name, value] of Object.entries(require(path.join(root, manifest.exports["."].default)))) {
-  const exported = checker.tryGetMemberInModuleExports(name, checker.getSymbolAtLocation(program.getSourceFile(index)));
-  describe(name, checker.getTypeOfSymbol(exported), FROM_PACKAGE, []);
-  for (let base = Object.getPrototypeOf(value); base?.name; base = Object.getPrototypeOf(base)) console.log(`${name} extends ${base.name}`);
+
+for (const [subpath, entry] of Object.entries(manifest.exports)) {
+  for (const condition of Object.keys(entry)) console.log(`${subpath} is exported for the condition ${condition}`);
+  describeEntryPoint(subpath === "." ? "" : `${subpath}: `, entry);
 }
