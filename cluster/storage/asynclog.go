@@ -17,7 +17,7 @@ const (
 	// followersPoll is how often WaitDurable then checks what the followers have stored.
 	followersPoll = 5 * time.Millisecond
 	// maxUnwritten is how many entries may wait for the disk. hasRoom limits their bytes.
-	maxUnwritten = 4096
+	maxUnwritten = 16384
 )
 
 // AsyncLog lets a leader's followers write an entry while the leader's own disk still
@@ -116,11 +116,13 @@ func (l *AsyncLog) Lead(term uint64) {
 // StoreLogs is called by Raft's main goroutine alone.
 func (l *AsyncLog) StoreLogs(logs []*raft.Log) error {
 	// Behind a quick write it waits, so that Raft collects the next entries into one append.
-	if w := l.blocking(math.MaxUint64); w != nil && w.isSlow() && l.enqueue(logs) {
-		return nil
-	}
-	if err := l.waitAll(); err != nil {
-		return err
+	for w := l.blocking(math.MaxUint64); w != nil; w = l.blocking(math.MaxUint64) {
+		if w.isSlow() && l.enqueue(logs) {
+			return nil
+		}
+		if err := w.wait(); err != nil {
+			return err
+		}
 	}
 	if l.enqueue(logs) {
 		return nil

@@ -49,6 +49,7 @@ type journal struct {
 	mu         sync.RWMutex // guards what follows
 	byID       []*journalFile
 	active     *journalFile // takes the entries
+	last       *journalFile // of the list; it is empty unless it is the active one
 	first      uint64       // index of places[0]
 	places     []place
 	newest     []*raft.Log // the last ones
@@ -236,12 +237,17 @@ func (j *journal) follows(index uint64) bool {
 	return len(j.places) > 0 && index <= j.first+uint64(len(j.places))
 }
 
-// hasRoom says that the entries fit into the active file, so that writing them cannot find the disk
-// full. They may take three records: the one being written, the one queued behind it, and a new one.
+// hasRoom says that the entries fit into the active file or the next, so that writing them cannot find the
+// disk full. They may take three records: the one being written, the one queued behind it, and a new one.
 func (j *journal) hasRoom(logs []*raft.Log) bool {
 	need := int64(3 * (recordHeadSize + journalPage))
 	for _, l := range logs {
 		need += int64(len(l.Data) + len(l.Extensions) + logBytes)
+	}
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	if j.last != j.active {
+		return need <= j.fileBytes-journalPage // its first record takes a page
 	}
 	return need <= j.room.Load()
 }
@@ -254,6 +260,7 @@ func (j *journal) rotate() error {
 	}
 	j.mu.Lock()
 	j.active = next
+	j.room.Store(next.size - next.at)
 	j.mu.Unlock()
 	j.background(func() { _, _ = j.fileAfter(next) }) // if that fails, the append that needs it tries again
 	return nil

@@ -476,3 +476,23 @@ func TestP9_AFileThatHangsEndsTheLeader(t *testing.T) {
 		t.Error("the leader waits, and no watchdog notices")
 	}
 }
+
+// A leader with a slow disk queues entries only if the journal has room for them.
+func TestP7_TheNextFileCountsAsRoomOnlyOnceItExists(t *testing.T) {
+	b := newJournalBench(t)
+	entry := func(index uint64) []*raft.Log { return logEntries(index, []int{3000}, 'a') }
+	b.put(t, entry(1)...)
+	next := uint64(2)
+	for ; next < 3*benchPages; next++ {
+		if !b.j.hasRoom(entry(next)) {
+			t.Fatalf("no room for entry %d on an empty disk", next)
+		}
+		b.put(t, entry(next)...)
+	}
+
+	b.files.failing = func() error { return pathError("write", syscall.ENOSPC) }
+
+	for ; b.j.hasRoom(entry(next)); next++ {
+		b.put(t, entry(next)...) // fails if the room was not there
+	}
+}

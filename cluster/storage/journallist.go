@@ -38,6 +38,7 @@ func (j *journal) add(f *journalFile) {
 		j.byID = append(j.byID, nil)
 	}
 	j.byID[f.id] = f
+	j.last = f
 }
 
 // fileAfter returns the file behind this one. It makes one if there is none.
