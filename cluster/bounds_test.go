@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"strconv"
 	"sync"
@@ -439,7 +440,7 @@ func TestP9_NoSecondCluster(t *testing.T) {
 	form := func(self datadir.Identity, peers ...PeerStatus) (datadir.Identity, string) {
 		cfg := DefaultConfig()
 		cfg.Name, cfg.RaftAddr, cfg.HTTPAddr, cfg.Expect = self.Name, self.Name+":1", self.Name+":2", 1
-		n := newNode(cfg)
+		n := newNode(cfg, http.DefaultTransport)
 		defer n.close()
 		n.identity.id = self
 		var joined []string

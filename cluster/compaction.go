@@ -58,16 +58,15 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 		if lastEntries == 0 { // bytes has all of the log that there was when the node started
 			mean = bytes / max(entries, kept)
 		}
-		reloadable := mb.raft.ReloadableConfig()
-		reloadable.TrailingLogs = trailing(c.cfg.TrailingEntries, max(c.cfg.TrailingBytes, state), mean)
+		keep := trailing(c.cfg.TrailingEntries, max(c.cfg.TrailingBytes, state), mean)
 		if full {
-			reloadable.TrailingLogs = MinTrailingEntries
+			keep = MinTrailingEntries
 		}
-		if !warned && c.cfg.TrailingEntries != DefaultConfig().TrailingEntries && reloadable.TrailingLogs < min(kept, c.cfg.TrailingEntries) {
+		if !warned && c.cfg.TrailingEntries != DefaultConfig().TrailingEntries && keep < min(kept, c.cfg.TrailingEntries) {
 			warned = true
-			c.cfg.Logger.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", c.cfg.TrailingEntries, "using", reloadable.TrailingLogs)
+			c.cfg.Logger.Warn("keeping fewer entries than --trailing-entries, to limit the size of the log", "asked", c.cfg.TrailingEntries, "using", keep)
 		}
-		if err := mb.raft.ReloadConfig(reloadable); err != nil {
+		if err := mb.backoff.Reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = keep }); err != nil {
 			c.cfg.Logger.Error("setting how much log is kept failed", "error", err)
 		}
 		began := time.Now()

@@ -45,11 +45,12 @@ type Config struct {
 	// RaftSecrets takes the place of RaftSecret, unless it is nil. They may change while the node runs.
 	RaftSecrets transport.Keyring
 
+	// LeaderLease <= Heartbeat <= Election must hold. One that is at its default is lowered to fit.
 	Heartbeat   time.Duration // a follower that hears nothing for so long stands for election
 	Election    time.Duration // an election that takes longer is started again
 	LeaderLease time.Duration // a leader that reaches no quorum for so long steps down
 	Commit      time.Duration // an idle leader tells the commit index this often
-	RPC         time.Duration // bound of one Raft connection attempt and exchange
+	RPC         time.Duration // bound of one Raft connection attempt and exchange; a longer Election replaces it
 	DiskBound   time.Duration // a write to the log that takes longer ends the process
 
 	// MemoryUse is how much memory data takes, and how much it may take; limit 0: any.
@@ -90,9 +91,9 @@ type Config struct {
 func DefaultConfig() Config {
 	return Config{
 		Expect:           3,
-		Heartbeat:        250 * time.Millisecond,
-		Election:         250 * time.Millisecond,
-		LeaderLease:      200 * time.Millisecond,
+		Heartbeat:        defaultTimeout,
+		Election:         defaultTimeout,
+		LeaderLease:      defaultTimeout,
 		Commit:           25 * time.Millisecond,
 		RPC:              2 * time.Second,
 		DiskBound:        5 * time.Second,
@@ -124,6 +125,7 @@ var ErrConfig = errors.New("configuration")
 
 // Validate says what is wrong before anything is opened.
 func (c *Config) Validate() error {
+	c = new(c.withFittedTimeouts())
 	var errs []error
 	need := func(ok bool, format string, args ...any) {
 		if !ok {
@@ -164,15 +166,6 @@ func (c *Config) advertiseRaft() string { return cmp.Or(c.AdvertiseRaft, c.RaftA
 
 // httpURL is where others reach this node's API.
 func (c *Config) httpURL() string { return c.url(c.HTTPAddr) }
-
-// peerTransport is the way to the other nodes' APIs; never by a proxy.
-func (c *Config) peerTransport() http.RoundTripper {
-	t := &http.Transport{IdleConnTimeout: time.Minute, DialContext: (&net.Dialer{Timeout: c.RPC}).DialContext}
-	if c.HTTPTLS != nil {
-		t.DialTLSContext = c.HTTPTLS.DialTLS(c.RPC)
-	}
-	return c.HTTPTLS.Following(t)
-}
 
 // url is where a node's API is that others reach at this host:port: all nodes of a
 // cluster serve it in the same way.

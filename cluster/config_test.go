@@ -1,8 +1,13 @@
 package cluster
 
 import (
+	"cmp"
+	"errors"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 func TestConfigRefusesAddressesThatOthersCannotReach(t *testing.T) {
@@ -16,6 +21,28 @@ func TestConfigRefusesAddressesThatOthersCannotReach(t *testing.T) {
 		err := cfg.Validate()
 		if (err == nil) != ok || err != nil && !strings.Contains(err.Error(), "others cannot reach") {
 			t.Errorf("%s: %v", addr, err)
+		}
+	}
+}
+
+// These are valid beside defaults of 250ms, 250ms and 200ms, which released versions have.
+func TestTimeoutsThatAreSetAloneStayValid(t *testing.T) {
+	const ms = time.Millisecond
+	for _, set := range []struct{ heartbeat, election, lease time.Duration }{
+		{heartbeat: 200 * ms}, {heartbeat: 250 * ms}, {election: 250 * ms}, {election: 399 * ms}, {election: time.Minute}, {lease: 20 * ms}, {lease: 250 * ms},
+		{heartbeat: 200 * ms, election: 200 * ms}, {heartbeat: time.Second, election: time.Second}, {heartbeat: 50 * ms, lease: 50 * ms}, {election: 250 * ms, lease: 250 * ms},
+	} {
+		cfg := DefaultConfig()
+		cfg.Name, cfg.DataDir, cfg.HTTPAddr, cfg.RaftAddr = "n", "d", "127.0.0.1:7001", "127.0.0.1:7101"
+		cfg.Peers, cfg.Expect, cfg.Exit = []string{"http://127.0.0.1:7001"}, 1, func(string) {}
+		cfg.Heartbeat = cmp.Or(set.heartbeat, cfg.Heartbeat)
+		cfg.Election = cmp.Or(set.election, cfg.Election)
+		cfg.LeaderLease = cmp.Or(set.lease, cfg.LeaderLease)
+		n := newNode(cfg, noPeers{})
+		n.close()
+		n.identity.id.ID = "id"
+		if err := errors.Join(cfg.Validate(), raft.ValidateConfig(n.raftConfig(nil))); err != nil {
+			t.Errorf("%v: %v", set, err)
 		}
 	}
 }

@@ -26,18 +26,19 @@
 //	parts.go       what Raft stands on: disk and network, or what a simulation has instead
 //	compaction.go  snapshots, and how much of the log stays behind them
 //	fitness.go     when a node should not lead (its disk is full, a certificate expires), and gives way
-//	slowdisk.go    a leader whose disk is much slower than its followers' hands over
+//	slowdisk.go    reporting a slow disk, and committing without it
+//	timeouts.go    the default timeout, and those that follow from it
 //	status.go      what a node knows of itself and of the others; metrics.go what it tells Prometheus
 //
 // Members:
 //
 //	formation.go   finding a cluster, or making one; registration.go keeps this node's record up to date
 //	members.go     who is in the cluster; joining it; promotion
-//	search.go      finding members that have moved, and saying why there is no leader
+//	peers.go       what the peer monitor (internal/peers) gets from a node; problems.go why there is no leader
 //	moves.go       what a member must prove before its new addresses are recorded
 //	locate.go      which process speaks for a member; processes.go what a probe tells of one
 //	copies.go      a copy of a member's data stays out of elections; witness.go finds a clone with the same addresses
-//	reachability.go  followers check the leader's addresses; notices.go what the status says of a member
+//	addresses.go   a leader that nobody reaches hands over; notices.go what the status says of a member
 //	remove.go      leaving it, and how a node finds out
 //	transfer.go    handing leadership over
 //	stall.go       a leader that cannot commit resigns

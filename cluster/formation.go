@@ -4,19 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/http"
-	neturl "net/url"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +20,7 @@ import (
 	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm/fsmpb"
+	"fencepost/internal/peers"
 )
 
 // formEvery is how often a node without a cluster asks its peers.
@@ -60,7 +57,7 @@ type PeerStatus struct {
 
 const (
 	// PeerStatusPath answers GET with a PeerStatus.
-	PeerStatusPath = "/v1/cluster/formation"
+	PeerStatusPath = peers.StatusPath
 	// MembersPath takes a POST of a node that wants to join.
 	MembersPath = "/v1/cluster/members"
 
@@ -85,7 +82,7 @@ func (rp *reporter) PeerStatus() PeerStatus {
 	if s.Removed {
 		return f
 	}
-	f.Boot, f.LeaderCheck = rp.copies.boot, rp.addresses.verdict()
+	f.Boot, f.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.addresses.monitor.LeaderCheck())
 	f.Problem = rp.addresses.problem()
 	if err := rp.copies.Abstains(); err != nil {
 		f.Problem = err.Error()
@@ -110,9 +107,8 @@ type registrar struct {
 	identity *identity
 	life     *lifecycle
 	machine  *machine.Machine
-	peers    *peers
+	peers    peerAPI
 	report   *reporter
-	ready    *readiness
 	join     func(context.Context, *fsmpb.Node) error // if this node leads
 
 	recordedAt atomic.Uint64 // the leader's index when it last agreed to this node's record
@@ -209,82 +205,6 @@ func (rg *registrar) formOnce(ctx context.Context) (id datadir.Identity, why str
 	return id, ""
 }
 
-// peers are the other nodes' APIs.
-type peers struct {
-	client *http.Client
-	sign   func(*http.Request) // proves that a node asks; nil: nobody wants to know
-}
-
-func (p *peers) send(ctx context.Context, method, url, path string, body io.Reader) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(url, "/")+path, body)
-	if err != nil {
-		return nil, err
-	}
-	if body != nil {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	if p.sign != nil {
-		p.sign(req)
-	}
-	return p.client.Do(req)
-}
-
-// askAll asks all of them at once; missing are those without an answer.
-func (p *peers) askAll(ctx context.Context, urls []string) (answers []PeerStatus, missing []string) {
-	got, errs := make([]PeerStatus, len(urls)), make([]error, len(urls))
-	var wg sync.WaitGroup
-	for i, url := range urls {
-		wg.Go(func() { got[i], errs[i] = p.ask(ctx, url) })
-	}
-	wg.Wait()
-	for i, err := range errs {
-		if err == nil {
-			answers = append(answers, got[i])
-		} else {
-			missing = append(missing, urls[i]+" ("+whyNoAnswer(urls[i], err)+")")
-		}
-	}
-	return answers, missing
-}
-
-// whyNoAnswer is the same for each attempt that fails in the same way: it has no port, and no time.
-func whyNoAnswer(url string, err error) string {
-	if isUnresolved(err) {
-		return "its name does not resolve"
-	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		return "timed out"
-	}
-	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
-		return "its certificate has expired, or is not valid yet"
-	}
-	if op, ok := errors.AsType[*net.OpError](err); ok {
-		return op.Err.Error()
-	}
-	if request, ok := errors.AsType[*neturl.Error](err); ok {
-		return request.Err.Error()
-	}
-	return strings.TrimPrefix(err.Error(), url+" ")
-}
-
-func (p *peers) ask(ctx context.Context, url string) (PeerStatus, error) {
-	ctx, cancel := context.WithTimeout(ctx, askBound)
-	defer cancel()
-	var f PeerStatus
-	resp, err := p.send(ctx, http.MethodGet, url, PeerStatusPath, nil)
-	if err != nil {
-		return f, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusUnauthorized {
-		return f, fmt.Errorf("%s answered %s: it is of another cluster, or has another node_secret", url, resp.Status)
-	}
-	if resp.StatusCode != http.StatusOK {
-		return f, fmt.Errorf("%s answered %s", url, resp.Status)
-	}
-	return f, json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&f)
-}
-
 // PeerURLs are the APIs of the other nodes, as far as this one knows them. There are none for a
 // node that is of no cluster, or is stopping.
 func (n *Node) PeerURLs() []string { return n.registrar.PeerURLs() }
@@ -351,7 +271,7 @@ type joinRefusal struct {
 }
 
 func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*askBound)
+	ctx, cancel := context.WithTimeout(ctx, 3*rg.peers.Timeout())
 	defer cancel()
 	self, id, member := rg.cfg.ownRecord(rg.identity.get()), rg.identity.get(), rg.life.wasMember()
 	body, err := json.Marshal(map[string]any{
@@ -362,7 +282,7 @@ func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 	if err != nil {
 		return err
 	}
-	resp, err := rg.peers.send(ctx, http.MethodPost, url, MembersPath, bytes.NewReader(body))
+	resp, err := rg.peers.Send(ctx, http.MethodPost, url, MembersPath, nil, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}

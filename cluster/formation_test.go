@@ -61,7 +61,7 @@ func TestP9_Formation(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := DefaultConfig()
 			cfg.Name, cfg.RaftAddr, cfg.HTTPAddr, cfg.Expect = tt.self, tt.self+":1", tt.self+":2", tt.expect
-			n := newNode(cfg)
+			n := newNode(cfg, http.DefaultTransport)
 			defer n.close()
 			n.identity.id = datadir.Identity{Name: tt.self, ID: tt.self + "-id"}
 			var joined []string
@@ -108,7 +108,7 @@ func TestNobodyFormsASecondCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cfg := DefaultConfig()
 			cfg.Name, cfg.RaftAddr, cfg.HTTPAddr, cfg.Expect = "a", "a:1", "a:2", 1
-			n := newNode(cfg)
+			n := newNode(cfg, http.DefaultTransport)
 			defer n.close()
 			n.identity.id = datadir.Identity{Name: "a", ID: "a-id"}
 			n.cfg.Peers = append(peers, peer(t, n.PeerStatus(), &joined))

@@ -92,10 +92,7 @@ func notifyOfStepDown(mb *member) {
 
 // serve does a leader's work until its term ends.
 func (w *leaderWork) serve(ctx context.Context, mb *member) {
-	select {
-	case <-w.lead.reprove: // of a time when it did not lead
-	default:
-	}
+	pauses := w.lead.pauses.count.Load()
 	if !w.insistOnOffice(ctx, mb) {
 		return
 	}
@@ -104,14 +101,13 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 	var wg sync.WaitGroup
 	wg.Go(func() { w.tendMembers(ctx, mb) })
 	wg.Go(func() { w.waits.Tend(ctx) })
-	w.keepTime(ctx, mb)
+	w.keepTime(ctx, mb, pauses)
 	wg.Wait()
 }
 
 // takeOffice makes the leader ready in its term. Everything that was committed before must be
 // applied here: the clock continues from there (P8), and reads miss nothing.
 func (w *leaderWork) takeOffice(ctx context.Context, mb *member) bool {
-	pausesBefore := w.lead.pauses.count.Load()
 	term := mb.raft.CurrentTerm()
 	if w.lead.leaving.Load() > 0 || awaitRaft(ctx, nil, mb.raft.Barrier(gate.Bound)) != nil || mb.raft.CurrentTerm() != term {
 		return false
@@ -124,19 +120,15 @@ func (w *leaderWork) takeOffice(ctx context.Context, mb *member) bool {
 			return false
 		}
 	}
-	if w.lead.pauses.count.Load() != pausesBefore || w.life.closing.Load() {
-		return false
-	}
-	if !w.lead.ready.set(term) {
-		return false
-	}
+	w.lead.ready.set(term)
 	mb.store.Lead(term)
 	return true
 }
 
 // keepTime proposes what time makes due: Advance when leases end, and Ticks
-// that keep the clock moving. It is the leader's one timer.
-func (w *leaderWork) keepTime(ctx context.Context, mb *member) {
+// that keep the clock moving. It is the leader's one timer. pauses is how many
+// there were before its term.
+func (w *leaderWork) keepTime(ctx context.Context, mb *member, pauses uint64) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var lastTick, lastRemoval time.Time
@@ -144,16 +136,18 @@ func (w *leaderWork) keepTime(ctx context.Context, mb *member) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-w.lead.reprove:
-			if !w.recover(ctx, mb) {
-				return
-			}
 		case <-w.machine.Wake:
 		case <-timer.C:
 		}
+		if count := w.lead.pauses.count.Load(); count != pauses {
+			pauses = count
+			if !w.recover(ctx, mb) {
+				return
+			}
+		}
 		next, wait := w.dueNext(lastTick, lastRemoval)
 		for next != nil {
-			if next.GetAdvance() != nil && !w.lead.steady() {
+			if next.GetAdvance() != nil && w.lead.pauses.since(pauses) {
 				wait = leaderRetry // the pause is dealt with first
 				break
 			}
@@ -235,8 +229,8 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 // recover proves after a pause that this node still leads. Then it lets renewals in before it ends
 // any lease: they arrived while the process stood still.
 func (w *leaderWork) recover(ctx context.Context, mb *member) bool {
-	w.cfg.Logger.Warn("leadership must be proved again: this process stood still for longer than the leader lease, or could not give leadership away")
-	return w.insistOnOffice(ctx, mb) && await.Sleep(ctx, renewIntake)
+	w.cfg.Logger.Warn("leadership must be proved again: this process stood still for longer than the leader lease")
+	return mb.transport.ConfirmLeader(ctx, w.lead.ready.term()) == nil && await.Sleep(ctx, renewIntake)
 }
 
 // insistOnOffice repeats takeOffice while this node leads.

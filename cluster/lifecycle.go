@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/election"
 	"fencepost/cluster/storage"
 	"fencepost/cluster/transport"
 )
@@ -92,6 +92,7 @@ type member struct {
 	store     *storage.Store
 	notify    chan bool
 	health    *health
+	backoff   *election.Backoff
 	close     func() error // store and transport
 }
 
@@ -101,10 +102,6 @@ func (m *member) configuration() raft.Configuration {
 		return raft.Configuration{}
 	}
 	return f.Configuration()
-}
-
-func (m *member) hasNonvoters() bool {
-	return slices.ContainsFunc(m.configuration().Servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }
 
 func (m *member) votes(id string) bool {

@@ -10,15 +10,17 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/await"
 	"fencepost/cluster/transport"
+	"fencepost/internal/peers"
 )
 
 // takeOverAfter is how long a member must be silent before a leader sends its entries to a stale
 // copy. It outlasts a restart of the member.
 const takeOverAfter = 10 * time.Second
 
-// errStaleCopy says that the only process with a member's id lacks entries that the member had.
-var errStaleCopy = errors.New("a stale copy of its data")
+// forgetEvery is how often a locator drops what is outdated.
+const forgetEvery = 250 * time.Millisecond
 
 // locator decides which process speaks for a member. Only that one is sent the member's messages,
 // and only that one gets votes under its id. So two of them never count towards one majority.
@@ -43,7 +45,7 @@ type location struct {
 	answers  []process // in the order of the addresses
 	failures map[raft.ServerAddress]error
 	speaker  *process // one of the answers; nil: none may speak for the member
-	stale    error    // why the best of the answers may not; it wraps errStaleCopy
+	stale    error    // why the best of the answers may not; it wraps peers.ErrStaleCopy
 }
 
 // answerAt returns who has answered at an address.
@@ -79,7 +81,7 @@ func (lo *locator) locate(ctx context.Context, mb *member, s raft.Server, hints 
 		abstains := lo.copies.tellCopy(ctx, mb, s.ID, best, why)
 		if best.at != s.Address && !(abstains && lo.mayCatchUp(mb, s.ID, best.at == routes[s.ID])) {
 			mb.transport.SetRoute(s.ID, "")
-			found.stale = fmt.Errorf("%w answers at %s: %s", errStaleCopy, best.at, why)
+			found.stale = fmt.Errorf("%w answers at %s: %s", peers.ErrStaleCopy, best.at, why)
 			return found
 		}
 	}
@@ -176,11 +178,22 @@ func (lo *locator) choose(mb *member, s raft.Server, p process, formerRoute raft
 	lo.speakers[s.ID] = p.advertised
 }
 
-// forget has candidates at new addresses checked again. It is for when a leader is known: a member may have come back since.
-func (lo *locator) forget() {
-	lo.mu.Lock()
-	defer lo.mu.Unlock()
-	clear(lo.speakers)
+// forgetOutdated drops the routes of former members. Once a leader is known, it also has candidates
+// at new addresses checked again: a member may have come back since.
+func (lo *locator) forgetOutdated(ctx context.Context, mb *member) {
+	for await.Sleep(ctx, forgetEvery) {
+		routes, _ := mb.transport.Routes()
+		for id := range routes {
+			if _, member := mb.server(string(id)); !member {
+				mb.transport.SetRoute(id, "")
+			}
+		}
+		if lo.life.knowsLeader() {
+			lo.mu.Lock()
+			clear(lo.speakers)
+			lo.mu.Unlock()
+		}
+	}
 }
 
 // CheckCandidate locates a candidate that is not at its recorded address, one at a time for each member.

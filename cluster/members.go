@@ -18,14 +18,15 @@ import (
 	"fencepost/cluster/transport"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
+	"fencepost/internal/peers"
 )
 
 const (
 	// tendEvery is how often the leader looks for members to promote, and a
 	// node whether its own record is right.
 	tendEvery = time.Second
-	// askBound bounds one question to another node's HTTP API.
-	askBound = 500 * time.Millisecond
+	// activeWithin is how recently a member has answered an append if it has not just crashed.
+	activeWithin = 250 * time.Millisecond
 )
 
 // ErrNameInUse says that another member has this name or Raft address and is
@@ -38,7 +39,7 @@ type membership struct {
 	identity  *identity
 	life      *lifecycle
 	machine   *machine.Machine
-	peers     *peers
+	peers     peerAPI
 	report    *reporter
 	roster    *roster
 	transfers *transfers
@@ -215,7 +216,7 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 			continue
 		}
 		want := ms.machine.Member(string(s.ID))
-		if !want.GetVoter() {
+		if !want.GetVoter() || !mb.health.healthy(want.Id) { // asking a silent node would hold up other changes
 			continue
 		}
 		f, err := ms.peers.ask(ctx, ms.cfg.url(want.HttpAddr))
@@ -237,7 +238,7 @@ type roster struct {
 	identity *identity
 	life     *lifecycle
 	machine  *machine.Machine
-	peers    *peers
+	peers    peerAPI
 	report   *reporter
 	notices  *notices
 	foundAt  func(id string) string // the URL of a member that may have moved; "": none is known
@@ -256,6 +257,8 @@ func (ro *roster) knownMembers(ctx context.Context, mb *member) []*fsmpb.Node {
 	if len(missing) == 0 {
 		return nodes
 	}
+	ctx, cancel := context.WithTimeout(ctx, ro.peers.ShortTimeout())
+	defer cancel()
 	answers, _ := ro.peers.askAll(ctx, ro.cfg.Peers)
 	answers = append(answers, ro.report.PeerStatus())
 	for _, s := range missing {
@@ -287,6 +290,8 @@ func (ro *roster) Members(ctx context.Context) []Member {
 	}
 	status := ro.report.Status()
 	nodes := ro.knownMembers(ctx, mb)
+	ctx, cancel := context.WithTimeout(ctx, ro.peers.ShortTimeout())
+	defer cancel()
 	list := make([]Member, len(nodes))
 	var wg sync.WaitGroup
 	for i, node := range nodes {
@@ -331,7 +336,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 
 // apiProblem explains a member that takes this leader's entries, while its API doesn't answer; "": it takes none.
 func apiProblem(mb *member, node *fsmpb.Node, answer PeerStatus, err error) string {
-	if !mb.health.healthy(node.Id) || !mb.transport.Replicates(raft.ServerID(node.Id), askBound/2) || errors.Is(err, context.Canceled) {
+	if !mb.health.healthy(node.Id) || !mb.transport.Replicates(raft.ServerID(node.Id), activeWithin) || errors.Is(err, context.Canceled) {
 		return ""
 	}
 	if err == nil {
@@ -342,7 +347,7 @@ func apiProblem(mb *member, node *fsmpb.Node, answer PeerStatus, err error) stri
 
 // raftProblem explains a member whose API answers, while this leader's heartbeats keep failing; "": they don't.
 func raftProblem(mb *member, s raft.Server, answer PeerStatus) string {
-	if mb.health.healthy(answer.ID) || answer.LastContactMS < unreachableAfter.Milliseconds() {
+	if mb.health.healthy(answer.ID) || answer.LastContactMS < peers.UnreachableAfter.Milliseconds() {
 		return ""
 	}
 	return fmt.Sprintf("its API answers, but the leader does not reach its Raft address %s. Check its --advertise-raft, its Raft certificate and the firewall", s.Address)

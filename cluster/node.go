@@ -15,6 +15,7 @@ import (
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/feed"
 	"fencepost/cluster/internal/batch"
+	"fencepost/cluster/internal/election"
 	"fencepost/cluster/internal/gate"
 	"fencepost/cluster/internal/logpace"
 	"fencepost/cluster/internal/machine"
@@ -22,6 +23,7 @@ import (
 	"fencepost/cluster/recovery"
 	"fencepost/cluster/transport"
 	"fencepost/fsm"
+	"fencepost/internal/peers"
 )
 
 // closeBound is how long a node may take to stop. Until Raft has stopped, a
@@ -48,12 +50,11 @@ type Node struct {
 	reader                     *reader
 	restores                   *restores
 
-	peers     *peers
+	peers     peerAPI
 	roster    *roster
 	transfers *transfers
 	members   *membership
 	registrar *registrar
-	finder    *finder
 	locator   *locator
 	fitness   *fitness
 
@@ -75,7 +76,7 @@ func Open(cfg Config) (*Node, error) {
 	if err := recovery.Finish(cfg.DataDir); err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
-	n := newNode(cfg)
+	n := newNode(cfg, peers.NewTransport(cfg.HTTPTLS, cfg.peerTimeout()))
 	n.identity.dir = dir
 	if err := backup.ClearSpools(cfg.DataDir); err != nil {
 		cfg.Logger.Warn("removing an abandoned upload failed", "error", err)
@@ -104,9 +105,10 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-func newNode(settings Config) *Node {
+// newNode makes a node that reaches the others' APIs over network.
+func newNode(settings Config, network http.RoundTripper) *Node {
 	settings.Logger = logpace.New(settings.Logger)
-	n := &Node{cfg: settings, metrics: newMetrics(), identity: &identity{}, life: &lifecycle{}}
+	n := &Node{cfg: settings.withFittedTimeouts(), metrics: newMetrics(), identity: &identity{}, life: &lifecycle{}}
 	cfg, id, life := &n.cfg, n.identity, n.life
 	life.closed, n.close = context.WithCancel(context.Background())
 	n.closeOnce = sync.OnceValue(n.shutDown)
@@ -127,23 +129,25 @@ func newNode(settings Config) *Node {
 	n.renewals = batch.New(gate.Leader, batch.JoinRenewals, p.gate, p.handOver, &p.inFlight)
 	n.writes = batch.New(gate.Write, batch.JoinWrites, p.gate, p.handOver, &p.inFlight)
 	n.releases = batch.New(gate.Ending, batch.JoinReleases, p.gate, p.handOver, &p.inFlight)
-	n.reader = &reader{life: life, machine: m, lead: lead, propose: p.propose}
+	n.reader = &reader{life: life, machine: m, lead: lead, timeout: cfg.peerTimeout()}
 	n.quotas = &quotas{cfg: cfg, machine: m}
 	n.report = &reporter{cfg: cfg, identity: id, life: life, machine: m, lead: lead, condition: n.quotas.condition, started: time.Now()}
 	notices := new(notices)
 	n.report.addresses, n.report.copies = new(addresses), newCopyGuard(cfg, id, life, notices)
 	n.locator = newLocator(cfg, life, n.report.copies)
-	n.peers = &peers{&http.Client{Transport: cfg.peerTransport()}, cfg.SignRequest}
-	n.finder = &finder{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, locator: n.locator}
-	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, notices: notices, foundAt: n.finder.urlOf}
+	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout())}
+	monitor := peers.NewMonitor(peers.Config{
+		Client: n.peers.Client, View: n.report.peerView, URLs: n.PeerURLs, Probe: n.locator.probeMember, Locate: n.locator.locateMember, Log: cfg.Logger,
+	})
+	n.report.addresses.monitor = monitor
+	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, notices: notices, foundAt: monitor.URLOf}
 	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: lead, roster: n.roster, atRaft: p.atRaft.Load}
 	n.fitness = &fitness{cfg: cfg, transfers: n.transfers, unfit: make(chan struct{}, 1)}
 	n.members = &membership{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, roster: n.roster, transfers: n.transfers,
 		locator: n.locator, notices: notices, propose: p.propose, read: n.reader.read, changing: make(chan struct{}, 1),
 	}
-	n.registrar = &registrar{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, ready: lead.ready, join: n.members.Join}
-	n.finder.urls = n.registrar.PeerURLs
+	n.registrar = &registrar{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, join: n.members.Join}
 	n.restores = &restores{
 		cfg: cfg, identity: id, life: life, machine: m, lead: lead, propose: p.propose, room: n.quotas.room, askPeer: n.peers.ask,
 		wall: time.Now, backups: make(chan struct{}, backupsAtOnce),
@@ -154,17 +158,12 @@ func newNode(settings Config) *Node {
 
 // start begins the work that does not need Raft to be there yet.
 func (n *Node) start() {
-	n.wg.Go(func() {
-		n.lead.pauses.watch(n.life.closed, func() {
-			n.metrics.pauses.Inc()
-			n.lead.dropReady()
-		})
-	})
+	n.wg.Go(func() { n.lead.pauses.watch(n.life.closed, n.metrics.pauses.Inc) })
 	n.wg.Go(func() { n.renewals.Run(n.life.closed) })
 	n.wg.Go(func() { n.writes.Run(n.life.closed) })
 	n.wg.Go(func() { n.releases.Run(n.life.closed) })
-	n.wg.Go(func() { n.lead.runConfirms(n.life.closed) })
-	n.wg.Go(func() { tendWatches(n.life.closed, n.machine.Feed, n.life.knowsLeader) })
+	n.wg.Go(func() { n.PeerMonitor().Run(n.life.closed) })
+	n.wg.Go(func() { tendWatches(n.life.closed, n.machine.Feed, n.checkWatchLag) })
 	if n.cfg.MeasureMemory != nil {
 		n.wg.Go(func() { n.quotas.watchMemory(n.life.closed) })
 	}
@@ -198,7 +197,7 @@ func (n *Node) run(p *parts) error {
 		for _, s := range p.bootstrap {
 			c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(s.ID), Address: raft.ServerAddress(s.Addr)})
 		}
-		if err := raft.BootstrapCluster(conf, p.store, p.store, p.store.Snapshots, p.transport, c); err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
+		if err := election.Bootstrap(conf, p.store, p.store, p.store.Snapshots, p.transport, c); err != nil {
 			return fmt.Errorf("form cluster: %w", err)
 		}
 	}
@@ -210,10 +209,10 @@ func (n *Node) run(p *parts) error {
 	n.report.copies.load(p.store)
 	peers := transport.New(n.life.closed, p.transport, transport.Node{
 		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.report.copies, n.locator},
-		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.RPC,
+		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.raftTimeout(),
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
 	})
-	r, err := raft.NewRaft(conf, n.machine, p.store, p.store, stoppableSnapshots{p.store.Snapshots, n.life.closed}, peers)
+	r, err := raft.NewRaft(conf, n.machine, p.store, election.CrashSafeVotes(p.store), stoppableSnapshots{p.store.Snapshots, n.life.closed}, peers)
 	at.Store(r)
 	if err != nil {
 		peers.Close()
@@ -224,7 +223,7 @@ func (n *Node) run(p *parts) error {
 	if own := n.identity.get().ClusterID; of != "" && of != own {
 		return errors.Join(fmt.Errorf("the data directory's snapshot is of cluster %s, its node.json of %s", of, own), r.Shutdown().Error())
 	}
-	mb := &member{raft: r, transport: peers, store: p.store, notify: notify, health: watchHealth(r), close: p.close}
+	mb := &member{raft: r, transport: peers, store: p.store, notify: notify, health: watchHealth(r), backoff: election.NewBackoff(r), close: p.close}
 	n.life.member.Store(mb)
 	work := &leaderWork{cfg: &n.cfg, life: n.life, machine: n.machine, lead: n.lead, proposer: n.proposer, waits: n.waits, tendMembers: n.members.tendMembers}
 	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics}
@@ -233,14 +232,12 @@ func (n *Node) run(p *parts) error {
 	n.wg.Go(func() { work.watchCommits(n.life.closed, mb, n.identity.get().ID) })
 	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
 	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
-	n.wg.Go(func() { n.newSlowDisk().watch(n.life.closed, mb) })
-	n.wg.Go(func() { n.finder.run(n.life.closed, mb) })
-	n.wg.Go(func() { n.report.copies.askWitnesses(n.life.closed, mb) })
-	reach := &reachability{
-		cfg: &n.cfg, identity: n.identity, life: n.life, machine: n.machine, peers: n.peers,
-		addresses: n.report.addresses, copies: n.report.copies, transfers: n.transfers, urls: n.registrar.PeerURLs,
-	}
-	n.wg.Go(func() { reach.run(n.life.closed, mb) })
+	n.wg.Go(func() { logSlowDisk(n.life.closed, mb, n.cfg.Logger) })
+	n.wg.Go(func() { mb.backoff.Run(n.life.closed) })
+	n.wg.Go(func() { n.locator.forgetOutdated(n.life.closed, mb) })
+	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
+	n.wg.Go(func() { n.report.copies.askWitnesses(n.life.closed, mb, n.peers.ShortTimeout) })
+	n.wg.Go(func() { n.transfers.yieldIfUnreachable(n.life.closed, mb, n.report.addresses) })
 	if n.identity.dir != nil {
 		n.wg.Go(func() { n.registrar.register(n.life.closed, mb) })
 	}
@@ -257,7 +254,6 @@ func (n *Node) shutDown() error {
 	bound := time.AfterFunc(closeBound, func() { n.cfg.Exit("stopping has taken longer than " + closeBound.String()) })
 	defer bound.Stop()
 	n.proposer.gate.Close(ErrShuttingDown)
-	n.lead.ready.hold() // before the transfer: others may lead any moment
 	mb := n.life.member.Load()
 	if mb != nil && mb.raft.State() == raft.Leader {
 		n.transfers.handOver(mb)
@@ -265,7 +261,7 @@ func (n *Node) shutDown() error {
 	n.close()
 	n.wg.Wait()
 	n.registrar.rememberOthers() // the last news of them, for when it is started again
-	n.peers.client.CloseIdleConnections()
+	n.peers.CloseIdleConnections()
 	var errs []error
 	if mb = n.life.member.Load(); mb != nil {
 		if err := mb.raft.Shutdown().Error(); err != nil {

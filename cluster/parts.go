@@ -32,7 +32,7 @@ func (n *Node) openParts() (*parts, error) {
 		return nil, err
 	}
 	network, err := transport.Open(n.cfg.RaftAddr, transport.Options{
-		ClusterID: id.ClusterID, Advertise: n.cfg.advertiseRaft(), Secret: n.cfg.RaftSecret, Secrets: n.cfg.RaftSecrets, TLS: n.cfg.RaftTLS, Timeout: n.cfg.RPC, Log: n.cfg.Logger.Named("transport"),
+		ClusterID: id.ClusterID, Advertise: n.cfg.advertiseRaft(), Secret: n.cfg.RaftSecret, Secrets: n.cfg.RaftSecrets, TLS: n.cfg.RaftTLS, Timeout: n.cfg.raftTimeout(), Log: n.cfg.Logger.Named("transport"),
 	})
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
@@ -107,7 +107,7 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	if cfg.Exit == nil {
 		return nil, fmt.Errorf("%w: Exit is not set", ErrConfig)
 	}
-	n := newNode(cfg)
+	n := newNode(cfg, cmp.Or[http.RoundTripper](s.Peers, noPeers{}))
 	n.identity.id = datadir.Identity{Name: cfg.Name, ID: s.ID, ClusterID: s.ClusterID}
 	if s.Clock != nil {
 		n.lead.clock = s.Clock
@@ -115,7 +115,6 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	if s.schema != nil {
 		n.proposer.schema = *s.schema
 	}
-	n.peers.client = &http.Client{Transport: cmp.Or[http.RoundTripper](s.Peers, noPeers{})}
 	n.start()
 	store := storage.New(s.Logs, s.Stable, s.Snapshots, s.HasRoom, storage.Options{Exit: cfg.Exit, Log: n.cfg.Logger, DiskFull: n.metrics.diskFull})
 	stopWatching := store.Watch(cfg.DiskBound, cfg.Exit)

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,22 +10,17 @@ import (
 	"fencepost/fsm"
 )
 
-// readBound is how long a linearizable read goes on trying to prove itself.
-const readBound = 2 * time.Second
-
-var errNotProven = errors.New("leadership could not be confirmed")
-
 // reader answers linearizable reads.
 type reader struct {
 	life    *lifecycle
 	machine *machine.Machine
 	lead    *leadership
-	propose proposeFunc
+	timeout time.Duration
 }
 
 // Read runs see on the applied state. see must not block; records that it takes
-// from the state are immutable and may be kept. It may be called several times:
-// only the last one counts.
+// from the state are immutable and may be kept. What it saw counts only
+// if Read returns no error.
 //
 // A linearizable read first reads and then proves, with a quorum that answers
 // to a question asked after the read, that this node was still the leader. A
@@ -38,31 +32,13 @@ func (n *Node) Read(ctx context.Context, stale bool, see func(*fsm.State)) (Read
 	if n.life.removed.Load() {
 		return ReadInfo{}, errRemovedSelf
 	}
-	caughtUp := n.report.caughtUp()
+	lag := n.report.lag() // first: the state can only get newer
 	info := n.reader.look(see)
-	info.Lag = n.report.Status().LastContact
-	if !caughtUp {
-		info.Lag = time.Since(n.report.started) // contact with the leader says nothing of this state yet
-	}
+	info.Lag = lag
 	return info, nil
 }
 
 func (q *reader) read(ctx context.Context, see func(*fsm.State)) (ReadInfo, error) {
-	ctx, cancel := context.WithTimeout(ctx, readBound)
-	defer cancel()
-	for {
-		info, err := q.tryRead(ctx, see)
-		if err == nil || !errors.Is(err, errNotProven) {
-			return info, err
-		}
-		if ctx.Err() != nil {
-			return info, ErrNoLeader // a read changes nothing, so this is no lie
-		}
-	}
-}
-
-// tryRead makes one attempt; errNotProven says that another may succeed.
-func (q *reader) tryRead(ctx context.Context, see func(*fsm.State)) (ReadInfo, error) {
 	if q.life.closing.Load() {
 		return ReadInfo{}, ErrShuttingDown
 	}
@@ -70,33 +46,15 @@ func (q *reader) tryRead(ctx context.Context, see func(*fsm.State)) (ReadInfo, e
 	if mb == nil || mb.raft.State() != raft.Leader {
 		return ReadInfo{}, ErrNoLeader
 	}
+	ctx, cancel := context.WithTimeout(ctx, q.timeout)
+	defer cancel()
 	term, err := q.lead.awaitReady(ctx)
 	if err != nil {
 		return ReadInfo{}, err
 	}
-	if mb.hasNonvoters() || q.lead.handOverTerm.Load() == term {
-		// Raft counts their answers when it confirms leadership, so the read
-		// goes through the log; also after a transfer, see handOverTo.
-		if _, err := q.propose(ctx, time.Now(), q.machine.Tick()); err != nil {
-			if errors.Is(err, ErrOutcomeUnknown) {
-				err = errNotProven
-			}
-			return ReadInfo{}, err
-		}
-		return q.look(see), nil
-	}
 	info := q.look(see)
-	if err := q.lead.confirmations.confirm(ctx, q.life.closed); err != nil {
-		return ReadInfo{}, err
-	}
-	if !q.lead.pauses.running() {
-		// The answers may have been on their way before a pause in which
-		// others elected a leader.
-		q.lead.dropReady()
-		return ReadInfo{}, errNotProven
-	}
-	if q.lead.ready.term() != term || mb.raft.CurrentTerm() != term || mb.hasNonvoters() || q.lead.handOverTerm.Load() == term {
-		return ReadInfo{}, errNotProven
+	if err := mb.transport.ConfirmLeader(ctx, term); err != nil {
+		return ReadInfo{}, ErrNoLeader // a read changes nothing, so this is no lie
 	}
 	return info, nil
 }

@@ -1,67 +1,37 @@
 package cluster
 
 import (
+	"errors"
+	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"fencepost/fsm"
 	"fencepost/scripts/testkit/bubble"
 )
 
-// A leader that stood still may have been replaced meanwhile. It answers no
-// read before it has proven itself with an entry of its own.
-func TestP10_ReadAfterAPauseProvesAnew(t *testing.T) {
+func TestP9_ANonvoterConfirmsNoRead(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		l.mustAcquire("db", time.Hour)
-		time.Sleep(100 * time.Millisecond)
-		const reads = 10
-		entries := 0
-		for range reads {
-			before := l.life.member.Load().raft.LastIndex()
-			if _, _, err := l.lease("db"); err != nil {
-				t.Fatal(err)
-			}
-			if l.life.member.Load().raft.LastIndex() != before {
-				entries++ // a Tick can come at the same time
-			}
+		nonvoter, voter := s.followers(l)[0], s.followers(l)[1]
+		if err := l.life.member.Load().raft.DemoteVoter(raft.ServerID(nonvoter.id), 0, 0).Error(); err != nil {
+			t.Fatal(err)
 		}
-		if entries == reads {
-			t.Fatal("ordinary reads went through the log")
-		}
-		before := l.life.member.Load().raft.LastIndex()
-		// As if the ticker had not run for ten leader leases.
-		l.lead.pauses.stamp.Store(int64(time.Since(l.lead.pauses.start) - 10*l.cfg.LeaderLease))
 		if _, _, err := l.lease("db"); err != nil {
 			t.Fatal(err)
 		}
-		if after := l.life.member.Load().raft.LastIndex(); after <= before {
-			t.Fatal("the read after the pause was answered without a proof")
-		}
-	})
-}
-
-// While a non-voter is there, its answers would count in a confirmation of
-// leadership: reads go through the log.
-func TestP10_ReadsWithANonvoterGoThroughTheLog(t *testing.T) {
-	inSim(t, func(t *testing.T, s *sim) {
-		l := s.leader()
-		if err := awaitRaft(t.Context(), nil, l.life.member.Load().raft.AddNonvoter("id9", "n9", 0, 0)); err != nil {
-			t.Fatal(err)
-		}
-		before := l.life.member.Load().raft.LastIndex()
-		if _, _, err := l.lease("db"); err != nil {
-			t.Fatal(err)
-		}
-		if after := l.life.member.Load().raft.LastIndex(); after <= before {
-			t.Fatal("the read did not go through the log")
+		s.cut(voter)
+		if _, _, err := l.lease("db"); !errors.Is(err, ErrNoLeader) {
+			t.Errorf("with only a non-voter's answers, a read ends with %v", err)
 		}
 	})
 }
 
 // A pause is dealt with before the process counts as running again.
-func TestP10_APauseDropsReadinessFirst(t *testing.T) {
+func TestP7_APauseIsCountedBeforeItIsOver(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := newPauses(200 * time.Millisecond)
 		p.stamp.Store(int64(-time.Hour))
@@ -84,7 +54,7 @@ func TestP10_APauseDropsReadinessFirst(t *testing.T) {
 // A node that has heard of no leader does not call what it knows fresh.
 func TestStaleReadBeforeAnyContactSaysSo(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := newNode(DefaultConfig())
+		n := newNode(DefaultConfig(), http.DefaultTransport)
 		defer n.close()
 		time.Sleep(time.Minute)
 		info, err := n.Read(t.Context(), true, func(*fsm.State) {})

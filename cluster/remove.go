@@ -152,7 +152,6 @@ var errRemovedSelf = fmt.Errorf("%w: this node was removed from its cluster: wip
 // The node keeps its data, and answers requests only with the reason.
 func (rg *registrar) leave(mb *member) {
 	rg.life.removed.Store(true)
-	rg.ready.hold()
 	if rg.identity.dir != nil {
 		if err := rg.identity.update(func(id *datadir.Identity) { id.Removed = true }); err != nil {
 			rg.cfg.Logger.Error("storing that this node was removed failed; it will ask again when it is restarted", "error", err)

@@ -11,7 +11,7 @@ import (
 )
 
 // roomTries is how often a member that answers heartbeats is asked for its room.
-const roomTries = 4
+const roomTries = 2
 
 // A shortage is a QuotaError of a restore that says what is needed.
 type shortage struct {

@@ -19,9 +19,6 @@ import (
 	"fencepost/scripts/testkit/memraft"
 )
 
-// handOverBound is how long a leader with a slow disk may go on leading.
-const handOverBound = 16 * time.Second
-
 // lockPatience is how long `fencepost lock` with its default TTL of 10 s waits for a renewal
 // before it stops its job: from a third of the TTL until seven tenths.
 const lockPatience = 3600 * time.Millisecond
@@ -91,17 +88,6 @@ func (s *sim) renewWithin(bound time.Duration, name string, token uint64) {
 	s.t.Errorf("a renewal took longer than %s", bound)
 }
 
-func (s *sim) wantHandOver(from *simNode, within time.Duration) *simNode {
-	s.t.Helper()
-	for began := time.Now(); from.Status().IsLeader; time.Sleep(50 * time.Millisecond) {
-		if time.Since(began) > within {
-			s.t.Errorf("%s still leads after %s with a slow disk", from.cfg.Name, within)
-			return from
-		}
-	}
-	return s.leader(from)
-}
-
 func (s *sim) wantSameLeader(l *simNode, during time.Duration) {
 	s.t.Helper()
 	term := l.Status().Term
@@ -113,7 +99,7 @@ func (s *sim) wantSameLeader(l *simNode, during time.Duration) {
 
 var slowFlushes = []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 2 * time.Second, 4900 * time.Millisecond}
 
-func TestP7_ASlowLeaderHandsOverAndCostsNoLease(t *testing.T) {
+func TestP7_ASlowLeaderCostsNoLease(t *testing.T) {
 	for _, flush := range slowFlushes {
 		t.Run(flush.String(), func(t *testing.T) {
 			inSimOn(t, heartbeatsAsOverTCP, func(t *testing.T, s *sim) {
@@ -122,39 +108,14 @@ func TestP7_ASlowLeaderHandsOverAndCostsNoLease(t *testing.T) {
 				defer s.acquireSteadily()()
 				defer s.every(300*time.Millisecond, func(int) { s.renewWithin(time.Second, "job", token) })()
 				slow(flush, l)
-				next := s.wantHandOver(l, handOverBound)
-				s.wantSameLeader(next, 30*time.Second)
+				s.wantSameLeader(l, 30*time.Second)
 			})
 		})
 	}
 }
 
-func TestASlowLeaderOfAnIdleClusterHandsOver(t *testing.T) {
-	inSimOn(t, heartbeatsAsOverTCP, func(t *testing.T, s *sim) {
-		l := s.leader()
-		time.Sleep(time.Second)
-		slow(500*time.Millisecond, l)
-		s.wantHandOver(l, handOverBound)
-	})
-}
-
-func TestASlowNodeThatLeadsAgainHandsOverAgain(t *testing.T) {
-	inSimOn(t, heartbeatsAsOverTCP, func(t *testing.T, s *sim) {
-		l := s.leader()
-		l.mustAcquire("job", time.Hour)
-		slow(100*time.Millisecond, l)
-		for range 3 {
-			next := s.wantHandOver(l, handOverBound)
-			time.Sleep(time.Second)
-			if _, err := next.Transfer(t.Context(), l.cfg.Name); err != nil {
-				t.Fatal(err)
-			}
-		}
-	})
-}
-
-// No other leader would do better, so leadership stays. It also stays when the disks recover.
-func TestLeadershipStaysUnlessAMajorityIsMuchFaster(t *testing.T) {
+// Leadership also stays when the disks recover.
+func TestSlowDisksMoveNoLeader(t *testing.T) {
 	for name, factors := range map[string][3]float64{ // of the leader's flush, and its followers'
 		"all are slow":            {1, 1, 1},
 		"all are slow, unequally": {1, 0.4, 0.3},

@@ -11,26 +11,31 @@ import (
 )
 
 const (
-	// minStallLook is the least time between two looks at a leader's progress. A longer election timeout replaces it.
+	// minStallLook is the least time between two looks at a leader's progress. Half the election timeout replaces it, if that is longer.
 	minStallLook = 250 * time.Millisecond
 	// stallLooks is how often a leader may be seen with work and without progress: five seconds by
 	// default. Looks are counted, not time, so a process that was paused gets its chance to commit.
 	stallLooks = 20
 	// abstainElections is for how many election timeouts a leader that has resigned lets others go first.
-	abstainElections = 8
+	abstainElections = 5
 	// stuckDiskBounds is how many times DiskBound Raft may take to step down after that.
 	stuckDiskBounds = 3
 )
 
-// watchCommits makes a leader resign that has work and applies nothing. Raft keeps a leader as long
-// as its heartbeats are answered, even if its entries don't get through, its disk hangs, or one of
+// watchCommits makes a leader resign that has work and applies nothing, or whose disk hangs. Raft keeps
+// a leader as long as its heartbeats are answered, even if its entries don't get through, or one of
 // its goroutines is stuck. This takes no lock that such a goroutine could hold.
 func (w *leaderWork) watchCommits(ctx context.Context, mb *member, self string) {
-	look := max(minStallLook, w.cfg.Election)
+	look := max(minStallLook, w.cfg.Election/2)
 	var term, applied, begun uint64
 	for stalled := 0; await.Sleep(ctx, look); {
 		nowApplied, nowBegun := w.machine.Entries.Load(), w.proposer.begun.Load()
+		if w.lead.ready.term() == 0 { // a new leader's first entries are Raft's own, and each takes two flushes
+			nowApplied += mb.raft.CommitIndex()
+		}
 		switch {
+		case mb.leads(term) && mb.store.Flushes().Slow >= stallLooks*look:
+			stalled += stallLooks / 2 // commits bypass a hung disk only until its queue is full
 		case !mb.leads(term) || nowApplied != applied:
 			stalled = 0
 		case nowBegun != begun || w.proposer.atRaft.Load() > 0 || w.lead.ready.term() == 0:

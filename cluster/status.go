@@ -84,7 +84,7 @@ type Reply[T any] struct {
 // ReadInfo says what a read saw.
 type ReadInfo struct {
 	Index uint64        // public index that it reflects
-	Lag   time.Duration // of a stale read: time since this node last heard from the leader
+	Lag   time.Duration // of a stale read: time since this node last had all that the leader had committed
 }
 
 // Status is what this node knows without asking anybody. It is cheap: every
@@ -107,11 +107,7 @@ func (rp *reporter) Status() Status {
 	}
 	_, leader := mb.raft.LeaderWithID()
 	s.LeaderID = string(leader)
-	recorded := rp.machine.Member(s.LeaderID).GetHttpAddr()
-	s.LeaderURL = rp.addresses.leaderURL(s.LeaderID, s.Term, recorded)
-	if s.LeaderURL == "" && recorded != "" {
-		s.LeaderURL = rp.cfg.url(recorded)
-	}
+	s.LeaderURL = cmp.Or(rp.addresses.monitor.LeaderURL(s.LeaderID, s.Term), rp.recordedURL(s.LeaderID))
 	s.LastContact = time.Since(cmp.Or(mb.raft.LastContact(), rp.started)) // it may not have been heard of since then
 	return s
 }
@@ -226,6 +222,15 @@ func (rp *reporter) caughtUp() bool {
 	}
 	rp.replayed.Store(true)
 	return true
+}
+
+// lag is the time since this node last had all that the leader had committed, or else since its start.
+func (rp *reporter) lag() time.Duration {
+	var current time.Time
+	if mb := rp.life.member.Load(); mb != nil {
+		current = mb.transport.CurrentAt(rp.lead.ready.term(), func(index uint64) bool { return rp.hasApplied(mb, index) })
+	}
+	return time.Since(cmp.Or(current, rp.started))
 }
 
 // hasApplied reports whether the state has all commands up to a Raft index. Raft's own applied

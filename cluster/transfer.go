@@ -102,11 +102,6 @@ func (tr *transfers) handOverToAny(ctx context.Context, mb *member) error {
 // certificate has expired may be unable to ask anybody. It takes the next one in the order of the
 // configuration. So leadership goes round until it reaches a node that is fit.
 func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string]int) (to Member, ok bool) {
-	return tr.successorAmong(ctx, mb, tried, func(Member) bool { return true })
-}
-
-// successorAmong is successor for the members that eligible accepts.
-func (tr *transfers) successorAmong(ctx context.Context, mb *member, tried map[string]int, eligible func(Member) bool) (to Member, ok bool) {
 	list := tr.roster.Members(ctx)
 	servers, self := mb.configuration().Servers, tr.identity.get().ID
 	at := func(id string) int {
@@ -114,7 +109,7 @@ func (tr *transfers) successorAmong(ctx context.Context, mb *member, tried map[s
 	}
 	next := func(m Member) int { return (at(m.ID) - at(self) + len(servers)) % len(servers) }
 	list = slices.DeleteFunc(list, func(m Member) bool {
-		return !m.Voter || m.Unfit || m.ID == self || at(m.ID) < 0 || !mb.health.healthy(m.ID) || !eligible(m)
+		return !m.Voter || m.Unfit || m.ID == self || at(m.ID) < 0 || !mb.health.healthy(m.ID)
 	})
 	if len(list) == 0 {
 		return Member{}, false
@@ -175,20 +170,7 @@ func (tr *transfers) stepDownFor(ctx context.Context, mb *member, to Member) err
 }
 
 // callElection tells a voter to start an election at once, and waits until that ends this term.
-//
-// In that election followers vote even though they hear a leader, and the message that starts it can
-// arrive late. So a quorum may confirm that this node leads, and elect another one right after.
-// Therefore this node answers no reads until the transfer is over. If it still leads then, its
-// reads go through the log for the rest of its term.
 func (tr *transfers) callElection(ctx context.Context, mb *member, term uint64, to Member) error {
-	tr.lead.handOverTerm.Store(term)
-	tr.lead.ready.hold()
-	defer func() {
-		tr.lead.ready.letGo()
-		if mb.raft.State() == raft.Leader {
-			tr.lead.dropReady() // it proves itself anew
-		}
-	}()
 	tr.cfg.Logger.Info("handing leadership over", "to", to.Name)
 	ctx, failed := context.WithCancel(ctx)
 	defer failed()

@@ -90,68 +90,21 @@ func TestTransferMovesLeadership(t *testing.T) {
 }
 
 // A transfer whose last message gets no answer comes to nothing, as far as this leader can
-// tell. While it is tried no read is answered, and afterwards reads go through the log:
-// the message that starts the election may be on its way still.
+// tell. The outcome is unknown, because the message may still arrive, and the leader goes on serving.
 func TestP10_TransferThatMayStillHappen(t *testing.T) {
 	inLossySim(t, func(t *testing.T, s *sim, network *lossyNetwork) {
 		l := s.leader()
 		l.mustAcquire("db", time.Minute)
 		to := s.followers(l)[0]
 		network.lose(func(_, _ string, m any) bool { _, ok := m.(*raft.TimeoutNowRequest); return ok })
-		ended := make(chan error, 1)
-		go func() {
-			_, err := l.Transfer(t.Context(), to.cfg.Name)
-			ended <- err
-		}()
-		var err error
-		time.Sleep(time.Millisecond / 2) // Raft's times are whole ones: this looks beside them
-		for wait := true; wait; {
-			select {
-			case err = <-ended:
-				wait = false
-			case <-time.After(time.Millisecond):
-				if l.lead.handOverTerm.Load() != 0 && l.lead.ready.term() != 0 {
-					t.Fatal("ready to answer reads while leadership is being handed over")
-				}
-			}
-		}
-		if !errors.Is(err, ErrOutcomeUnknown) {
+		if _, err := l.Transfer(t.Context(), to.cfg.Name); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Fatalf("the transfer ended with %v", err)
 		}
-		if l.lead.handOverTerm.Load() != l.life.member.Load().raft.CurrentTerm() {
-			t.Fatal("the leader trusts confirmations in this term")
+		if _, _, err := l.lease("db"); err != nil {
+			t.Fatalf("a read after the transfer: %v", err)
 		}
-		if s.leader() == l {
-			before := l.Status().Index
-			if _, _, err := l.lease("db"); err != nil {
-				t.Fatalf("a read after the transfer: %v", err)
-			}
-			if l.Status().Index == before {
-				t.Fatal("the read did not go through the log")
-			}
-		}
-		s.leader()
 		s.sameEverywhere()
 	})
-}
-
-// What takes office while readiness is held down does not get ready.
-func TestReadinessIsHeldDown(t *testing.T) {
-	r := newReadiness()
-	r.set(3)
-	r.hold()
-	r.hold()
-	if r.set(3) || r.term() != 0 {
-		t.Fatal("ready while it is held down twice")
-	}
-	r.letGo()
-	if r.set(3) || r.term() != 0 {
-		t.Fatal("ready while it is held down")
-	}
-	r.letGo()
-	if !r.set(4) || r.term() != 4 {
-		t.Fatal("not ready though nothing holds it down")
-	}
 }
 
 // isMember says what the leader knows of a node: in Raft, and in the state.
@@ -222,7 +175,7 @@ func TestP10_RemovalThatIsCutOff(t *testing.T) {
 			if err := next.Join(t.Context(), node); err != nil {
 				t.Fatalf("round %d: join again: %v", round, err)
 			}
-			for i := 0; next.life.member.Load().hasNonvoters(); i++ {
+			for i := 0; !next.life.member.Load().votes(server); i++ {
 				if i > 100 {
 					t.Fatalf("round %d: not promoted", round)
 				}

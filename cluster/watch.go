@@ -13,16 +13,13 @@ const (
 	// event goes out at once; under load each watcher is woken, and writes to its
 	// connection, at most a hundred times a second, and watchers take half the time at most.
 	announcePace = 10 * time.Millisecond
-	// leaderLook is how often a node looks whether it still knows a leader, and
-	// leaderless how long it must not have known one to end its watches. An
-	// ordinary election is over sooner and cuts nobody.
-	leaderLook = 250 * time.Millisecond
-	leaderless = time.Second
+	// lagLook is how often a node checks whether it is too far behind for watchers.
+	lagLook = 250 * time.Millisecond
 )
 
 // Watch opens a watch of this node's events from a public index on, inclusive; 0:
 // from now on. The error is ErrNoLeader, ErrShuttingDown, ErrCatchingUp, ErrTooManyWatchers or
-// a *CompactedError. A node that has lost the leader, or shuts down, ends its
+// a *CompactedError. A node that falls behind, or shuts down, ends its
 // watches with these errors as well: another node may know more (P13).
 func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
 	replaying := from == 0 && !n.report.caughtUp() // old events would come as new ones
@@ -39,10 +36,25 @@ func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
 	case replaying:
 		err = ErrCatchingUp
 	default:
-		return w, nil
+		err = n.checkWatchLag()
 	}
-	w.Close()
-	return nil, err
+	if err != nil {
+		w.Close()
+		return nil, err
+	}
+	return w, nil
+}
+
+// checkWatchLag returns an error if watchers should go to another node. This one may be cut off, or
+// hear a leader whose entries it doesn't get or can't store.
+func (n *Node) checkWatchLag() error {
+	switch {
+	case n.report.lag() < n.cfg.maxWatchLag():
+		return nil
+	case n.life.knowsLeader():
+		return ErrCatchingUp
+	}
+	return ErrNoLeader
 }
 
 // EventsSince says where a watch of the events from a time on begins: see feed.Feed.Since.
@@ -50,11 +62,9 @@ func (n *Node) EventsSince(t time.Time, renewals bool) (from uint64, kept time.T
 	return n.machine.Feed.Since(t, renewals)
 }
 
-// tendWatches tells watchers what is new, and ends their watches when the node
-// has been without a leader.
-func tendWatches(ctx context.Context, events *feed.Feed, knowsLeader func() bool) {
-	look := time.Tick(leaderLook)
-	known := time.Now()
+// tendWatches tells watchers what is new, and ends their watches when checkLag fails.
+func tendWatches(ctx context.Context, events *feed.Feed, checkLag func() error) {
+	look := time.Tick(lagLook)
 	for {
 		select {
 		case <-ctx.Done():
@@ -66,10 +76,8 @@ func tendWatches(ctx context.Context, events *feed.Feed, knowsLeader func() bool
 				return
 			}
 		case <-look:
-			if knowsLeader() {
-				known = time.Now()
-			} else if time.Since(known) >= leaderless {
-				events.End(ErrNoLeader)
+			if err := checkLag(); err != nil {
+				events.End(err)
 			}
 		}
 	}

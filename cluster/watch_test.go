@@ -209,7 +209,7 @@ func TestP13_ANodeWithoutALeaderEndsItsWatches(t *testing.T) {
 			if err := <-ends[lost]; !errors.Is(err, ErrNoLeader) {
 				t.Errorf("the watch of the lost node ended with %v", err)
 			}
-			if took := time.Since(began); took > 3*time.Second {
+			if took := time.Since(began); took > 3500*time.Millisecond {
 				t.Errorf("it took %s", took)
 			}
 			if _, err := lost.Watch(0, false); !errors.Is(err, ErrNoLeader) {

@@ -65,12 +65,12 @@ func (g *copyGuard) lookForTwin(mb *member, server raft.Server, askedBy string) 
 }
 
 // askWitnesses makes this node a copy if a member sees a process with the better claim at its address.
-func (g *copyGuard) askWitnesses(ctx context.Context, mb *member) {
+func (g *copyGuard) askWitnesses(ctx context.Context, mb *member, timeout func() time.Duration) {
 	for await.Sleep(ctx, tendEvery) && !g.life.removed.Load() {
 		if mb.inTouch() {
 			continue
 		}
-		round, cancel := context.WithTimeout(ctx, askBound)
+		round, cancel := context.WithTimeout(ctx, timeout())
 		var wg sync.WaitGroup
 		for _, s := range mb.configuration().Servers {
 			if string(s.ID) != g.identity.get().ID {

@@ -41,9 +41,15 @@ type detourCluster struct {
 	*pair
 	head, peer, cutOff *detourNode
 	leaderRefuses      atomic.Bool // connections of the node that is cut off
+	called             atomic.Bool // the test has set the nodes up, so they may find each other
 }
 
-func (c *detourCluster) PeerURLs() []string { return []string{c.head.url, c.peer.url, c.cutOff.url} }
+func (c *detourCluster) PeerURLs() []string {
+	if !c.called.Load() {
+		return nil
+	}
+	return []string{c.head.url, c.peer.url, c.cutOff.url}
+}
 
 func newDetourCluster(t *testing.T) *detourCluster {
 	t.Parallel()
@@ -78,6 +84,7 @@ func newDetourCluster(t *testing.T) *detourCluster {
 // acquire repeats the call while the search for a detour goes on.
 func (c *detourCluster) acquire(headers ...string) *answer {
 	c.t.Helper()
+	c.called.Store(true)
 	var got *answer
 	poll.Eventually(c.t, "the acquire gets another answer than 503", func() bool {
 		got = c.do("POST", "/v1/leases/l/acquire", acquireBody, headers...)

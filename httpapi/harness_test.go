@@ -255,20 +255,30 @@ type specPath struct {
 
 func loadSpec(t *testing.T) *spec {
 	t.Helper()
-	newer := strings.NewReplacer(`"3.1.0"`, `"3.2.0"`, "x-additionalOperations", "additionalOperations").Replace(string(openAPIDocument))
-	doc, err := openapi3.NewLoader().LoadFromData([]byte(newer))
+	s, err := parseSpecOnce()
 	if err != nil {
 		t.Fatal(err)
 	}
+	return s
+}
+
+var parseSpecOnce = sync.OnceValues(parseSpec)
+
+func parseSpec() (*spec, error) {
+	newer := strings.NewReplacer(`"3.1.0"`, `"3.2.0"`, "x-additionalOperations", "additionalOperations").Replace(string(openAPIDocument))
+	doc, err := openapi3.NewLoader().LoadFromData([]byte(newer))
+	if err != nil {
+		return nil, err
+	}
 	if err := doc.Validate(context.Background()); err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
 	s := &spec{doc: doc}
 	for _, template := range doc.Paths.InMatchingOrder() {
 		pattern := regexp.MustCompile(`\\\{[a-z]+\\\}`).ReplaceAllString(regexp.QuoteMeta(template), ".*")
 		s.paths = append(s.paths, specPath{template, regexp.MustCompile("^" + pattern + "$")})
 	}
-	return s
+	return s, nil
 }
 
 func (s *spec) find(method, path string) (*routers.Route, bool) {

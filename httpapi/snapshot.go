@@ -45,12 +45,13 @@ func (bs backups) take(x *exchange) error {
 			return err
 		}
 	}
+	own, _ := bs.node.Read(x.r.Context(), true, func(*fsm.State) {}) // fails only on a removed node
 	b, err := bs.node.Backup()
 	if err != nil {
 		return err
 	}
 	defer b.Close()
-	x.note(service.Meta{Index: b.Index(), Stale: x.query.stale, Lag: x.status.LastContact})
+	x.note(service.Meta{Index: b.Index(), Stale: x.query.stale, Lag: max(own.Lag, x.status.LastContact)})
 	h := x.w.Header()
 	h["Content-Type"] = []string{wire.ContentTypeBackup}
 	h["Content-Disposition"] = []string{fmt.Sprintf(`attachment; filename="fencepost-%d.backup"`, b.Index())}

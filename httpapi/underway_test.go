@@ -17,6 +17,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/internal/forward"
+	"fencepost/internal/peers"
 	"fencepost/scripts/testkit/bubble"
 )
 
@@ -70,7 +71,7 @@ func inFakeTime(t *testing.T, leader http.Handler, run func(t *testing.T, f *fol
 		f := &follower{t: t, node: newMemory("n2")}
 		f.node.status.IsLeader = false
 		f.leadTo("http://n1.test")
-		nodes := forward.NewTransport(nil)
+		nodes := peers.NewTransport(nil, time.Second)
 		nodes.DialContext = p.dial
 		f.Handler = New(f.node, Options{Nodes: nodes})
 		run(t, f)

@@ -36,8 +36,9 @@ type Dialer func(address string, timeout time.Duration) (net.Conn, error)
 
 // Connections are a Network over TCP. The members of one cluster can make them, and nobody else.
 type Connections struct {
-	*raft.NetworkTransport
-	layer *streamLayer
+	*raft.NetworkTransport // receives
+	layer                  *streamLayer
+	pools                  *pools // send
 }
 
 // Open listens at an address.
@@ -60,10 +61,10 @@ func Open(addr string, o Options) (*Connections, error) {
 func OpenOn(l net.Listener, advertised net.Addr, dial Dialer, o Options) *Connections {
 	layer := newStreamLayer(l, advertised, dial, o)
 	return &Connections{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: layer, MaxPool: 3, Timeout: o.Timeout,
+		Stream: layer, Timeout: o.Timeout,
 		MaxRPCsInFlight: 1, // with pipelining, one refused append can wedge a follower for ever
 		Logger:          o.Log,
-	}), layer}
+	}), layer, &pools{layer: layer, timeout: o.Timeout, byKey: map[poolKey]*raft.NetworkTransport{}}}
 }
 
 // StopListening frees the port. It waits for nothing: the process is about to end, and a write
@@ -80,6 +81,7 @@ type streamLayer struct {
 	log        hclog.Logger
 	tls        *tlsLayer // nil: no TLS
 	dial       Dialer
+	timeout    time.Duration // as in Options
 
 	greetings greetings
 	greeted   chan net.Conn
@@ -91,7 +93,7 @@ type streamLayer struct {
 func newStreamLayer(l net.Listener, advertised net.Addr, dial Dialer, o Options) *streamLayer {
 	s := &streamLayer{
 		Listener: l, advertised: advertised, greeting: greetingMagic + o.ClusterID, secrets: o.keyring(), own: o.Advertise, log: o.Log, tls: newTLSLayer(o.TLS), dial: dial,
-		greeted: make(chan net.Conn), done: make(chan struct{}),
+		timeout: o.Timeout, greeted: make(chan net.Conn), done: make(chan struct{}),
 	}
 	s.wg.Go(s.accept)
 	if s.tls != nil {
@@ -142,9 +144,10 @@ func (s *streamLayer) greet(raw net.Conn) {
 // welcome hears who has connected, and says whether it is of this cluster. The
 // connection that it returns is the one to use, or to close.
 func (s *streamLayer) welcome(c net.Conn) (_ net.Conn, ours bool) {
-	bound := time.Now().Add(greetingBound) // of the handshake and the greeting together
+	timeout := max(greetingBound, 2*s.timeout) // of the handshake and the greeting together
+	bound := time.Now().Add(timeout)
 	if s.tls != nil {
-		secured, err := s.tls.accepted(c, greetingBound) // which has said why not
+		secured, err := s.tls.accepted(c, timeout) // which has said why not
 		if err != nil {
 			return c, false
 		}

@@ -2,7 +2,6 @@ package transport
 
 import (
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -39,24 +38,21 @@ func (f heartbeatFilter) markedIfCopy(rpc raft.RPC) raft.RPC {
 	return marked
 }
 
+func isOfCopy(answer *raft.AppendEntriesResponse) bool {
+	return string(noteOf(answer.RPCHeader)) == copyNote
+}
+
 // copyFilter keeps the answers of copies from deciding anything for a leader.
 type copyFilter struct {
-	node Node
+	node   Node
+	quorum *quorum
 	// pause is Transport.pause.
 	pause func(id raft.ServerID, term uint64, d time.Duration) (waited bool)
-
-	mu        sync.Mutex                  // guards what follows
-	term      uint64                      // the latest in which this node has led
-	confirmed map[raft.ServerID]time.Time // when the latest append was sent that a node, and no copy, has accepted
 }
 
 // await returns once Raft may see the answer to an append. It fails if this node stops leading first.
-func (f *copyFilter) await(id raft.ServerID, sent time.Time, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if !resp.Success {
-		return nil
-	}
-	if string(noteOf(resp.RPCHeader)) != copyNote {
-		f.confirm(id, args.Term, sent)
+func (f *copyFilter) await(id raft.ServerID, sent stamp, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if !resp.Success || !isOfCopy(resp) {
 		return nil
 	}
 	last := args.PrevLogEntry + uint64(len(args.Entries))
@@ -68,38 +64,12 @@ func (f *copyFilter) await(id raft.ServerID, sent time.Time, args *raft.AppendEn
 	return nil
 }
 
-func (f *copyFilter) confirm(id raft.ServerID, term uint64, sent time.Time) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if term > f.term || f.confirmed == nil {
-		f.term = term
-		f.confirmed = map[raft.ServerID]time.Time{}
-	}
-	if term == f.term && sent.After(f.confirmed[id]) {
-		f.confirmed[id] = sent
-	}
-}
-
 // decided reports whether the log is committed up to an index, and a majority of the voters has
-// accepted appends of this term that were sent at some time or later.
-func (f *copyFilter) decided(term uint64, since time.Time, index uint64) bool {
-	r := f.node.Raft()
+// accepted appends of this term that were sent after the copy's.
+func (f *copyFilter) decided(term uint64, sent stamp, index uint64) bool {
+	r := f.node.runningRaft()
 	if r == nil || min(r.CommitIndex(), f.node.CommitLimit()) < index {
 		return false
 	}
-	servers := r.GetConfiguration().Configuration().Servers
-
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	voters, confirmed := 0, 0
-	for _, s := range servers {
-		if s.Suffrage != raft.Voter {
-			continue
-		}
-		voters++
-		if s.ID == f.node.ID || f.term == term && !f.confirmed[s.ID].Before(since) {
-			confirmed++
-		}
-	}
-	return confirmed > voters/2
+	return f.quorum.confirmed(term).sequence > sent.sequence
 }

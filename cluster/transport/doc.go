@@ -15,6 +15,10 @@
 //	heartbeats.go  which heartbeats may overtake other messages
 //	transport.go   commits are announced only once the leader has them on its disk, and nodes that
 //	               come back are sent at once what they lack; followers.go how far each of them is
+//	quorum.go      which answers confirm that this node still leads; confirm.go asks for them
+//	commits.go     how far this node is behind its leader
+//	votes.go       a vote may take longer than the network's timeout
+//	pools.go       outgoing connections, which are dropped if they lead to the wrong node
 //	incoming.go    appends and vote requests that the library would refuse for ever
 //	snapshots.go   a snapshot whose sender has stopped is given up
 package transport

@@ -42,7 +42,7 @@ func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.Append
 		f.sent = time.Time{}
 	}
 	f.matched = args.PrevLogEntry + uint64(len(args.Entries))
-	if f.matched+CaughtUp >= args.LeaderCommitIndex {
+	if args.LeaderCommitIndex > 0 && f.matched+CaughtUp >= args.LeaderCommitIndex {
 		f.upToDate = f.active
 	}
 }

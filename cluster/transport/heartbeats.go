@@ -51,18 +51,18 @@ func (f heartbeatFilter) pass(rpc raft.RPC) {
 }
 
 func (f heartbeatFilter) passAdmitted(rpc raft.RPC) {
-	f.commits.note(rpc.Command)
 	if rpc.Reader != nil && f.node.SnapshotIdle > 0 {
 		rpc = withIdleTimeout(rpc, f.node.SnapshotIdle, f.closed)
 	}
-	if f.node.Raft != nil {
-		if r := f.node.Raft(); r != nil {
-			if isLateTransfer(r, rpc.Command) {
-				rpc.Respond(nil, raft.ErrLeadershipLost)
-				return
-			}
-			rpc.Command = adjust(r, rpc.Command, f.deliver)
+	if r := f.node.runningRaft(); r == nil {
+		f.commits.note(rpc.Command, 0)
+	} else {
+		f.commits.note(rpc.Command, r.CurrentTerm())
+		if isLateTransfer(r, rpc.Command) {
+			rpc.Respond(nil, raft.ErrLeadershipLost)
+			return
 		}
+		rpc.Command = adjust(r, rpc.Command, f.deliver)
 	}
 	f.deliver(f.markedIfCopy(rpc))
 }

@@ -32,7 +32,7 @@ func (*heartbeatsOnly) InstallSnapshot(_ raft.ServerID, _ raft.ServerAddress, _ 
 }
 
 func TestAFormerLeaderStopsSendingItsSnapshot(t *testing.T) {
-	transport := New(t.Context(), new(heartbeatsOnly), Node{Now: time.Now, Leads: func(uint64, raft.ServerID) bool { return false }})
+	transport := New(t.Context(), new(heartbeatsOnly), Node{Now: time.Now, CommitLimit: func() uint64 { return 0 }, Leads: func(uint64, raft.ServerID) bool { return false }})
 	defer transport.Close()
 	err := transport.InstallSnapshot("", "", &raft.InstallSnapshotRequest{Term: 1}, new(raft.InstallSnapshotResponse), strings.NewReader("data"))
 	if !errors.Is(err, raft.ErrLeadershipLost) {

@@ -6,19 +6,14 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
-	"golang.org/x/time/rate"
 )
 
 const (
 	// maxHeard bounds how many senders' addresses are kept.
 	maxHeard = 64
-	// redialEvery spaces the closing of connections that may have been made with an outdated DNS answer.
-	redialEvery = 10 * time.Second
 	// noAddress begins the address of a member whose own is not known. Nobody can dial it.
 	noAddress = "unknown/"
 )
@@ -38,7 +33,7 @@ func NoAddress(id raft.ServerID) raft.ServerAddress { return raft.ServerAddress(
 type router struct {
 	Network
 	node   Node
-	redial *rate.Limiter
+	quorum *quorum
 	copies copyFilter
 
 	mu     sync.Mutex                           // guards what follows
@@ -47,8 +42,9 @@ type router struct {
 }
 
 func newRouter(network Network, n Node) *router {
+	q := &quorum{self: n.ID, voters: n.voters}
 	return &router{
-		Network: network, node: n, redial: rate.NewLimiter(rate.Every(redialEvery), 1), copies: copyFilter{node: n},
+		Network: network, node: n, quorum: q, copies: copyFilter{node: n, quorum: q},
 		routes: map[raft.ServerID]raft.ServerAddress{}, heard: map[raft.ServerID]raft.ServerAddress{},
 	}
 }
@@ -78,15 +74,14 @@ func (r *router) route(id raft.ServerID, recorded raft.ServerAddress) raft.Serve
 	return recorded
 }
 
-// checkSender refuses an answer of another node. If the address has a host name, that may have
-// been looked up before it moved. The library would keep such a connection for ever.
+// checkSender refuses an answer of another node. DNS or a proxy may have been outdated when the
+// connection was made, and the library would keep it for ever.
 func (r *router) checkSender(id raft.ServerID, at raft.ServerAddress, answer raft.RPCHeader) error {
 	if string(answer.ID) == string(id) {
 		return nil
 	}
-	host, _, _ := net.SplitHostPort(string(at))
-	if pool, ok := r.Network.(interface{ CloseStreams() }); ok && net.ParseIP(host) == nil && r.redial.Allow() {
-		pool.CloseStreams()
+	if pooled, ok := r.Network.(pooledNetwork); ok {
+		pooled.redial(at)
 	}
 	return fmt.Errorf("%w: %s is node %s", ErrWrongNode, at, answer.ID)
 }
@@ -114,12 +109,13 @@ func withID(candidate raft.RPCHeader) []byte {
 
 func (r *router) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	to = r.route(id, to)
-	sent := time.Now()
+	sent := r.quorum.stamp()
 	err := r.Network.AppendEntries(id, to, args, resp)
 	if err == nil {
 		err = r.checkSender(id, to, resp.RPCHeader)
 	}
 	if err == nil {
+		r.quorum.noteAnswer(id, args.Term, sent, resp)
 		err = r.copies.await(id, sent, args, resp)
 	}
 	if err != nil {
@@ -157,9 +153,14 @@ func (r *router) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *
 		return err
 	}
 	var confirmed raft.AppendEntriesResponse
-	err := r.AppendEntries(id, to, &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term, PrevLogEntry: args.LastLogIndex, PrevLogTerm: args.LastLogTerm}, &confirmed)
+	err := r.AppendEntries(id, to, appendAfter(args), &confirmed)
 	resp.Success, resp.Term = confirmed.Success, max(resp.Term, confirmed.Term)
 	return err
+}
+
+// appendAfter is an empty append that succeeds only at a node that has the log up to a snapshot.
+func appendAfter(s *raft.InstallSnapshotRequest) *raft.AppendEntriesRequest {
+	return &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term, PrevLogEntry: s.LastLogIndex, PrevLogTerm: s.LastLogTerm}
 }
 
 func (r *router) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {

@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"io"
+	"slices"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -11,8 +12,8 @@ import (
 // oneNode accepts everything at every address, under the id "n2".
 type oneNode struct {
 	announced
-	dialled raft.ServerAddress
-	closed  int
+	dialled   raft.ServerAddress
+	redialled []raft.ServerAddress
 }
 
 func (n *oneNode) AppendEntries(_ raft.ServerID, to raft.ServerAddress, _ *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
@@ -25,7 +26,11 @@ func (*oneNode) InstallSnapshot(_ raft.ServerID, _ raft.ServerAddress, _ *raft.I
 	return nil
 }
 
-func (n *oneNode) CloseStreams() { n.closed++ }
+func (n *oneNode) redial(at raft.ServerAddress) { n.redialled = append(n.redialled, at) }
+
+func (n *oneNode) sendExtraHeartbeat(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	return n.AppendEntries(id, to, q, r)
+}
 
 func TestP9_AnAnswerCountsOnlyForTheNodeThatGaveIt(t *testing.T) {
 	r := newRouter(new(oneNode), Node{})
@@ -44,11 +49,12 @@ func TestP9_AnAnswerCountsOnlyForTheNodeThatGaveIt(t *testing.T) {
 }
 
 func TestAHostNameThatLedToTheWrongNodeIsLookedUpAgain(t *testing.T) {
-	for address, want := range map[raft.ServerAddress]int{"10.0.0.3:1": 0, "n3.example:1": 1} {
-		network := new(oneNode)
-		r := newRouter(network, Node{})
-		if err := r.AppendEntries("n3", address, new(raft.AppendEntriesRequest), new(raft.AppendEntriesResponse)); err == nil || network.closed != want {
-			t.Errorf("%s: %v, and connections were closed %d times, want %d", address, err, network.closed, want)
-		}
+	network := new(oneNode)
+	r := newRouter(network, Node{})
+	for _, id := range []raft.ServerID{"n2", "n3"} {
+		_ = r.AppendEntries(id, raft.ServerAddress(id+".example:1"), new(raft.AppendEntriesRequest), new(raft.AppendEntriesResponse))
+	}
+	if want := []raft.ServerAddress{"n3.example:1"}; !slices.Equal(network.redialled, want) {
+		t.Errorf("the connections to %q were closed, want %q", network.redialled, want)
 	}
 }

@@ -41,6 +41,13 @@ type Node struct {
 	SnapshotIdle time.Duration
 }
 
+func (n Node) runningRaft() *raft.Raft {
+	if n.Raft == nil {
+		return nil
+	}
+	return n.Raft()
+}
+
 // CaughtUp is how many entries a node may lack and still count as up to date.
 const CaughtUp = 100
 
@@ -75,6 +82,7 @@ type Transport struct {
 	router    *router
 	followers followers
 	commits   *leaderCommits
+	extra     *extraHeartbeats
 	resigned  atomic.Pointer[resignation]
 }
 
@@ -87,9 +95,12 @@ type resignation struct {
 func New(ctx context.Context, network Network, n Node) *Transport {
 	router := newRouter(network, n)
 	checked := newHeartbeatFilter(termLimiter{router, n.Now}, router, n)
-	t := &Transport{Network: commitLimiter{checked, n.CommitLimit}, ctx: ctx, node: n, router: router, commits: checked.commits}
+	limited := commitLimiter{checked, n.CommitLimit}
+	t := &Transport{Network: voteRetrier{limited, ctx, n}, ctx: ctx, node: n, router: router, commits: checked.commits}
 	t.resigned.Store(new(resignation))
 	router.copies.pause = t.pause
+	t.extra = &extraHeartbeats{router: router, resigned: t.hasResigned, wake: make(chan struct{}, 1), inFlight: map[raft.ServerID]int{}}
+	go t.extra.run(ctx)
 	return t
 }
 
@@ -184,9 +195,20 @@ func (t *Transport) appendPatiently(id raft.ServerID, to raft.ServerAddress, arg
 	}
 }
 
+// InstallSnapshot first asks whether the node still needs the snapshot. A slow disk can take longer
+// than the network's timeout to store one, and Raft would then send it again for ever.
 func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if t.hasResigned(args.Term) {
 		return ErrResigned
+	}
+	var has raft.AppendEntriesResponse
+	if err := t.replicate(id, to, appendAfter(args), &has); err != nil {
+		return err
+	}
+	if has.Success || has.Term > args.Term {
+		resp.Success = has.Success
+		resp.Term = has.Term
+		return nil
 	}
 	began := time.Now()
 	sending := func() error {

@@ -12,22 +12,23 @@ import (
 )
 
 const (
-	// askPeersBound must end well before a client's attempt does, or one silent peer fails them all.
-	askPeersBound = time.Second
+	// askPeersWork is the time that a peer gets beyond that of a simple question. The sum must end
+	// well before a client's attempt does, or one silent peer fails them all.
+	askPeersWork  = 500 * time.Millisecond
 	askPeersBytes = 32 << 20
 )
 
 // AskPeers reads a path at all other nodes, as this node. It calls take with one answer at a time, and its index.
 // Nodes that fail or are slow are left out.
 func (f *Forwarder) AskPeers(ctx context.Context, path string, take func(body []byte, index uint64)) {
-	if f.detours.probes == nil {
+	if !f.monitored {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, askPeersBound)
+	ctx, cancel := context.WithTimeout(ctx, f.monitor.Client().ShortTimeout()+askPeersWork)
 	defer cancel()
 	var wg sync.WaitGroup
 	var one sync.Mutex
-	for _, url := range f.detours.probes.peers() {
+	for _, url := range f.monitor.URLs() {
 		wg.Go(func() {
 			if body, index, ok := f.askPeer(ctx, url+path); ok {
 				one.Lock()

@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"fencepost/client"
 	"fencepost/scripts/testkit/memcluster"
 )
@@ -18,11 +20,15 @@ func (silentNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, r.Context().Err()
 }
 
+type onePeer struct{}
+
+func (onePeer) PeerURLs() []string { return []string{"http://n2"} }
+
 func TestASilentPeerLeavesTimeToAnswerTheClient(t *testing.T) {
 	node := memcluster.New().Node("n1")
 	synctest.Test(t, func(t *testing.T) {
-		peers := func() []string { return []string{"http://n2"} }
-		f := &Forwarder{node: node, transport: silentNetwork{}, detours: &detours{probes: &probes{peers: peers}}}
+		f := New(node, Options{Nodes: silentNetwork{}, Peers: onePeer{}, Log: hclog.NewNullLogger()})
+		defer f.Close()
 		began := time.Now()
 		f.AskPeers(t.Context(), "/v1/refusals", func([]byte, uint64) { t.Error("got an answer") })
 		if took := time.Since(began); took == 0 || took > client.DefaultAttemptTimeout/2 {

@@ -10,21 +10,18 @@ import (
 	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/peers"
 )
 
-const (
-	// catchUpBound is how long a request waits for this node to catch up with the leader.
-	catchUpBound = 3 * time.Second
-	catchUpPoll  = 2 * time.Millisecond
-	// readIndexPath is a linearizable read that leaders of every version answer. Only its
-	// Fencepost-Index counts, so the lease need not exist.
-	readIndexPath = "/v1/leases/read-index"
-)
+const catchUpPoll = 2 * time.Millisecond
+
+// catchUpTimeout is how long a request waits for the leader's index, and for this node to reach it.
+func (f *Forwarder) catchUpTimeout() time.Duration { return f.monitor.Client().Timeout() + time.Second }
 
 // CatchUp waits until this node has applied everything that was acknowledged before the request
 // came in, and renews q.Status.
 func (f *Forwarder) CatchUp(q *Request) error {
-	ctx, cancel := context.WithTimeout(q.Context(), catchUpBound)
+	ctx, cancel := context.WithTimeout(q.Context(), f.catchUpTimeout())
 	defer cancel()
 	index, err := f.readIndex(ctx, q)
 	for poll := time.Tick(catchUpPoll); err == nil; {
@@ -49,25 +46,25 @@ func (f *Forwarder) readIndex(ctx context.Context, q *Request) (uint64, error) {
 	case q.Status.LeaderURL == "":
 		return 0, cluster.ErrNoLeader
 	}
-	next := f.detours.next(q.Status)
+	next := f.route(q.Status)
 	index, err := f.askIndex(ctx, q, next)
 	if err != nil && ctx.Err() == nil {
-		if other := f.otherHop(q, next); other.url != "" {
+		if other := f.otherHop(q, next); other.URL != "" {
 			return f.askIndex(ctx, q, other)
 		}
 	}
 	return index, err
 }
 
-func (f *Forwarder) askIndex(ctx context.Context, q *Request, to hop) (uint64, error) {
+func (f *Forwarder) askIndex(ctx context.Context, q *Request, to peers.Route) (uint64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer f.underway.add(to.url, cancel)()
-	req, err := http.NewRequestWithContext(ctx, http.MethodHead, strings.TrimSuffix(to.url, "/")+readIndexPath, nil)
+	defer f.underway.add(to.URL, cancel)()
+	req, err := http.NewRequestWithContext(ctx, http.MethodHead, strings.TrimSuffix(to.URL, "/")+peers.ReadIndexPath, nil)
 	if err != nil {
 		return 0, err
 	}
-	to.mark(req.Header, q.Status.Name)
+	to.Mark(req.Header, q.Status.Name)
 	req.Header.Set(wire.HeaderRequestID, q.ID)
 	if f.access != nil {
 		SignNode(f.access, req) // as the node: the caller need not be allowed to read

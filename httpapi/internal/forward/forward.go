@@ -16,6 +16,7 @@ import (
 	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/peers"
 )
 
 // errUnreached says that a hop has not answered, and that the request has changed nothing.
@@ -24,15 +25,15 @@ var errUnreached = errors.New("the leader cannot be reached")
 // Forward answers a request that only the leader can, or returns why not.
 func (f *Forwarder) Forward(w http.ResponseWriter, q *Request) error {
 	switch next := f.nextHop(q); {
-	case next.url == "" && Forwarded(q.Header):
+	case next.URL == "" && Forwarded(q.Header):
 		return problem.New(wire.CodeNoLeader, "the node that was taken for the leader is none, and may not forward the request again")
-	case next.url == "":
+	case next.URL == "":
 		return cluster.ErrNoLeader
 	case q.Streamed && f.access != nil:
-		return problem.New(wire.CodeNoLeader, "with permissions, a backup has to be sent to the leader itself: "+next.leader)
+		return problem.New(wire.CodeNoLeader, "with permissions, a backup has to be sent to the leader itself: "+next.Leader)
 	case len(q.Header[wire.HeaderRoute]) > 0: // "local": the handler lets nothing else through
 		path, query := RawTarget(q.Request)
-		w.Header()["Location"] = []string{strings.TrimSuffix(next.leader, "/") + path + query}
+		w.Header()["Location"] = []string{strings.TrimSuffix(next.Leader, "/") + path + query}
 		w.Header()["Content-Length"] = []string{"0"}
 		w.WriteHeader(http.StatusTemporaryRedirect)
 		return nil
@@ -45,16 +46,16 @@ func (f *Forwarder) Forward(w http.ResponseWriter, q *Request) error {
 // has been forwarded once: there is no other way to answer it.
 func (f *Forwarder) ToSuccessor(w http.ResponseWriter, q *Request) error {
 	if Forwarded(q.Header) && q.Status.LeaderURL != "" {
-		return f.forwardOrDetour(w, q, directHop(q.Status.LeaderURL))
+		return f.forwardOrDetour(w, q, peers.Direct(q.Status.LeaderURL))
 	}
 	return f.Forward(w, q)
 }
 
 // forwardOrDetour tries one more hop if the request has surely changed nothing on the first.
-func (f *Forwarder) forwardOrDetour(w http.ResponseWriter, q *Request, to hop) error {
+func (f *Forwarder) forwardOrDetour(w http.ResponseWriter, q *Request, to peers.Route) error {
 	err := f.forwardTo(w, q, to)
 	if errors.Is(err, errUnreached) && !connection.Gone(q.Context()) {
-		if other := f.otherHop(q, to); other.url != "" {
+		if other := f.otherHop(q, to); other.URL != "" {
 			err = f.forwardTo(w, q, other)
 		}
 	}
@@ -76,12 +77,12 @@ func (f *Forwarder) forwardOrDetour(w http.ResponseWriter, q *Request, to hop) e
 // has been a connection outlives the repetition, so that its refused dial is not
 // taken for the whole story. Likewise an answer that says "not accepted" speaks of
 // the repetition alone.
-func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to hop) error {
+func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to peers.Route) error {
 	f.makeKey(q, to)
 	var connections atomic.Int32                    // counted by the transport's goroutine
 	watched, end := context.WithCancel(q.Context()) // ends when the client leaves,
 	defer end()
-	leader := to.url
+	leader := to.URL
 	if q.Moves {
 		leader = whoeverLeads
 	}
@@ -101,7 +102,7 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to hop) error {
 	resp, err := f.transport.RoundTrip(out)
 	late.Stop()
 	if err != nil {
-		f.log.Debug("forward to the leader", "request_id", q.ID, "to", to.url, "connections", connections.Load(), "error", err)
+		f.log.Debug("forward to the leader", "request_id", q.ID, "to", to.URL, "connections", connections.Load(), "error", err)
 		if !q.mutation() || connections.Load() == 0 {
 			return errUnreached
 		}
@@ -163,7 +164,7 @@ func notForwarded(unknown bool) error {
 
 // passWhole passes on the answer to a mutation once all of it is here: one that
 // breaks off leaves the outcome unknown.
-func (f *Forwarder) passWhole(w http.ResponseWriter, q *Request, from hop, resp *http.Response) error {
+func (f *Forwarder) passWhole(w http.ResponseWriter, q *Request, from peers.Route, resp *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes+1))
 	if err != nil || len(body) > maxAnswerBytes || !f.claimed(q, from, resp.Header) {
 		return notForwarded(true)
@@ -178,7 +179,7 @@ func (f *Forwarder) passWhole(w http.ResponseWriter, q *Request, from hop, resp 
 // claimed tells the leader, if it wants to know, that the client is there and will be
 // answered with the lease. False: the leader may cancel it. A relay can't see the client, and leaves
 // the claim to the node that can.
-func (f *Forwarder) claimed(q *Request, from hop, grant http.Header) bool {
+func (f *Forwarder) claimed(q *Request, from peers.Route, grant http.Header) bool {
 	attempt := grant[wire.HeaderClaim]
 	if len(attempt) == 0 || relays(q.Header) {
 		return true
@@ -198,15 +199,15 @@ func (f *Forwarder) claimed(q *Request, from hop, grant http.Header) bool {
 // returned. False: it may still have its place, or the lease.
 func (f *Forwarder) Withdraw(q *Request) bool {
 	to := f.nextHop(q)
-	return to.url != "" && f.tellLeader(q, to, wire.HeaderUnclaim, []string{"0"}) != ""
+	return to.URL != "" && f.tellLeader(q, to, wire.HeaderUnclaim, []string{"0"}) != ""
 }
 
 // tellLeader repeats a request with one more header, whether or not the client is still here.
 // It returns the name of the node that has agreed, if any: a relay may have a new leader by now.
-func (f *Forwarder) tellLeader(q *Request, to hop, header string, value []string) (agreed string) {
-	ctx, end := context.WithTimeout(context.WithoutCancel(q.Context()), claimBound)
+func (f *Forwarder) tellLeader(q *Request, to peers.Route, header string, value []string) (agreed string) {
+	ctx, end := context.WithTimeout(context.WithoutCancel(q.Context()), f.monitor.Client().Timeout())
 	defer end()
-	defer f.underway.add(to.url, end)()
+	defer f.underway.add(to.URL, end)()
 	out, err := f.outgoing(ctx, q, to, nil)
 	if err != nil {
 		return ""

@@ -5,8 +5,8 @@ package forward
 import (
 	"context"
 	"io"
-	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -15,31 +15,15 @@ import (
 	"fencepost/cluster/certs"
 	"fencepost/fsm"
 	"fencepost/httpapi/access"
+	"fencepost/internal/peers"
 )
 
 const (
-	dialBound       = 2 * time.Second
-	AnswerBound     = 30 * time.Second // for the header of the answer; see Request.Patience
-	claimBound      = 2 * time.Second  // for the leader's word that the client may be answered
-	idlePerNode     = 512              // connections kept for the next burst
-	maxAnswerBytes  = 4 << 20          // of a mutation: documents, no values
-	idleConnections = 90 * time.Second
+	AnswerBound    = 30 * time.Second // for the header of the answer; see Request.Patience
+	maxAnswerBytes = 4 << 20          // of a mutation: documents, no values
+	// defaultTimeout is that of questions to other nodes, for a node that has no monitor of its own.
+	defaultTimeout = 2 * time.Second
 )
-
-// NewTransport connects to other nodes, over TLS unless secure is nil.
-func NewTransport(secure *certs.Source) *http.Transport {
-	t := &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: dialBound}).DialContext,
-		MaxIdleConns:        0, // bounded per host, and hosts are few
-		MaxIdleConnsPerHost: idlePerNode,
-		IdleConnTimeout:     idleConnections,
-		DisableCompression:  true, // the answer is passed on as it comes
-	}
-	if secure != nil {
-		t.DialTLSContext = secure.DialTLS(dialBound)
-	}
-	return t
-}
 
 // Node is the node that forwards.
 type Node interface {
@@ -54,23 +38,74 @@ type Forwarder struct {
 	access    *access.Source // nil: no permissions
 	log       hclog.Logger
 	underway  *underway
-	detours   *detours
+	monitor   *peers.Monitor
+	monitored bool   // the monitor runs
+	stop      func() // ends it, if it is the Forwarder's own
 }
 
-// New makes a Forwarder. Without peers, which lists the URLs of the other nodes, it finds no detours.
-func New(node Node, transport http.RoundTripper, source *access.Source, peers interface{ PeerURLs() []string }, log hclog.Logger) *Forwarder {
-	f := &Forwarder{node: node, transport: transport, access: source, log: log, detours: &detours{log: log}}
-	if peers != nil {
-		f.detours.probes = &probes{node: node, peers: peers.PeerURLs, transport: transport, access: source}
+// Options are those of httpapi.Options that forwarding needs.
+type Options struct {
+	Nodes  http.RoundTripper
+	TLS    *certs.Source
+	Access *access.Source
+	Peers  interface{ PeerURLs() []string }
+	Log    hclog.Logger
+}
+
+// New makes a Forwarder. If Peers is a cluster.Node, it shares that node's monitor and connections.
+// Without Peers it finds no detours.
+func New(node Node, o Options) *Forwarder {
+	f := &Forwarder{node: node, access: o.Access, log: o.Log, monitored: o.Peers != nil, stop: func() {}}
+	if shared, ok := o.Peers.(interface{ PeerMonitor() *peers.Monitor }); ok {
+		f.monitor = shared.PeerMonitor()
+	} else {
+		f.monitor, f.stop = startMonitor(node, o)
+	}
+	f.transport = o.Nodes
+	if f.transport == nil {
+		f.transport = f.monitor.Client()
 	}
 	f.underway = newUnderway(f.hopInUse)
 	return f
 }
 
+// startMonitor is for a node that has none. That monitor knows nothing of Raft, and only finds detours.
+func startMonitor(node Node, o Options) (_ *peers.Monitor, stop func()) {
+	if o.Nodes == nil {
+		o.Nodes = peers.NewTransport(o.TLS, defaultTimeout)
+	}
+	sign := func(r *http.Request) {
+		if o.Access != nil {
+			SignNode(o.Access, r)
+		}
+	}
+	view := func() peers.View {
+		s := node.Status()
+		return peers.View{Name: s.Name, ClusterID: s.ClusterID, Leader: peers.Leader{URL: s.LeaderURL, IsSelf: s.IsLeader}}
+	}
+	cfg := peers.Config{Client: peers.NewClient(o.Nodes, o.TLS, sign, defaultTimeout), View: view, Log: o.Log}
+	if o.Peers == nil {
+		return peers.NewMonitor(cfg), func() {}
+	}
+	cfg.URLs = o.Peers.PeerURLs
+	monitor := peers.NewMonitor(cfg)
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { monitor.Run(ctx) })
+	return monitor, func() {
+		cancel()
+		running.Wait()
+		cfg.Client.CloseIdleConnections()
+	}
+}
+
+// NoteRequest counts a request that has arrived, which tells an overloaded leader from an unreachable one.
+func (f *Forwarder) NoteRequest() { f.monitor.NoteRequest() }
+
 // Close ends the requests that are under way, and drops idle connections.
 func (f *Forwarder) Close() {
 	f.underway.close()
-	f.detours.close()
+	f.stop()
 	(&http.Client{Transport: f.transport}).CloseIdleConnections()
 }
 

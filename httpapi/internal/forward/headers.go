@@ -14,6 +14,7 @@ import (
 	"fencepost/httpapi/access"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/peers"
 )
 
 // SchemeOfNodes is how nodes authenticate with each other, in the Authorization header.
@@ -56,8 +57,8 @@ func RawTarget(r *http.Request) (path, query string) {
 // outgoing is the request for the leader: the same bytes of path and query, the
 // same headers and body, and who forwards it.
 // upload is its body, if that is streamed.
-func (f *Forwarder) outgoing(ctx context.Context, q *Request, to hop, upload io.Reader) (*http.Request, error) {
-	leader, err := url.Parse(to.url)
+func (f *Forwarder) outgoing(ctx context.Context, q *Request, to peers.Route, upload io.Reader) (*http.Request, error) {
+	leader, err := url.Parse(to.URL)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +72,7 @@ func (f *Forwarder) outgoing(ctx context.Context, q *Request, to hop, upload io.
 	}
 	header.Del("Origin") // it was checked here, and would not fit there
 	header.Del("Sec-Fetch-Site")
-	to.mark(header, q.Status.Name)
+	to.Mark(header, q.Status.Name)
 	header[wire.HeaderCluster] = []string{q.Status.ClusterID}
 	header["X-Request-Id"] = []string{q.ID}
 	if q.Key != "" {

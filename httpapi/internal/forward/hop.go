@@ -5,24 +5,11 @@ import (
 	"net/http"
 	"time"
 
+	"fencepost/cluster"
 	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/peers"
 )
-
-// A request takes two hops at most: from the node that took it to a relay, and from there to the
-// leader. Each hop has a header of its own. A released node ignores that of the first, and so
-// forwards the request as it would a client's.
-
-// mark says in a request which node sends it, and whether the receiver may pass it on.
-func (h hop) mark(header http.Header, from string) {
-	delete(header, wire.HeaderForwarded)
-	delete(header, wire.HeaderRelay)
-	if h.relayed() {
-		header[wire.HeaderRelay] = []string{from}
-	} else {
-		header[wire.HeaderForwarded] = []string{from}
-	}
-}
 
 // Forwarded says whether another node has sent a request on.
 func Forwarded(h http.Header) bool { return len(h[wire.HeaderForwarded]) > 0 || relays(h) }
@@ -39,43 +26,48 @@ func relays(h http.Header) bool {
 	return len(h[wire.HeaderRelay]) > 0 && len(h[wire.HeaderForwarded]) == 0
 }
 
+// route is the way to the leader for a node with this status.
+func (f *Forwarder) route(s cluster.Status) peers.Route {
+	if s.Removed {
+		return peers.Direct(s.LeaderURL)
+	}
+	return f.monitor.Route(s.LeaderURL)
+}
+
 // nextHop is where this request goes if this node doesn't lead.
-func (f *Forwarder) nextHop(q *Request) hop {
-	next := f.detours.next(q.Status)
+func (f *Forwarder) nextHop(q *Request) peers.Route {
+	next := f.route(q.Status)
 	switch {
-	case relays(q.Header) && !next.relayed():
+	case relays(q.Header) && !next.Relayed():
 		return next
 	case Forwarded(q.Header):
-		return hop{}
-	case next.url == "":
+		return peers.Route{}
+	case next.URL == "":
 		return f.otherHop(q, next)
-	case next.url != q.Status.LeaderURL:
-		f.detours.keepChecking()
 	}
 	return next
 }
 
 // otherHop looks for a hop in place of one that has failed.
-func (f *Forwarder) otherHop(q *Request, failed hop) hop {
-	if Forwarded(q.Header) || f.detours.probes == nil {
-		return hop{}
+func (f *Forwarder) otherHop(q *Request, failed peers.Route) peers.Route {
+	if Forwarded(q.Header) || !f.monitored {
+		return peers.Route{}
 	}
-	next := f.detours.next(f.node.Status())
-	if next.url == failed.url || next.url == "" {
-		f.detours.await(q.Context())
-	}
+	f.monitor.Reroute(q.Context(), func() bool {
+		url := f.hopInUse()
+		return url != "" && url != failed.URL
+	})
 	status := f.node.Status()
-	if next = f.detours.next(status); next.url == failed.url || status.IsLeader {
-		return hop{}
+	next := f.route(status)
+	if next.URL == failed.URL || status.IsLeader {
+		return peers.Route{}
 	}
 	return next
 }
 
-// hopInUse is the URL at which forwarded requests are on the right way. It is asked for as long
-// as there are any.
+// hopInUse is the URL at which forwarded requests are on the right way.
 func (f *Forwarder) hopInUse() string {
-	f.detours.keepChecking()
-	return f.detours.next(f.node.Status()).url
+	return f.route(f.node.Status()).URL
 }
 
 // IfCutOff forwards a read that this node answers itself as long as it follows a leader. done is
@@ -85,11 +77,11 @@ func (f *Forwarder) IfCutOff(w http.ResponseWriter, q *Request, whole bool) (don
 		return false, nil
 	}
 	next := f.nextHop(q)
-	if q.Status = f.node.Status(); next.url == "" || q.Status.LeaderURL != "" {
+	if q.Status = f.node.Status(); next.URL == "" || q.Status.LeaderURL != "" {
 		return false, nil
 	}
 	if whole { // a released node answers without catching up
-		ctx, cancel := context.WithTimeout(q.Context(), catchUpBound)
+		ctx, cancel := context.WithTimeout(q.Context(), f.catchUpTimeout())
 		defer cancel()
 		if q.leastIndex, err = f.askIndex(ctx, q, next); err != nil {
 			return true, err
@@ -100,13 +92,13 @@ func (f *Forwarder) IfCutOff(w http.ResponseWriter, q *Request, whole bool) (don
 
 // makeKey makes the key of a request that has none. Without a leader, this node's reading of the
 // cluster clock stands still, and keys by that reading would soon be expired from the start.
-func (f *Forwarder) makeKey(q *Request, to hop) {
+func (f *Forwarder) makeKey(q *Request, to peers.Route) {
 	if q.KeyLife == 0 {
 		return
 	}
 	nowMS := f.node.Status().ClockMS
-	if to.clockMS > 0 {
-		nowMS = max(nowMS, to.clockMS+document.Milliseconds(time.Since(to.clockAt)))
+	if to.ClockMS > 0 {
+		nowMS = max(nowMS, to.ClockMS+document.Milliseconds(time.Since(to.ClockAt)))
 	}
 	q.Key = wire.NewExpiringKey(nowMS + document.Milliseconds(q.KeyLife))
 }

@@ -31,7 +31,7 @@ var layers = map[string][]string{
 	"cluster/backup":    {"fsm"},
 	"cluster/recovery":  {"cluster/storage", "cluster/datadir", "fsm"},
 	"cluster/feed":      {"cluster/internal/await", "fsm"},
-	"cluster":           {"cluster", "fsm"},
+	"cluster":           {"cluster", "fsm", "internal/peers"},
 
 	"httpapi/wire":                {},
 	"httpapi/access":              {"cluster/certs", "cluster/datadir", "fsm"},
@@ -40,7 +40,7 @@ var layers = map[string][]string{
 	"httpapi/internal/problem":    {"httpapi/wire", "cluster"},
 	"httpapi/internal/admission":  {"httpapi/internal/problem", "httpapi/wire", "cluster"},
 	"httpapi/internal/document":   {"httpapi/internal/admission", "httpapi/internal/problem", "httpapi/wire"},
-	"httpapi/internal/forward":    {"httpapi/internal/connection", "httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
+	"httpapi/internal/forward":    {"internal/peers", "httpapi/internal/connection", "httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
 	"httpapi/internal/service":    {"httpapi/internal/document", "httpapi/internal/admission", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "cluster", "fsm"},
 	"httpapi/internal/terraform":  {"httpapi/internal/service", "httpapi/internal/document", "httpapi/internal/problem", "httpapi/access", "httpapi/wire", "fsm"}, // the cluster only through service
 	"httpapi/internal/past":       {"httpapi/internal/service", "httpapi/internal/problem", "httpapi/wire", "cluster", "fsm"},
@@ -66,6 +66,7 @@ var layers = map[string][]string{
 	},
 
 	"internal/fencing": {},
+	"internal/peers":   {"cluster/certs", "httpapi/wire"},
 
 	"guard":   {"internal/fencing"},
 	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},

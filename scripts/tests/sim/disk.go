@@ -5,15 +5,21 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
 var errCrashed = errors.New("the machine has crashed")
+
+// A real node flushes so often to store a term or half a vote, and to finish a snapshot.
+const settingFlushes, snapshotFlushes = 2, 6
 
 // disk is what outlives a crash of its node: log, votes and snapshots. A write takes
 // time, and one that is under way at a crash is lost, whole or from some point on.
@@ -29,6 +35,8 @@ type disk struct {
 	torn      int           // appends that were under way at a crash
 	snapshots []*snapshot   // newest last
 	written   *written      // for the judge
+
+	full atomic.Bool // appends fail
 }
 
 func newDisk(rng *rand.Rand, w *written) *disk {
@@ -154,6 +162,9 @@ func (m *mounted) hasRoom([]*raft.Log) bool {
 func (m *mounted) StoreLog(l *raft.Log) error { return m.StoreLogs([]*raft.Log{l}) }
 
 func (m *mounted) StoreLogs(ls []*raft.Log) error {
+	if m.d.full.Load() {
+		return &fs.PathError{Op: "write", Path: "log", Err: syscall.ENOSPC}
+	}
 	before := m.live()
 	if !m.wait() {
 		return m.store(ls)
@@ -214,8 +225,10 @@ func (m *mounted) SetUint64(key []byte, value uint64) error {
 
 // set: Raft panics if a vote cannot be stored, and no longer matters after a crash.
 func (m *mounted) set(write func() error) error {
-	if m.wait() {
-		return nil
+	for range settingFlushes {
+		if m.wait() {
+			return nil
+		}
 	}
 	return write()
 }
@@ -283,8 +296,10 @@ func (k *sink) Write(p []byte) (int, error) {
 }
 
 func (k *sink) Close() error {
-	if k.m.waitUnwatched() {
-		return errCrashed
+	for range snapshotFlushes {
+		if k.m.waitUnwatched() {
+			return errCrashed
+		}
 	}
 	d := k.m.d
 	d.mu.Lock()

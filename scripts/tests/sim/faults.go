@@ -35,6 +35,7 @@ var faults = []fault{
 	{"N9 answered acquires are repeated during a stall, and given up", 4, repeatAnswered},
 	{"N11 the leader's disk is slow", 3, slowDisk},
 	{"N11L some disks, or all, are slow for long", 2, lastingSlowDisks},
+	{"N11U disks are uneven, and the leader crashes", 2, crashOnUnevenDisks},
 	{"N12 the leader's disk hangs", 2, hangDisk},
 	{"N15 power fails while the leader writes", 5, crashWriting},
 	{"N15 power fails everywhere, and tears the leader's last append", 3, tearTail},
@@ -51,6 +52,8 @@ var faults = []fault{
 	{"N40 a node moves", 2, moveOne},
 	{"N40 a majority moves", 1, moveMajority},
 	{"N40 all nodes move", 1, moveAll},
+	{"N43 late replies keep a replaced leader in office", 6, delayReplies},
+	{"N44 a firewall drops all that arrives at a node", 2, firewallAny},
 }
 
 // faultsOfFive leave a majority only in a cluster of five.

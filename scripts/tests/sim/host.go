@@ -83,19 +83,19 @@ func (h *host) start() error {
 	rate := 1 + maxDrift*(2*w.float()-1)
 	booted := time.Now()
 	store := h.disk.mount()
-	nodes := &http.Transport{DialContext: w.net.nodeDialer(h.name), MaxIdleConnsPerHost: 64}
+	nodes := &http.Transport{DialContext: w.net.nodeDialer(h.name), MaxIdleConnsPerHost: 64, Proxy: w.lateRegistration}
 	var err error
 	p.node, err = cluster.OpenOn(cfg, cluster.StandIns{
 		ID: h.id, ClusterID: "sim", Voters: voters, Logs: store, Stable: store, HasRoom: store.hasRoom, Snapshots: store,
 		Transport: &transport{memraft.New(p.trans), w.net, h.name, life},
-		Peers:     lateRegistration{&http.Transport{DialContext: w.net.nodeDialer(h.name)}, &w.late},
+		Peers:     nodes,
 		Clock:     func() time.Time { return booted.Add(time.Duration(float64(time.Since(booted)) * rate)) },
 	})
 	if err != nil {
 		p.end()
 		return fmt.Errorf("start %s: %w", h.name, err)
 	}
-	p.handler = httpapi.New(p.node, httpapi.Options{Nodes: nodes, Peers: p.node, Version: "sim"})
+	p.handler = httpapi.New(p.node, httpapi.Options{Peers: p.node, Version: "sim"})
 	p.server = httpapi.NewServer(p.handler)
 	l := w.net.listen(h.name)
 	go func() {

@@ -32,7 +32,9 @@ type liveness struct {
 type topology [maxNodes]uint
 
 func (w *world) topology() (t topology) {
-	healthy := func(h *host) bool { return h.up.Load() != nil && !h.absent.Load() && h.disk.sound() }
+	healthy := func(h *host) bool {
+		return h.up.Load() != nil && !h.absent.Load() && h.disk.sound() && w.net.firewall(h.name).sound()
+	}
 	for i, a := range w.hosts {
 		for j, b := range w.hosts[:i+1] {
 			if healthy(a) && healthy(b) && (a == b || w.net.link(a.name, b.name).sound() && w.net.link(b.name, a.name).sound()) {

@@ -30,6 +30,8 @@ var loneFaults = []fault{
 	{"N41 a stale copy replaces its node", 1, replaceByCopy},
 	{"N42 a node with a false HTTP address leads", 3, leadWithFalseHTTP},
 	{"N42 a node has a false Raft address", 1, followWithFalseRaft},
+	{"N44 a leader behind a firewall gives way", 2, firewallLeader},
+	{"N45 all restart, and DNS is late", 1, restartWithLateDNS},
 }
 
 func moveOne(w *world, r *rand.Rand) bool { return w.move(r, w.victims(r)[:1]) }

@@ -25,6 +25,9 @@ type network struct {
 
 	places places
 
+	outdatedDNS atomic.Pointer[map[string]string] // by host: the one whose API other nodes reach instead
+	misled      atomic.Int64                      // connections that were made by it
+
 	installs atomic.Int64 // of snapshots, that went well
 }
 
@@ -43,6 +46,7 @@ type link struct {
 
 	dropRaft, dropEntries atomic.Int32  // above 0: all of Raft's messages are lost, or those with entries
 	dropped               atomic.Uint64 // how many were
+	replies               heldReplies
 }
 
 func (n *network) link(from, to string) *link {
@@ -91,20 +95,31 @@ const wayBound = time.Millisecond
 // pass waits until something that is sent has arrived, or ctx ends.
 func (l *link) pass(ctx context.Context) error {
 	l.mu.Lock()
-	open, delay := l.open, l.delay+between(l.rng, 0, wayBound)
+	delay := l.delay + between(l.rng, 0, wayBound)
+	l.mu.Unlock()
+	if err := l.awaitOpen(ctx); err != nil {
+		return err
+	}
+	t := time.NewTimer(delay)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return errUnreachable
+	}
+}
+
+// awaitOpen waits while the link is cut.
+func (l *link) awaitOpen(ctx context.Context) error {
+	l.mu.Lock()
+	open := l.open
 	if l.closed {
 		l.held++
 	}
 	l.mu.Unlock()
 	select {
 	case <-open:
-	case <-ctx.Done():
-		return errUnreachable
-	}
-	t := time.NewTimer(delay)
-	defer t.Stop()
-	select {
-	case <-t.C:
 		return nil
 	case <-ctx.Done():
 		return errUnreachable
@@ -173,6 +188,9 @@ func (n *network) dialer(from string) func(context.Context, string, string) (net
 			return nil, err
 		}
 		to = clientHost(to)
+		if err := n.firewall(to).awaitOpen(ctx); err != nil {
+			return nil, &net.OpError{Op: "dial", Net: "sim", Err: err}
+		}
 		for _, l := range n.between(from, to) {
 			if err := l.pass(ctx); err != nil {
 				return nil, &net.OpError{Op: "dial", Net: "sim", Err: err}
@@ -187,6 +205,7 @@ func (n *network) dialer(from string) func(context.Context, string, string) (net
 		}
 		near, far := net.Pipe()
 		a := n.conn(near, from, to)
+		a.firewall = n.firewall(to)
 		select {
 		case l.conns <- n.conn(far, to, from):
 			return a, nil
@@ -229,6 +248,7 @@ type conn struct {
 	net.Conn
 	net      *network
 	from, to string
+	firewall *link // of the host that was dialled; nil at its own end
 	ctx      context.Context
 	cancel   context.CancelFunc
 
@@ -254,6 +274,11 @@ func (c *conn) Write(p []byte) (int, error) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline)
 		defer cancel()
+	}
+	if c.firewall != nil {
+		if err := c.firewall.awaitOpen(ctx); err != nil {
+			return 0, err
+		}
 	}
 	if err := c.net.link(c.from, c.to).pass(ctx); err != nil {
 		return 0, err

@@ -17,6 +17,9 @@ const (
 	silent   = "silent"
 )
 
+// dialBound is how long a node tries to connect to an API.
+const dialBound = 2 * rpcBound
+
 // loopback leads each node to its own API.
 const loopback = "loopback"
 
@@ -89,13 +92,19 @@ func clientHost(address string) string {
 func (n *network) nodeDialer(from string) func(context.Context, string, string) (net.Conn, error) {
 	dial := n.dialer(from)
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, dialBound)
+		defer cancel()
 		to := n.places.owner(strings.TrimSuffix(addr, ":80"))
 		switch to {
 		case loopback:
 			to = from
 		case silent:
-			rest(ctx, 2*rpcBound)
+			<-ctx.Done()
 			return nil, &net.OpError{Op: "dial", Net: "sim", Err: errUnreachable}
+		}
+		if wrong := n.outdatedDNS.Load(); wrong != nil {
+			to = cmp.Or((*wrong)[to], to)
+			n.misled.Add(1)
 		}
 		return dial(ctx, network, to+":80")
 	}

@@ -51,6 +51,9 @@ func (t *transport) lose(l *link) error {
 }
 
 func (t *transport) call(to raft.ServerAddress, send func() error) error {
+	if firewall := t.net.firewall(t.hostOf(to)); !firewall.sound() {
+		return t.lose(firewall)
+	}
 	if err := t.over(t.host, t.hostOf(to)); err != nil {
 		return err
 	}
@@ -60,6 +63,9 @@ func (t *transport) call(to raft.ServerAddress, send func() error) error {
 	}
 	if t.net.epoch(t.hostOf(to)) != epoch {
 		return errUnreachable // it crashed meanwhile: what it says now it has not written
+	}
+	if t.net.link(t.hostOf(to), t.host).replies.hold(t.life) {
+		return t.life.Err()
 	}
 	return t.over(t.hostOf(to), t.host)
 }

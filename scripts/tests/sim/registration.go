@@ -3,7 +3,7 @@ package sim
 import (
 	"context"
 	"net/http"
-	"sync/atomic"
+	"net/url"
 	"time"
 
 	"fencepost/cluster"
@@ -14,19 +14,13 @@ import (
 // the load runs with the newest log format.
 const lateBound = 30 * time.Second
 
-// lateRegistration is an HTTP transport that drops a node's registration requests while late is set.
+// lateRegistration is an http.Transport's Proxy that drops a node's own registration requests while late is set.
 // Until all members are recorded, the cluster writes the first log format, as in a rolling upgrade.
-type lateRegistration struct {
-	*http.Transport
-	late *atomic.Bool
-}
-
-func (l lateRegistration) RoundTrip(q *http.Request) (*http.Response, error) {
-	if q.Method == http.MethodPost && q.URL.Path == cluster.MembersPath && l.late.Load() {
-		q.Body.Close()
+func (w *world) lateRegistration(q *http.Request) (*url.URL, error) {
+	if q.Method == http.MethodPost && q.URL.Path == cluster.MembersPath && w.late.Load() { // a forwarded request has no Path
 		return nil, errUnreachable
 	}
-	return l.Transport.RoundTrip(q)
+	return nil, nil
 }
 
 // registered checks that every node has registered, including those that never led.

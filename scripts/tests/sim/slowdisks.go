@@ -11,11 +11,12 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/fsm"
 )
 
 const (
-	// handOverBound is how long a leader with a slow disk may go on leading.
-	handOverBound = 16 * time.Second
+	// mostUnevenFlush is slow enough that an election needs longer timeouts, and unevenElectionBound how long it may take.
+	mostUnevenFlush, unevenElectionBound = 200 * time.Millisecond, time.Minute
 	// slowSpell is long enough for a disk to count as slow.
 	slowSpell = 9 * time.Second
 	// leastSlowFlush and mostSharedFlush bound the flushes of a slow disk that commits may have to
@@ -70,7 +71,7 @@ func slowDown(hosts []*host, flush time.Duration) (heal func()) {
 	}
 }
 
-// lastingSlowDisks lets hand-overs and queued writes meet other faults.
+// lastingSlowDisks lets queued writes meet other faults.
 func lastingSlowDisks(w *world, r *rand.Rand) bool {
 	leader := w.leader()
 	if leader == nil {
@@ -83,8 +84,7 @@ func lastingSlowDisks(w *world, r *rand.Rand) bool {
 }
 
 // trySlowDisks makes disks slow while nothing else is wrong, so that it can demand more than
-// safety. Holders keep their leases. A slow leader hands over once if a majority is quick, and
-// otherwise leadership stays. It returns false if the cluster did not calm down before.
+// safety. Holders keep their leases, and leadership stays. It returns false if the cluster did not calm down before.
 func (w *world) trySlowDisks(r *rand.Rand) bool {
 	leader := w.awaitCalm()
 	if leader == nil {
@@ -102,18 +102,10 @@ func (w *world) trySlowDisks(r *rand.Rand) bool {
 	defer w.keepLeases(leader, fail)()
 	defer slowDown(slow, flush)()
 
-	stays, spell := leader, slowSpell
-	if quickMajority && slow[0] == leader {
-		stays, spell = w.awaitOtherLeader(leader), slowSpell/3
-		if stays == nil || slices.Contains(slow, stays) {
-			fail("no node with a quick disk led within %s", handOverBound)
-			return true
-		}
-	}
-	term, _ := stays.leads()
-	time.Sleep(spell)
-	if now, leads := stays.leads(); !leads || now != term {
-		fail("leadership wandered: %s lost term %d", stays.name, term)
+	term, _ := leader.leads()
+	time.Sleep(slowSpell)
+	if now, leads := leader.leads(); !leads || now != term {
+		fail("it lost term %d", term)
 	}
 	return true
 }
@@ -142,13 +134,31 @@ func (w *world) awaitCalm() *host {
 	return nil
 }
 
-func (w *world) awaitOtherLeader(than *host) *host {
-	for began := time.Now(); time.Since(began) < handOverBound; time.Sleep(livenessLook) {
-		if now := w.leader(); now != nil && now != than {
-			return now
-		}
+// crashOnUnevenDisks gives each disk another speed until the survivors of a crash have a leader.
+func crashOnUnevenDisks(w *world, r *rand.Rand) bool {
+	leader := w.leader()
+	if leader == nil {
+		return false
 	}
-	return nil
+	for _, h := range w.hosts {
+		defer slowDown([]*host{h}, between(r, 0, mostUnevenFlush))()
+	}
+	time.Sleep(between(r, 0, time.Second))
+	landed := w.crash(leader, between(r, time.Second, 5*time.Second))
+	w.expectServing(unevenElectionBound)
+	return landed
+}
+
+// expectServing waits until a leader answers a linearizable read.
+func (w *world) expectServing(bound time.Duration) bool {
+	return w.expect(bound, "a leader serves", func() bool {
+		p := w.leading()
+		if p == nil {
+			return false
+		}
+		_, err := p.node.Read(context.Background(), false, func(*fsm.State) {})
+		return err == nil
+	})
 }
 
 // keepLeases holds two leases until stop is called, and reports it if either is endangered.

@@ -18,24 +18,22 @@ import (
 )
 
 const (
-	// handOverBound is the 15 s in which a slow leader hands over, with time to see it.
-	handOverBound = 18 * time.Second
-	// staySpell is how long the next leader must stay while the slow node follows it.
-	staySpell = 7 * time.Second
+	// slowSpell is how long the leader's disk is slow with all followers, and then with a bare majority.
+	slowSpell = 10 * time.Second
 	// A job is stopped by `fencepost lock` when its lease of jobTTL has less than jobMargin left.
 	jobTTL, jobMargin = 10 * time.Second, 2 * time.Second
 )
 
 // oneSlowDisk is N11L: each flush of the leader takes 0.5 s in the first hit, and 0.1 to 2 s in
-// the others. It has to hand over, and the next leader has to stay. No holder may lose its lease.
+// the others. In the first, followers then fail, so that commits need the slow disk. The leader has
+// to stay, and no holder may lose its lease.
 type oneSlowDisk struct {
 	r *rand.Rand
 	load.Keepers
 
 	hits    int
-	longest time.Duration // until another node led
-	leaders []string      // findings about leadership
-	jobs    []string      // findings about the job's lease
+	leaders []string // findings about leadership
+	jobs    []string // findings about the job's lease
 }
 
 func (a *oneSlowDisk) Prepare(context.Context, *testbed.Cluster) (undo func() error, err error) {
@@ -59,7 +57,7 @@ func (a *oneSlowDisk) land(ctx context.Context, c *testbed.Cluster) (*landing, e
 	if a.hits > 0 {
 		flush = testbed.Between(a.r, 100*time.Millisecond, 2*time.Second)
 	}
-	at, began := c.Recorder.Now(), time.Now()
+	at := c.Recorder.Now()
 	t, err := testbed.Tamper(ctx, l.Node, testbed.SyncCalls, fmt.Sprintf("delay_enter=%d", flush.Microseconds()), "(DELAYED)")
 	if err != nil {
 		endJob()
@@ -70,9 +68,13 @@ func (a *oneSlowDisk) land(ctx context.Context, c *testbed.Cluster) (*landing, e
 	what := fmt.Sprintf("each flush of %s takes %s, which led in term %d", l.Node.Name, flush.Round(time.Millisecond), l.Term)
 	return &landing{at: at, what: what, hold: time.Second, heal: func(ctx context.Context) (string, error) {
 		defer l.Node.Release()
-		a.watchLeaders(ctx, c, l, began)
+		a.expectStay(ctx, c, l)
+		var err error
+		if a.hits == 1 {
+			err = a.failFollowers(ctx, c, l)
+		}
 		endJob()
-		err := t.Detach()
+		err = errors.Join(err, t.Detach())
 		slow, _ := t.Hits()
 		if slow == 0 {
 			err = errors.Join(err, testbed.ErrMissed)
@@ -81,19 +83,30 @@ func (a *oneSlowDisk) land(ctx context.Context, c *testbed.Cluster) (*landing, e
 	}}, nil
 }
 
-func (a *oneSlowDisk) watchLeaders(ctx context.Context, c *testbed.Cluster, slow testbed.Leadership, began time.Time) {
-	bounded, cancel := context.WithDeadline(ctx, began.Add(handOverBound))
-	defer cancel()
-	next, err := c.Leader(bounded, slow.Term)
-	if err != nil || next.Node == slow.Node {
-		a.leaders = append(a.leaders, fmt.Sprintf("the disk of %s was slow, and no other node led within %s", slow.Node.Name, handOverBound))
-		return
+func (a *oneSlowDisk) expectStay(ctx context.Context, c *testbed.Cluster, slow testbed.Leadership) {
+	_ = testbed.Sleep(ctx, slowSpell) // if ctx has ended, so does the next call
+	if now, err := c.Leader(ctx, 0); err != nil || now != slow {
+		a.leaders = append(a.leaders, fmt.Sprintf("the disk of %s was slow, and its term %d ended", slow.Node.Name, slow.Term))
 	}
-	a.longest = max(a.longest, time.Since(began))
-	_ = testbed.Sleep(ctx, staySpell) // if ctx has ended, so does the next call
-	if now, err := c.Leader(ctx, 0); err != nil || now != next {
-		a.leaders = append(a.leaders, fmt.Sprintf("%s took over in term %d, and did not lead in it %s later", next.Node.Name, next.Term, staySpell))
+}
+
+// failFollowers leaves the slow leader with a bare majority for a while.
+func (a *oneSlowDisk) failFollowers(ctx context.Context, c *testbed.Cluster, slow testbed.Leadership) (err error) {
+	failed := c.Others(slow.Node)[:len(c.Nodes)/2]
+	for _, n := range failed {
+		if !n.Claim() {
+			return testbed.ErrMissed
+		}
+		defer n.Release()
 	}
+	for _, n := range failed {
+		err = errors.Join(err, n.Kill())
+	}
+	a.expectStay(ctx, c, slow)
+	for _, n := range failed {
+		err = errors.Join(err, n.Restart(ctx))
+	}
+	return err
 }
 
 // startJob holds a lease as `fencepost lock` does by default, through a client that asks the leader first.
@@ -128,10 +141,7 @@ func (a *oneSlowDisk) startJob(ctx context.Context, c *testbed.Cluster, leader *
 
 func (a *oneSlowDisk) Verdicts(*judge.Evidence) []*check.Verdict {
 	return []*check.Verdict{
-		{
-			Name: "a leader with a slow disk hands over, and the next one stays", Findings: a.leaders,
-			Note: fmt.Sprintf("%d leaders, after %s at the latest", a.hits, a.longest.Round(time.Millisecond)),
-		},
+		{Name: "a leader with a slow disk stays", Findings: a.leaders, Note: fmt.Sprintf("%d leaders", a.hits)},
 		{Name: "one slow disk stops no job with the default TTL", Findings: a.jobs, Note: fmt.Sprintf("%d jobs", a.hits)},
 		a.Keepers.Verdict(),
 	}

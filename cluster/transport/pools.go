@@ -1,0 +1,178 @@
+package transport
+
+import (
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// idleConnections are kept to each node for Raft's appends, heartbeats and votes.
+	idleConnections = 3
+	// maxPools bounds the pools of addresses that members have left. Beyond it, all begin anew.
+	maxPools = 128
+)
+
+// pooledNetwork is what Connections offer beyond a Network.
+type pooledNetwork interface {
+	// redial makes later messages to an address use new connections.
+	redial(raft.ServerAddress)
+	// sendExtraHeartbeat is AppendEntries on connections of its own, so that Raft's heartbeats
+	// never have to dial because reads have taken theirs.
+	sendExtraHeartbeat(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error
+}
+
+// pools has the outgoing connections, in one of the library's transports for each address. A single
+// one could only close the connections to and from all nodes at once.
+type pools struct {
+	layer   *streamLayer
+	timeout time.Duration
+
+	mu    sync.Mutex                         // guards byKey
+	byKey map[poolKey]*raft.NetworkTransport // nil: closed
+}
+
+type poolKey struct {
+	address raft.ServerAddress
+	extra   bool // for extra heartbeats
+}
+
+// use runs one exchange. If that fails before its timeout, the other node may have restarted, and
+// the pool's other connections are dead too. So it drops them.
+func (p *pools) use(key poolKey, exchange func(*raft.NetworkTransport) error) (dropped bool, err error) {
+	pool, err := p.get(key)
+	if err != nil {
+		return false, err
+	}
+	began := time.Now()
+	err = exchange(pool)
+	if err == nil || time.Since(began) >= p.timeout {
+		return false, err
+	}
+	p.drop(func(_ poolKey, other *raft.NetworkTransport) bool { return other == pool })
+	return true, err
+}
+
+func (p *pools) get(key poolKey) (*raft.NetworkTransport, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.byKey == nil {
+		return nil, raft.ErrTransportShutdown
+	}
+	if pool := p.byKey[key]; pool != nil {
+		return pool, nil
+	}
+	if len(p.byKey) >= maxPools {
+		p.dropLocked(everyPool)
+	}
+	config := &raft.NetworkTransportConfig{
+		Stream: dialOnly{p.layer, make(chan struct{})}, MaxPool: idleConnections, Timeout: p.timeout, Logger: p.layer.log,
+	}
+	if key.extra {
+		config.MaxPool = maxExtraHeartbeats
+	}
+	p.byKey[key] = raft.NewNetworkTransportWithConfig(config)
+	return p.byKey[key], nil
+}
+
+func everyPool(poolKey, *raft.NetworkTransport) bool { return true }
+
+// drop closes the idle connections of some pools, and the others once their exchanges have ended.
+func (p *pools) drop(which func(poolKey, *raft.NetworkTransport) bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dropLocked(which)
+}
+
+func (p *pools) dropLocked(which func(poolKey, *raft.NetworkTransport) bool) {
+	for key, pool := range p.byKey {
+		if which(key, pool) {
+			delete(p.byKey, key)
+			_ = pool.Close()       // never fails
+			go pool.CloseStreams() // closing a TLS connection writes to it, with a timeout
+		}
+	}
+}
+
+func (p *pools) close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dropLocked(everyPool)
+	p.byKey = nil
+}
+
+// dialOnly is a stream layer that accepts nothing.
+type dialOnly struct {
+	raft.StreamLayer
+	closed chan struct{}
+}
+
+func (d dialOnly) Accept() (net.Conn, error) {
+	<-d.closed
+	return nil, net.ErrClosed
+}
+
+func (d dialOnly) Close() error {
+	close(d.closed)
+	return nil
+}
+
+func (c Connections) send(to raft.ServerAddress, exchange func(*raft.NetworkTransport) error) error {
+	_, err := c.pools.use(poolKey{address: to}, exchange)
+	return err
+}
+
+// AppendEntries implements raft.Transport.
+func (c Connections) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	return c.send(to, func(pool *raft.NetworkTransport) error { return pool.AppendEntries(id, to, args, resp) })
+}
+
+// RequestPreVote implements raft.WithPreVote. Connections between followers are idle until an
+// election, and one that has died meanwhile would cost an election timeout. So it tries a new one at once.
+func (c Connections) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	exchange := func(pool *raft.NetworkTransport) error { return pool.RequestPreVote(id, to, args, resp) }
+	dropped, err := c.pools.use(poolKey{address: to}, exchange)
+	if dropped {
+		return c.send(to, exchange)
+	}
+	return err
+}
+
+// RequestVote implements raft.Transport.
+func (c Connections) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return c.send(to, func(pool *raft.NetworkTransport) error { return pool.RequestVote(id, to, args, resp) })
+}
+
+// InstallSnapshot implements raft.Transport.
+func (c Connections) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	return c.send(to, func(pool *raft.NetworkTransport) error { return pool.InstallSnapshot(id, to, args, resp, data) })
+}
+
+// TimeoutNow implements raft.Transport.
+func (c Connections) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	return c.send(to, func(pool *raft.NetworkTransport) error { return pool.TimeoutNow(id, to, args, resp) })
+}
+
+func (c Connections) sendExtraHeartbeat(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	_, err := c.pools.use(poolKey{address: to, extra: true}, func(pool *raft.NetworkTransport) error { return pool.AppendEntries(id, to, args, resp) })
+	return err
+}
+
+func (c Connections) redial(address raft.ServerAddress) {
+	c.pools.drop(func(key poolKey, _ *raft.NetworkTransport) bool { return key.address == address })
+}
+
+// CloseStreams closes the connections that there are. Later messages make new ones.
+func (c Connections) CloseStreams() {
+	c.pools.drop(everyPool)
+	c.NetworkTransport.CloseStreams()
+}
+
+// Close stops listening and sending.
+func (c Connections) Close() error {
+	c.pools.close()
+	return c.NetworkTransport.Close()
+}

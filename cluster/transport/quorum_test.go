@@ -1,0 +1,69 @@
+package transport
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/hashicorp/raft"
+)
+
+func accepted(id string) *raft.AppendEntriesResponse {
+	return &raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ID: []byte(id), Addr: []byte("host:1")}, Term: 7, Success: true}
+}
+
+func quorumOfFive() *quorum {
+	return &quorum{self: "n1", voters: func(uint64) []raft.Server {
+		return []raft.Server{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}, {ID: "n4"}, {ID: "n5"}}
+	}}
+}
+
+// n2 has accepted a later append, so the read lacks one more voter.
+func TestP9_WhichAnswersConfirmARead(t *testing.T) {
+	type answer struct {
+		*raft.AppendEntriesResponse
+		addressee raft.ServerID
+		term      uint64
+		sent      stamp
+	}
+	const counts = "a voter's, to a later append"
+	for name, change := range map[string]func(a *answer, earlier stamp){
+		counts:                 func(*answer, stamp) {},
+		"to an earlier append": func(a *answer, earlier stamp) { a.sent = earlier },
+		"a refusal":            func(a *answer, _ stamp) { a.Success = false },
+		"of a later term":      func(a *answer, _ stamp) { a.Term = 8 },
+		"in an earlier term":   func(a *answer, _ stamp) { a.Term, a.term = 6, 6 },
+		"of another node":      func(a *answer, _ stamp) { a.ID = []byte("n2") },
+		"of a copy":            func(a *answer, _ stamp) { a.Addr = []byte("host:1 " + copyNote) },
+		"of a non-voter":       func(a *answer, _ stamp) { a.addressee, a.ID = "n6", []byte("n6") },
+		"of n2 again":          func(a *answer, _ stamp) { a.addressee, a.ID = "n2", []byte("n2") },
+	} {
+		q := quorumOfFive()
+		earlier := q.stamp()
+		q.request(7)
+		q.noteAnswer("n2", 7, q.stamp(), accepted("n2"))
+		a := &answer{accepted("n3"), "n3", 7, q.stamp()}
+		change(a, earlier)
+
+		q.noteAnswer(a.addressee, a.term, a.sent, a.AppendEntriesResponse)
+
+		if waiting, _ := q.pending(); (waiting == nil) != (name == counts) {
+			t.Errorf("%s: the read is confirmed: %v", name, waiting == nil)
+		}
+	}
+}
+
+func TestP9_AReadSharesNoConfirmationThatIsUnderWay(t *testing.T) {
+	q := quorumOfFive()
+	first := q.request(7)
+	toN2 := q.stamp()
+	second := q.request(7)
+	q.noteAnswer("n3", 7, q.stamp(), accepted("n3"))
+	q.noteAnswer("n2", 7, toN2, accepted("n2"))
+
+	q.voters = func(uint64) []raft.Server { return nil } // the term ends
+	q.pending()
+
+	if first.err != nil || !errors.Is(second.err, raft.ErrLeadershipLost) {
+		t.Errorf("the first read got %v, and the second %v", first.err, second.err)
+	}
+}

@@ -1,0 +1,110 @@
+package peers
+
+import (
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"fencepost/cluster/certs"
+	"fencepost/httpapi/wire"
+)
+
+const (
+	idlePerHost = 512 // connections kept for the next burst
+	idleTimeout = 90 * time.Second
+	// maxHosts bounds what is kept about addresses that members have left. Beyond it, all begin anew.
+	maxHosts = 64
+)
+
+// NewTransport connects to other nodes, never through a proxy, and over TLS unless secure is nil.
+func NewTransport(secure *certs.Source, dialTimeout time.Duration) *http.Transport {
+	t := &http.Transport{
+		DialContext:         (&net.Dialer{Timeout: dialTimeout}).DialContext,
+		MaxIdleConnsPerHost: idlePerHost,
+		IdleConnTimeout:     idleTimeout,
+		DisableCompression:  true, // a forwarded answer is passed on as it comes
+	}
+	if secure != nil {
+		t.DialTLSContext = secure.DialTLS(dialTimeout)
+	}
+	return t
+}
+
+// pool keeps the connections of each host:port apart, so that it can drop those of one.
+// A connection outlives the DNS answer that it was made with, and may lead to the wrong node.
+type pool struct {
+	template http.RoundTripper // is cloned for each host if it is an *http.Transport, and shared otherwise
+	secure   *certs.Source
+
+	mu    sync.Mutex // guards hosts, and their field node
+	hosts map[string]*connections
+}
+
+// connections are those to one host:port.
+type connections struct {
+	http.RoundTripper
+	node string // the name of the node that has answered on them; "": none has
+}
+
+// RoundTrip sends a request as it is. It drops connections to one host that lead to different nodes.
+func (p *pool) RoundTrip(r *http.Request) (*http.Response, error) {
+	used := p.get(r.URL.Host)
+	resp, err := used.RoundTrip(r)
+	answersItself := r.URL.Path == StatusPath || len(r.Header[wire.HeaderForwarded]) > 0
+	if err == nil && answersItself && !p.leadTo(used, resp.Header.Get(wire.HeaderNode)) {
+		p.redial(r.URL.Host)
+	}
+	return resp, err
+}
+
+// leadTo notes who has answered, and reports whether it was always that node.
+func (p *pool) leadTo(c *connections, node string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c.node == "" {
+		c.node = node
+	}
+	return c.node == node
+}
+
+func (p *pool) get(host string) *connections {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c := p.hosts[host]; c != nil {
+		return c
+	}
+	if p.hosts == nil || len(p.hosts) >= maxHosts {
+		p.hosts = map[string]*connections{} // the others close after idleTimeout
+	}
+	c := &connections{RoundTripper: p.template}
+	if t, ok := p.template.(*http.Transport); ok {
+		c.RoundTripper = p.secure.Following(t.Clone())
+	}
+	p.hosts[host] = c
+	return c
+}
+
+// redial makes later requests to a host use new connections. Those in flight go on.
+func (p *pool) redial(host string) {
+	p.mu.Lock()
+	old := p.hosts[host]
+	delete(p.hosts, host)
+	p.mu.Unlock()
+	if old != nil {
+		old.closeIdle()
+	}
+}
+
+// CloseIdleConnections closes those to all hosts.
+func (p *pool) CloseIdleConnections() {
+	p.mu.Lock()
+	old := p.hosts
+	p.hosts = nil
+	p.mu.Unlock()
+	for _, c := range old {
+		c.closeIdle()
+	}
+}
+
+func (c *connections) closeIdle() { (&http.Client{Transport: c.RoundTripper}).CloseIdleConnections() }

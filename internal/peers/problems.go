@@ -1,0 +1,106 @@
+package peers
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// ErrStaleCopy is wrapped by Config.Locate if the only process with a member's id lacks entries that the member had.
+var ErrStaleCopy = errors.New("a stale copy of its data")
+
+// Settings are those of a node that its problems refer to.
+type Settings struct {
+	Peers         []string // --peers
+	URL, RaftAddr string   // as advertised
+	// ElectionTime is how long a reachable majority may be without a leader before that is a problem.
+	ElectionTime time.Duration
+}
+
+// Problems says why no leader is elected, and what to do. It says nothing while an election can be expected.
+func (m *Monitor) Problems(own Settings) (problems []string) {
+	f := m.latest.Load()
+	if f.Leader.ID != "" || f.ClusterID == "" {
+		return nil
+	}
+	voters, reached := f.countVoters()
+	switch {
+	case reached <= voters/2 && voters > 0:
+	case time.Since(f.since) < own.ElectionTime:
+		return nil
+	case voters == 0:
+		problems = append(problems, "no leader has sent this node the list of members yet. Check that the leader can reach its Raft address, "+own.RaftAddr)
+	default:
+		problems = append(problems, fmt.Sprintf("this node reaches %d of %d voters, but hears of no leader. Check that they can reach its Raft address, %s, and read their logs", reached, voters, own.RaftAddr))
+	}
+	for _, member := range f.others() {
+		if err := f.locateError(member); err != nil {
+			problems = append(problems, f.memberProblem(member, err))
+		}
+	}
+	for _, url := range own.Peers {
+		if problem := f.peerProblem(f.at(strings.TrimSuffix(url, "/"))); problem != "" {
+			problems = append(problems, "--peers has "+url+", which "+problem)
+		}
+	}
+	if self, ok := f.member(f.ID); ok && self.RaftAddr != own.RaftAddr {
+		problems = append(problems, fmt.Sprintf("this node has moved: its Raft address was %s, and is %s. The others need %s in their --peers", self.RaftAddr, own.RaftAddr, own.URL))
+	}
+	return problems
+}
+
+func (v View) member(id string) (Member, bool) {
+	i := slices.IndexFunc(v.Members, func(m Member) bool { return m.ID == id })
+	if i < 0 {
+		return Member{}, false
+	}
+	return v.Members[i], true
+}
+
+func (f *findings) locateError(m Member) error { return f.results[check{locateMember, m.ID}].err }
+
+func (f *findings) countVoters() (voters, reached int) {
+	for _, m := range f.Members {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		if f.locateError(m) == nil {
+			reached++
+		}
+	}
+	return voters, reached
+}
+
+// memberProblem explains a member that does not answer Raft.
+func (f *findings) memberProblem(m Member, err error) string {
+	urls := f.urlsOf(m.ID)
+	if len(urls) > 0 {
+		m.Name = f.at(urls[0]).status.Name
+	}
+	switch {
+	case errors.Is(err, ErrStaleCopy):
+		return fmt.Sprintf("%s does not answer at its recorded Raft address %s, and %v. Start the real %s, or enough other members", m.Name, m.RaftAddr, err, m.Name)
+	case len(urls) > 0:
+		return fmt.Sprintf("%s answers at %s, but not at its Raft address %s (%v). Check its --advertise-raft, its Raft certificate and the firewall", m.Name, urls[0], f.at(urls[0]).status.RaftAddr, err)
+	}
+	return fmt.Sprintf("%s does not answer at its recorded Raft address %s (%v), nor at any URL in --peers. If it is down, start it. If it has moved, restart this node with all new URLs in --peers", m.Name, m.RaftAddr, err)
+}
+
+// peerProblem says why a peer leads to no member; "": it does, or has not been asked.
+func (f *findings) peerProblem(r result) string {
+	_, member := f.member(r.status.ID)
+	switch {
+	case r.err != nil:
+		return fmt.Sprintf("cannot be asked (%v)", r.err)
+	case r.ended.IsZero(), member && !r.status.Removed:
+		return ""
+	case r.status.ClusterID == "":
+		return fmt.Sprintf("is node %s with an empty data directory. If it has moved, its data has to move with it", r.status.Name)
+	case r.status.ClusterID != f.ClusterID:
+		return fmt.Sprintf("is node %s of another cluster, %s", r.status.Name, r.status.ClusterID)
+	}
+	return fmt.Sprintf("is node %s, and no member as far as this node knows", r.status.Name)
+}
