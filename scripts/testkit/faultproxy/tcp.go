@@ -5,13 +5,15 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
-// TCP relays connections to one server, and can cut or silence them.
+// TCP relays connections to one server, and can cut, delay or silence them.
 type TCP struct {
 	listener net.Listener
 	target   string
 	silent   atomic.Bool
+	delay    atomic.Int64  // nanoseconds
 	done     chan struct{} // closed by Close
 
 	mu     sync.Mutex // guards what follows
@@ -53,6 +55,10 @@ func (p *TCP) Cut() bool {
 // breaks before Close, and new ones are accepted.
 func (p *TCP) Silence() { p.silent.Store(true) }
 
+// Delay holds each piece of data for so long, in both directions. A new connection first waits for
+// a round trip, as for TCP's handshake.
+func (p *TCP) Delay(oneWay time.Duration) { p.delay.Store(int64(oneWay)) }
+
 // Close stops listening, and cuts all connections.
 func (p *TCP) Close() {
 	p.listener.Close()
@@ -78,6 +84,7 @@ func (p *TCP) accept() {
 
 func (p *TCP) relay(client net.Conn) {
 	defer client.Close()
+	time.Sleep(2 * time.Duration(p.delay.Load()))
 	server, err := net.Dial("tcp", p.target)
 	if err != nil {
 		return
@@ -104,6 +111,7 @@ func (p *TCP) pump(to io.Writer, from io.Reader) {
 			<-p.done
 			return
 		}
+		time.Sleep(time.Duration(p.delay.Load()))
 		_, writeErr := to.Write(buffer[:n])
 		if err != nil || writeErr != nil {
 			return
