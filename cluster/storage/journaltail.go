@@ -52,19 +52,8 @@ func (t *tail) describe(id uint32) string {
 
 func trailer(generation uint64, entries []byte) []byte {
 	b := binary.LittleEndian.AppendUint32(make([]byte, 0, trailerSize), trailerMagic)
-	b = binary.LittleEndian.AppendUint32(b, checksumIEEE(entries))
+	b = binary.LittleEndian.AppendUint32(b, crc32.ChecksumIEEE(entries))
 	return binary.LittleEndian.AppendUint64(b, generation)
-}
-
-// checksumIEEE equals crc32.ChecksumIEEE, but passes it only pieces that it computes by tables. For 64 bytes or
-// more, Go calls a routine that begins with a branch around AVX-512 instructions. A Skylake Xeon runs
-// those speculatively, and then lowers its clock by a quarter, for all programs on that core.
-func checksumIEEE(b []byte) (sum uint32) {
-	const pieceBytes = 63
-	for piece := range slices.Chunk(b, pieceBytes) {
-		sum = crc32.Update(sum, crc32.IEEETable, piece)
-	}
-	return sum
 }
 
 // trailerFits says whether the last page of a record of this length has room for a trailer.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -284,18 +283,6 @@ func TestP9_ToolsReadADamagedLastRecord(t *testing.T) {
 		value := fmt.Sprint("of key/", want.last)
 		if info.Last != want.last || !strings.Contains(info.Tail, want.says) || !bytes.Contains(entries[len(entries)-1].Data, []byte(value)) {
 			t.Errorf("%s: got %+v, want %+v", damage, info, want)
-		}
-	}
-}
-
-func TestTrailersChecksumIsCRC32IEEE(t *testing.T) {
-	data := make([]byte, 2*journalPage)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
-	for length := range len(data) + 1 {
-		got := checksumIEEE(data[:length])
-		want := crc32.ChecksumIEEE(data[:length])
-		if got != want {
-			t.Fatalf("%d bytes: got %08x, want %08x", length, got, want)
 		}
 	}
 }
