@@ -117,7 +117,6 @@ func (s *streamLayer) accept() {
 			}
 			continue
 		}
-		c = &recheckingConn{Conn: c}
 		if !s.greetings.add(c) {
 			c.Close()
 			continue
@@ -201,7 +200,6 @@ func (s *streamLayer) connect(address raft.ServerAddress, timeout time.Duration)
 	if err != nil {
 		return nil, "", err
 	}
-	c = &recheckingConn{Conn: c}
 	if s.tls != nil {
 		secured, err := s.tls.dialled(c, string(address), timeout)
 		if err != nil {

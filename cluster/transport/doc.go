@@ -8,7 +8,6 @@
 // changes what hashicorp/raft sends and takes where that alone would be unsafe or slow:
 //
 //	connections.go who may connect; secret.go how both sides prove that they know the secret
-//	recheck.go     input is found even while thousands of clients' sockets are ready
 //	rotation.go    open connections follow a change of the secret
 //	terms.go       messages of absurd terms are refused
 //	routes.go      messages go to where a member is now, and only its own answers count
