@@ -3,7 +3,6 @@ package admission
 import (
 	"context"
 	"runtime"
-	"sync/atomic"
 	"time"
 )
 
@@ -32,28 +31,4 @@ func (t Turnstile) passAfter(ctx context.Context, timer <-chan time.Time) {
 	case <-ctx.Done():
 	}
 	t.Pass()
-}
-
-// openPasses is how many callers of an OpenTurnstile share one yield.
-const openPasses = 16
-
-// An OpenTurnstile is a Turnstile for a path that every request takes, where a yield would wake another
-// thread each time. While it is empty, only one caller in openPasses takes a turn, and the others go
-// straight on. That one is in it for a round of the scheduler, so a crowd still has to queue.
-type OpenTurnstile struct {
-	turnstile Turnstile
-	callers   atomic.Uint64
-}
-
-// NewOpenTurnstile makes an OpenTurnstile with the width of NewTurnstile.
-func NewOpenTurnstile(width int) *OpenTurnstile {
-	return &OpenTurnstile{turnstile: NewTurnstile(width)}
-}
-
-// Pass returns when it is the caller's turn.
-func (t *OpenTurnstile) Pass() {
-	count := t.callers.Add(1)
-	if len(t.turnstile) > 0 || count%openPasses == 0 {
-		t.turnstile.Pass()
-	}
 }

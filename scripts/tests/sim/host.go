@@ -100,7 +100,7 @@ func (h *host) start() error {
 	l := w.net.listen(h.name)
 	go func() {
 		defer close(p.served)
-		_ = p.server.Serve(httpapi.Yielding(l)) // ends with Close
+		_ = p.server.Serve(l) // ends with Close
 	}()
 	h.up.Store(p)
 	w.connect()

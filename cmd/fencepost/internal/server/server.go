@@ -150,7 +150,6 @@ func serverOf(l net.Listener, node *cluster.Node, served httpapi.Node, cfg clust
 	opts.Gatherer = prometheus.Gatherers{node.Metrics(), raftMetrics}
 	handler := httpapi.New(served, opts)
 	server := httpapi.NewServer(handler)
-	l = httpapi.Yielding(l)
 	if cfg.HTTPTLS != nil {
 		l = tls.NewListener(l, cfg.HTTPTLS.ServerConfig())
 		server.ErrorLog = cfg.HTTPTLS.ErrorLog(server.ErrorLog)
