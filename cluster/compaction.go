@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"runtime"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -111,13 +110,11 @@ type stoppableSink struct {
 	stopped context.Context
 }
 
-// Write fails once the node stops, and whoever writes cancels the snapshot. Heartbeats go
-// first: a large snapshot is seconds of work.
+// Write fails once the node stops, and whoever writes cancels the snapshot.
 func (k stoppableSink) Write(b []byte) (int, error) {
 	if k.stopped.Err() != nil {
 		return 0, ErrShuttingDown
 	}
-	runtime.Gosched()
 	return k.SnapshotSink.Write(b)
 }
 

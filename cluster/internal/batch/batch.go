@@ -4,7 +4,6 @@ package batch
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -15,10 +14,6 @@ import (
 	"fencepost/cluster/internal/gate"
 	"fencepost/fsm/fsmpb"
 )
-
-// wokenAtOnce is how many goroutines are woken before others have a turn: if thousands
-// wanted the processor at once, Raft's heartbeats would wait behind them.
-const wokenAtOnce = 32
 
 // renewalPatience is how long renewals wait for the entry before them. The cluster clock goes on
 // meanwhile, and a lease is renewed only if it has time left when its entry is stamped (P7).
@@ -236,8 +231,5 @@ func (s *Batcher) answer(all []*Proposal, v Verdict) {
 			v.Outcome = writes[i]
 		}
 		p.Done <- v
-		if i%wokenAtOnce == wokenAtOnce-1 {
-			runtime.Gosched()
-		}
 	}
 }

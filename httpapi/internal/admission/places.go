@@ -157,7 +157,6 @@ func (p *places) await(ctx context.Context, a *applicant, refusals Turnstile, tu
 	select {
 	case admitted := <-a.decided:
 		if admitted {
-			yieldAfterHandOver()
 			return nil
 		}
 		turnedAway()
@@ -182,13 +181,8 @@ func (p *places) withdrawInTurn(a *applicant, refusals Turnstile) {
 		p.withdraw(a)
 	case admitted := <-a.decided:
 		if admitted {
-			yieldAfterHandOver()
 			p.leave()
 		}
 		refusals.Pass()
 	}
 }
-
-// yieldAfterHandOver moves a request that was handed a place to the scheduler's global queue. Requests
-// that wake one another would otherwise keep the local queue busy, and starve heartbeats (see Turnstile).
-func yieldAfterHandOver() { runtime.Gosched() }

@@ -117,33 +117,6 @@ func TestP15_ATimedOutRequestWithdrawsInItsTurnAndKeepsNoPlace(t *testing.T) {
 	})
 }
 
-func TestP15_RequestsThatHandAPlaceOnLetHeartbeatsRun(t *testing.T) {
-	defer herd.OneProcessor()()
-	synctest.Test(t, func(t *testing.T) {
-		const requests = 2000
-		c := New()
-		c.places[Common] = newPlaces(0)
-		served := herd.New(requests)
-		for range requests {
-			go func() {
-				ticket := &Ticket{Control: c, Client: "flood"}
-				defer ticket.End()
-				if err := ticket.Enter(t.Context(), Common, 0, nil, func() {}); err != nil {
-					t.Error(err)
-				}
-				served.Ran()
-			}()
-		}
-		synctest.Wait()
-
-		c.places[Common].leave()
-
-		if got := served.MostInOneRound(); got > StepItems {
-			t.Errorf("%d requests ran ahead of a heartbeat, want at most %d", got, StepItems)
-		}
-	})
-}
-
 // blockRefusals takes every turn of the delayed refusals, as a flood does, until unblock is called.
 func blockRefusals(c *Control) (unblock func()) {
 	for range cap(c.delayed) {

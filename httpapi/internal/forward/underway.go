@@ -2,11 +2,8 @@ package forward
 
 import (
 	"context"
-	"runtime"
 	"sync"
 	"time"
-
-	"fencepost/httpapi/internal/admission"
 )
 
 // LeaderLook is how often a node with forwarded requests under way looks whether
@@ -111,13 +108,9 @@ func (u *underway) takeAllBut(leader string) (taken []map[*call]struct{}) {
 }
 
 func endAll(taken []map[*call]struct{}) {
-	ended := 0
 	for _, calls := range taken {
 		for c := range calls {
 			c.end()
-			if ended++; ended%admission.StepItems == 0 {
-				runtime.Gosched() // an election wants the processor, too
-			}
 		}
 	}
 }
