@@ -2,7 +2,6 @@ package admission
 
 import (
 	"io"
-	"runtime"
 )
 
 // LowTurn is how long work gets the processor only when nobody else wants it: between two steps
@@ -11,11 +10,7 @@ import (
 type LowTurn chan struct{}
 
 // Step is called between two steps.
-func (t LowTurn) Step() {
-	t <- struct{}{}
-	runtime.Gosched()
-	<-t
-}
+func (t LowTurn) Step() { Turnstile(t).Pass() }
 
 const (
 	// StepItems is how many items of a list or batch are one step,
