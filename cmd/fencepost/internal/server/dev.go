@@ -78,7 +78,6 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout, stderr io
 		stop()
 	})
 	raft := processMetrics(log)
-	collectSeldom()
 	input := newDevInput(c, stdin)
 	errs := make([]error, c.Nodes+1) // the last is that of the input
 	var wg sync.WaitGroup

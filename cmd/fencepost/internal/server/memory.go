@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"strings"
@@ -15,32 +14,6 @@ import (
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/options"
 )
-
-// A node lets as much garbage accumulate as gcPercent of what it uses. More saves little time, because
-// the packed leases and keys have no pointers to follow.
-//
-// With a small heap, the collector would then run dozens of times a second under load. So a node
-// allows up to gcSmallGarbage, as far as that keeps the whole heap within gcSmallHeap.
-const (
-	gcPercent      = 75
-	gcSmallGarbage = 64 << 20
-	gcSmallHeap    = 96 << 20
-)
-
-// collectSeldom adjusts the garbage collector now and after each of its runs. Call it once in a process.
-func collectSeldom() {
-	if os.Getenv("GOGC") != "" {
-		return
-	}
-	// GOGC is a percentage of the sum of these three, or of 4 MiB if that is more.
-	used := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"}}
-	metrics.Read(used)
-	sum := int64(max(4<<20, used[0].Value.Uint64()+used[1].Value.Uint64()+used[2].Value.Uint64()))
-	garbage := min(gcSmallGarbage, gcSmallHeap-sum)
-	debug.SetGCPercent(int(max(gcPercent, 100*garbage/sum)))
-	// The next run finds this pointer, which nobody keeps, and calls the cleanup.
-	runtime.AddCleanup(new(*byte), func(struct{}) { collectSeldom() }, struct{}{})
-}
 
 // limitMemory makes the garbage collector work harder when the process comes near a limit:
 // GOMEMLIMIT if the user has set it, else that of --memory-limit, else 90 % of what the

@@ -4,9 +4,7 @@ import (
 	"math"
 	"runtime"
 	"runtime/debug"
-	"runtime/metrics"
 	"testing"
-	"time"
 )
 
 func TestMemoryLimit(t *testing.T) {
@@ -49,31 +47,6 @@ func TestMemoryUse(t *testing.T) {
 		}
 	}
 	runtime.KeepAlive(held)
-}
-
-func TestGarbageCollection(t *testing.T) {
-	collectSeldom()
-	runtime.GC()
-	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/goal:bytes"}}
-	metrics.Read(heap)
-	others := heap[0].Value.Uint64() // what earlier tests have left
-	for _, c := range []struct{ held, least, most uint64 }{
-		{1 << 20, 60<<20 - min(others, 20<<20), 80<<20 + others}, // below 4 MiB, live data is part of the 64 MiB
-		{50 << 20, 37 << 20, 50<<20 + others},                    // what is left of 96 MiB
-		{400 << 20, 300 << 20, 320<<20 + others},                 // three quarters
-	} {
-		data := make([]byte, c.held)
-		garbage := uint64(0)
-		for end := time.Now().Add(time.Minute); (garbage < c.least || garbage > c.most) && time.Now().Before(end); time.Sleep(time.Millisecond) {
-			runtime.GC()
-			metrics.Read(heap)
-			garbage = heap[1].Value.Uint64() - heap[0].Value.Uint64()
-		}
-		if garbage < c.least || garbage > c.most {
-			t.Errorf("beside %d bytes of data, there may be %d of garbage, want %d to %d", c.held, garbage, c.least, c.most)
-		}
-		runtime.KeepAlive(data)
-	}
 }
 
 func TestMemoryLimitOfTheControlGroup(t *testing.T) {

@@ -59,7 +59,6 @@ func Run(ctx context.Context, c Config, stderr io.Writer) error {
 	if err := limitMemory(c.MemoryLimit, cgroupLimit()); err != nil {
 		return err
 	}
-	collectSeldom()
 	writer := logwriter.New(stderr, c.Log.JSON)
 	defer writer.Flush()
 	log, err := c.Log.newLogger(writer, c.Node.Name, nil)
