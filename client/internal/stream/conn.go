@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"runtime"
 	"sync"
 	"time"
 
@@ -110,7 +109,6 @@ func (c *Conn) Run() {
 	var writer sync.WaitGroup
 	writer.Go(func() {
 		for range c.wake {
-			runtime.Gosched() // lets the callers that the same read has answered add their next requests
 			c.flush()
 		}
 	})

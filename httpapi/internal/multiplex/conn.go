@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -27,7 +26,6 @@ type conn struct {
 	mu       sync.Mutex // guards what follows
 	freed    sync.Cond  // units has fallen
 	units    int64      // in flight
-	running  int        // operations without an answer
 	out      []byte     // answers that wait for the socket,
 	outUnits int64      // and their part of units
 	spare    []byte
@@ -103,7 +101,6 @@ func (c *conn) read(lines *bufio.Reader, p Protocol) (why error, gone bool) {
 			return err, false
 		}
 		c.mu.Lock()
-		c.running++
 		c.count(units)
 		c.mu.Unlock()
 		c.server.start(job{c, run, units})
@@ -152,17 +149,11 @@ func (c *conn) count(units int64) {
 func (c *conn) answer(line []byte, units int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.running--
 	c.out, c.outUnits = append(c.out, line...), c.outUnits+units
 	if c.writing {
 		return
 	}
 	c.writing = true
-	if c.running > 0 { // let those join that the same entry has answered
-		c.mu.Unlock()
-		runtime.Gosched()
-		c.mu.Lock()
-	}
 	for c.outUnits > 0 {
 		b, units := c.out, c.outUnits
 		c.out, c.outUnits, c.spare = c.spare[:0], 0, nil
