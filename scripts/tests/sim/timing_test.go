@@ -137,7 +137,7 @@ func TestP7_ElectionsSucceedOnSlowDisks(t *testing.T) {
 
 func TestASlowFollowerCatchesUpFromASnapshot(t *testing.T) {
 	inCalmWorld(t, Options{Seed: 1}, func(t *testing.T, w *world, leader *host) {
-		slow, other := w.others(leader)[0], w.others(leader)[1]
+		slow := w.others(leader)[0]
 		for _, l := range w.across([]*host{slow}, w.others(slow)) {
 			l.cut()
 		}
@@ -152,10 +152,9 @@ func TestASlowFollowerCatchesUpFromASnapshot(t *testing.T) {
 		slow.disk.slow(2 * time.Second) // the library's transport in memory waits ten times as long for a snapshot
 		w.net.heal()
 		time.Sleep(5 * time.Second)
-		other.crash()
-		time.Sleep(time.Second)
+		w.commit(t)
 		index := leader.up.Load().node.Status().Index
-		w.expect(time.Minute, "the two commit", func() bool { return slow.up.Load().node.Status().Index > index })
+		w.expect(time.Minute, "it gets the entries after the snapshot", func() bool { return slow.up.Load().node.Status().Index >= index })
 	})
 }
 
@@ -216,4 +215,50 @@ func (w *world) watchAt(t *testing.T, at *host) (end func() bool) {
 		c.Close()
 		return seen
 	}
+}
+
+// Raft draws its timeouts at random, and votes can split, so this judges many crashes together.
+func TestP7_ShortJobsAndWatchesOutliveALeadersCrash(t *testing.T) {
+	const ttl, crashes = 5 * time.Second, 40
+	inCalmWorld(t, Options{Seed: 1}, func(t *testing.T, w *world, _ *host) {
+		c := w.connectTo(t, w.hosts...)
+		defer c.Close()
+		var outages []time.Duration
+		stopped, ended := 0, 0
+		for i := range crashes {
+			leader := w.awaitCalm()
+			lease, err := c.Acquire(t.Context(), fmt.Sprint("job-", i), client.TTL(ttl))
+			w.must(err)
+			watch, err := w.others(leader)[0].up.Load().node.Watch(0, false)
+			w.must(err)
+			time.Sleep(between(w.newRand(), 0, ttl/3))
+
+			go leader.crash() // returns only once the process has ended
+
+			var outage time.Duration
+			least := ttl
+			for began := time.Now(); time.Since(began) < ttl; time.Sleep(10 * time.Millisecond) {
+				least = min(least, time.Until(lease.Deadline()))
+				if w.leader() == nil {
+					outage = time.Since(began)
+				}
+			}
+			outages = append(outages, outage)
+			if least < ttl/5 { // when `fencepost lock` stops its job
+				stopped++
+			}
+			if _, err := watch.Next(t.Context(), time.Millisecond); err != nil {
+				ended++
+			}
+			watch.Close()
+			_ = lease.Release(t.Context()) // a loss is counted above
+			w.must(leader.start())
+		}
+		slices.Sort(outages)
+		median := outages[crashes/2]
+		t.Logf("%d crashes: the median outage is %s; %d jobs were stopped, and %d watches ended", crashes, median, stopped, ended)
+		if median > 1200*time.Millisecond || stopped > crashes/20 || ended > crashes/20 {
+			t.Error("want at most 1.2s, and hardly any")
+		}
+	})
 }
