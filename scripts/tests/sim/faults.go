@@ -199,7 +199,7 @@ func crashWriting(w *world, r *rand.Rand) bool {
 	for _, l := range behind {
 		l.cut()
 	}
-	h.disk.slow(time.Second)
+	h.disk.slow(900 * time.Millisecond) // the two flushes of a term stay below DiskBound
 	time.Sleep(between(r, 20*time.Millisecond, 700*time.Millisecond))
 	before := h.disk.tears()
 	h.crash()
