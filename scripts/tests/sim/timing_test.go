@@ -92,7 +92,11 @@ func TestP7_UnevenDisksCostNoLease(t *testing.T) {
 		defer w.keepLeases(leader, t.Errorf)()
 		leader.disk.slow(600 * time.Millisecond)
 		slowDown(w.others(leader), 120*time.Millisecond)
-		time.Sleep(30 * time.Second)
+		term, _ := leader.leads()
+		time.Sleep(2 * time.Minute)
+		if now, leads := leader.leads(); !leads || now != term {
+			t.Errorf("term %d has ended", term)
+		}
 		t.Log("a follower fails, so commits need the slow disk")
 		w.others(leader)[0].crash()
 		time.Sleep(20 * time.Second)
