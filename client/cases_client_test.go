@@ -265,7 +265,7 @@ func TestFreshConnectionAfterATimeout(t *testing.T) {
 		ok(`{"name":"a"}`)(w, r)
 	}))
 	s.Config.ConnState = func(c net.Conn, state http.ConnState) {
-		if state == http.StateNew && hang.Load() {
+		if state == http.StateNew && hung.Load() > 0 { // a spare connection may be accepted late
 			mu.Lock()
 			fresh[c.RemoteAddr().String()] = true
 			mu.Unlock()
