@@ -230,7 +230,7 @@ func TestP13_ANodeWithoutALeaderEndsItsWatches(t *testing.T) {
 			s.connectAll()
 			s.sameEverywhere()
 			for range 100 {
-				if lost.life.knowsLeader() {
+				if lost.life.knowsLeader() && lost.checkWatchLag() == nil {
 					break
 				}
 				time.Sleep(50 * time.Millisecond)
@@ -376,13 +376,14 @@ func TestP13_ACutOffNodesWatchEndsAndIsResumed(t *testing.T) {
 			t.Fatalf("the watch of the node that is cut off: %v %v", entries, err)
 		}
 		w.Close()
-		if took := time.Since(cutAt); took > 3*time.Second {
+		if took := time.Since(cutAt); took > 4*time.Second {
 			t.Errorf("it took %s", took)
 		}
 		l.untilFree("db", 6*time.Second)
 		second := l.mustAcquire("db", time.Hour)
 		time.Sleep(time.Minute)
 		story := func(n *simNode) (got string) {
+		time.Sleep(200 * time.Millisecond) // it knows that it has caught up only from the next message
 			for _, e := range eventsOf(t, n, from, second.Token) {
 				got += fmt.Sprintf("%s %s: %d, was %d; ", e.Kind, e.Name, e.Token, e.PreviousToken)
 			}

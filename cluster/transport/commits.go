@@ -23,6 +23,8 @@ type announcement struct {
 type leaderCommits struct {
 	mu            sync.Mutex // guards all
 	first, latest uint64
+	term          uint64         // of the latest message
+	arrived       time.Time      // of the latest message
 	unapplied     []announcement // oldest first
 	currentAt     time.Time      // of the latest announcement that was applied
 }
@@ -37,16 +39,34 @@ func (c *leaderCommits) note(message any, ownTerm uint64) {
 	if c.first == 0 {
 		c.first = a.LeaderCommitIndex
 	}
+	sentAfter := c.noteArrivalLocked(a.Term)
 	// A retry of entries still has the commit index of its first attempt.
 	mayBeOld := len(a.Entries) > 0 && a.LeaderCommitIndex == c.latest
 	if mayBeOld || a.LeaderCommitIndex < c.latest {
 		return
 	}
-	if n := len(c.unapplied); n == maxAnnouncements || (n > 0 && a.LeaderCommitIndex == c.latest) {
+	c.latest = a.LeaderCommitIndex
+	if sentAfter.IsZero() {
+		return
+	}
+	if n := len(c.unapplied); n == maxAnnouncements || (n > 0 && c.unapplied[n-1].index == c.latest) {
 		c.unapplied = c.unapplied[:n-1]
 	}
-	c.latest = a.LeaderCommitIndex
-	c.unapplied = append(c.unapplied, announcement{c.latest, time.Now()})
+	c.unapplied = append(c.unapplied, announcement{c.latest, sentAfter})
+}
+
+// noteArrivalLocked returns a time after which a message was sent, or zero if none is known. It may have
+// waited in the network, or for a paused process. But a leader sends it only after the one before it.
+func (c *leaderCommits) noteArrivalLocked(term uint64) (sentAfter time.Time) {
+	switch c.term {
+	case term:
+		sentAfter = c.arrived
+	case 0: // the first one since the start
+		sentAfter = time.Now()
+	}
+	c.term = term
+	c.arrived = time.Now()
+	return sentAfter
 }
 
 // latestApplied returns the time of the latest new announcement that is applied, or zero.
@@ -81,7 +101,7 @@ func (t *Transport) LeaderCommits() (first, latest uint64) {
 }
 
 // CurrentAt returns the latest time up to which this node is known to have applied all that was
-// acknowledged, or zero. A follower can't know how long the leader's message was in flight.
+// acknowledged, or zero.
 //
 // ledTerm is the term in which this node leads and has caught up, or 0. applied reports whether
 // the state has the log up to an index.
