@@ -219,8 +219,9 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 		if !want.GetVoter() || !mb.health.healthy(want.Id) { // asking a silent node would hold up other changes
 			continue
 		}
+		own := ms.report.Status().Index // before the question, so that its round trip doesn't count as lag
 		f, err := ms.peers.ask(ctx, ms.cfg.url(want.HttpAddr))
-		if err != nil || f.ID != want.Id || f.Removed || f.Index+transport.CaughtUp < ms.report.Status().Index ||
+		if err != nil || f.ID != want.Id || f.Removed || f.Index+transport.CaughtUp < own ||
 			ms.answersRaft(mb, s.ID, s.Address) != nil {
 			continue
 		}

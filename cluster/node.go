@@ -233,6 +233,7 @@ func (n *Node) run(p *parts) error {
 	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
 	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
 	n.wg.Go(func() { logSlowDisk(n.life.closed, mb, n.cfg.Logger) })
+	n.wg.Go(func() { n.transfers.yieldIfSlow(n.life.closed, mb) })
 	n.wg.Go(func() { mb.backoff.Run(n.life.closed) })
 	n.wg.Go(func() { n.locator.forgetOutdated(n.life.closed, mb) })
 	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })

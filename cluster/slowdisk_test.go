@@ -19,6 +19,9 @@ import (
 	"fencepost/scripts/testkit/memraft"
 )
 
+// handOverBound is how long a leader with a very slow disk may go on leading.
+const handOverBound = 16 * time.Second
+
 // lockPatience is how long `fencepost lock` with its default TTL of 10 s waits for a renewal
 // before it stops its job: from a third of the TTL until seven tenths.
 const lockPatience = 3600 * time.Millisecond
@@ -97,7 +100,7 @@ func (s *sim) wantSameLeader(l *simNode, during time.Duration) {
 	}
 }
 
-var slowFlushes = []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 2 * time.Second, 4900 * time.Millisecond}
+var slowFlushes = []time.Duration{100 * time.Millisecond, 600 * time.Millisecond, 2 * time.Second, 4900 * time.Millisecond}
 
 func TestP7_ASlowLeaderCostsNoLease(t *testing.T) {
 	for _, flush := range slowFlushes {
@@ -108,14 +111,45 @@ func TestP7_ASlowLeaderCostsNoLease(t *testing.T) {
 				defer s.acquireSteadily()()
 				defer s.every(300*time.Millisecond, func(int) { s.renewWithin(time.Second, "job", token) })()
 				slow(flush, l)
+				if flush >= handOverFlush {
+					time.Sleep(handOverBound)
+					l = s.leader(l)
+				}
 				s.wantSameLeader(l, 30*time.Second)
 			})
 		})
 	}
 }
 
-// Leadership also stays when the disks recover.
-func TestSlowDisksMoveNoLeader(t *testing.T) {
+// A leader can't leave such an entry to its followers' disks.
+func TestP7_MembersChangeBesideASlowDiskAndCostNoLease(t *testing.T) {
+	for _, flush := range []time.Duration{400 * time.Millisecond, 2 * time.Second} {
+		inSimOn(t, heartbeatsAsOverTCP, func(t *testing.T, s *sim) {
+			token := s.leader().mustAcquire("job", 10*time.Second).Token
+			defer s.every(300*time.Millisecond, func(int) { s.renewWithin(lockPatience/2, "job", token) })()
+			slow(flush, s.leader())
+			time.Sleep(handOverBound)
+			if err := s.leader().life.member.Load().raft.AddNonvoter("id9", "n9", 0, 0).Error(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestASlowLeaderReportsThatItsTransferHasWorked(t *testing.T) {
+	inSimOn(t, heartbeatsAsOverTCP, func(t *testing.T, s *sim) {
+		l := s.leader()
+		slow(time.Second, l)
+		l.mustAcquire("job", time.Minute)
+		time.Sleep(2 * time.Second)
+		if _, err := l.Transfer(t.Context(), s.followers(l)[0].cfg.Name); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// No other leader would do better, so leadership stays. It also stays when the disks recover.
+func TestLeadershipStaysUnlessAMajorityIsMuchFaster(t *testing.T) {
 	for name, factors := range map[string][3]float64{ // of the leader's flush, and its followers'
 		"all are slow":            {1, 1, 1},
 		"all are slow, unequally": {1, 0.4, 0.3},

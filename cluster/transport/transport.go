@@ -82,6 +82,7 @@ type Transport struct {
 	router    *router
 	followers followers
 	commits   *leaderCommits
+	abstains  atomic.Int32 // calls of Abstain that are not resumed
 	extra     *extraHeartbeats
 	resigned  atomic.Pointer[resignation]
 }
@@ -110,10 +111,16 @@ func (t *Transport) Resign(term uint64, abstain time.Duration) {
 	t.resigned.Store(&resignation{term, time.Now().Add(abstain)})
 }
 
+// Abstain keeps this node from standing in elections until resume is called. It still votes.
+func (t *Transport) Abstain() (resume func()) {
+	t.abstains.Add(1)
+	return func() { t.abstains.Add(-1) }
+}
+
 func (t *Transport) hasResigned(term uint64) bool { return term != 0 && t.resigned.Load().term == term }
 
 func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if r := t.resigned.Load(); args.Term > r.term && time.Now().Before(r.abstainUntil) {
+	if r := t.resigned.Load(); args.Term > r.term && (time.Now().Before(r.abstainUntil) || t.abstains.Load() > 0) {
 		return ErrResigned
 	}
 	return t.Network.RequestPreVote(id, to, args, resp)

@@ -82,7 +82,7 @@ func TestP15_LimitsAndDurationsAreChecked(t *testing.T) {
 		{"acquire", "a", "--wait", "2562047h47m16s"}, {"acquire", "a", "--ttl", "0s"}, {"acquire", "a", "--ttl", "25h"}, {"acquire", "a", "--grace", "2m"},
 		{"renew", "a", "--token", "5", "--ttl", "-1s"}, {"lock", "a", "--ttl", "1ms", "--", "true"}, {"lock", "a", "--kill-after", "-1s", "--", "true"},
 		{"server", "--max-leases", "-1"}, {"server", "--max-leases", "0"}, {"server", "--max-data-bytes", "0"}, {"server", "--waiter-grace", "-1s"},
-		{"leases", "--timeout", "2562047h47m16s"}, {"bench", "--duration", "1ms"}, {"bench", "--clients", "016"}, {"server", "--http-addr", "127.0.0.1:0", "--election-timeout", "60ms"}, {"server", "--http-addr", "127.0.0.1:0", "--name", "n1 "}, {"dev", "--nodes", "0"}, {"dev", "--watch-history", "0"},
+		{"leases", "--timeout", "2562047h47m16s"}, {"bench", "--duration", "1ms"}, {"bench", "--clients", "016"}, {"server", "--http-addr", "127.0.0.1:0", "--heartbeat-timeout", "100ms", "--election-timeout", "60ms"}, {"server", "--http-addr", "127.0.0.1:0", "--name", "n1 "}, {"dev", "--nodes", "0"}, {"dev", "--watch-history", "0"},
 	} {
 		flag := args[len(args)-2]
 		if args[0] == "lock" {

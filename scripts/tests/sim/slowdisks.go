@@ -15,13 +15,15 @@ import (
 )
 
 const (
+	// handOverBound is how long a leader may go on leading whose flushes take longer than handOverFlush.
+	handOverBound, handOverFlush = 16 * time.Second, 500 * time.Millisecond
 	// mostUnevenFlush is slow enough that an election needs longer timeouts, and unevenElectionBound how long it may take.
 	mostUnevenFlush, unevenElectionBound = 200 * time.Millisecond, time.Minute
 	// slowSpell is long enough for a disk to count as slow.
 	slowSpell = 9 * time.Second
 	// leastSlowFlush and mostSharedFlush bound the flushes of a slow disk that commits may have to
 	// wait for. An expiry then takes up to four flushes, and has to be punctual.
-	leastSlowFlush, mostSharedFlush = 100 * time.Millisecond, 500 * time.Millisecond
+	leastSlowFlush, mostSharedFlush = 100 * time.Millisecond, 490 * time.Millisecond
 
 	// A job is stopped by `fencepost lock` when its lease of jobTTL has less than jobMargin left.
 	jobTTL, jobMargin = 10 * time.Second, 2 * time.Second
@@ -84,7 +86,8 @@ func lastingSlowDisks(w *world, r *rand.Rand) bool {
 }
 
 // trySlowDisks makes disks slow while nothing else is wrong, so that it can demand more than
-// safety. Holders keep their leases, and leadership stays. It returns false if the cluster did not calm down before.
+// safety. Holders keep their leases. A very slow leader hands over once if a majority is quick, and
+// otherwise leadership stays. It returns false if the cluster did not calm down before.
 func (w *world) trySlowDisks(r *rand.Rand) bool {
 	leader := w.awaitCalm()
 	if leader == nil {
@@ -94,7 +97,7 @@ func (w *world) trySlowDisks(r *rand.Rand) bool {
 	quickMajority := len(slow) <= len(w.hosts)/2
 	flush := between(r, leastSlowFlush, mostSharedFlush)
 	if quickMajority && r.IntN(2) == 0 {
-		flush = between(r, mostSharedFlush, w.config.DiskBound*9/10)
+		flush = between(r, handOverFlush+10*time.Millisecond, w.config.DiskBound*9/10)
 	}
 	fail := func(format string, args ...any) {
 		w.wrong.add(fmt.Sprintf("%d disks took %s a flush, first %s, and %s led: ", len(slow), flush, slow[0].name, leader.name) + fmt.Sprintf(format, args...))
@@ -102,10 +105,18 @@ func (w *world) trySlowDisks(r *rand.Rand) bool {
 	defer w.keepLeases(leader, fail)()
 	defer slowDown(slow, flush)()
 
-	term, _ := leader.leads()
-	time.Sleep(slowSpell)
-	if now, leads := leader.leads(); !leads || now != term {
-		fail("it lost term %d", term)
+	stays, spell := leader, slowSpell
+	if flush > handOverFlush && slow[0] == leader {
+		stays, spell = w.awaitOtherLeader(leader), slowSpell/3
+		if stays == nil || slices.Contains(slow, stays) {
+			fail("no node with a quick disk led within %s", handOverBound)
+			return true
+		}
+	}
+	term, _ := stays.leads()
+	time.Sleep(spell)
+	if now, leads := stays.leads(); !leads || now != term {
+		fail("leadership wandered: %s lost term %d", stays.name, term)
 	}
 	return true
 }
@@ -129,6 +140,15 @@ func (w *world) awaitCalm() *host {
 		}
 		if time.Since(since) >= 2*time.Second {
 			return leader
+		}
+	}
+	return nil
+}
+
+func (w *world) awaitOtherLeader(than *host) *host {
+	for began := time.Now(); time.Since(began) < handOverBound; time.Sleep(livenessLook) {
+		if now := w.leader(); now != nil && now != than {
+			return now
 		}
 	}
 	return nil

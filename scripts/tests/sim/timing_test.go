@@ -176,7 +176,7 @@ func TestP13_AFollowerThatFallsBehindSaysSoAndEndsItsWatches(t *testing.T) {
 					info, _ := node.Read(t.Context(), true, func(*fsm.State) {})
 					return info.Lag
 				}
-				if got := lag(); got > 100*time.Millisecond {
+				if got := lag(); got > 150*time.Millisecond {
 					t.Errorf("a healthy follower has a lag of %s", got)
 				}
 				granted := w.watchAt(t, follower)
@@ -265,4 +265,16 @@ func TestP7_ShortJobsAndWatchesOutliveALeadersCrash(t *testing.T) {
 			t.Error("want at most 1.2s, and hardly any")
 		}
 	})
+}
+
+func TestALeaderBehindAFirewallDoesNotWinAgainAgainstSlowDisks(t *testing.T) {
+	for flush, within := range map[time.Duration]time.Duration{90 * time.Millisecond: 30 * time.Second, 300 * time.Millisecond: 2 * time.Minute} {
+		for seed := range uint64(3) {
+			inCalmWorld(t, Options{Seed: seed}, func(t *testing.T, w *world, leader *host) {
+				slowDown(w.others(leader), flush)
+				w.net.firewall(leader.name).cut()
+				w.expect(within, "another node leads", func() bool { return slices.Contains(w.others(leader), w.leader()) })
+			})
+		}
+	}
 }

@@ -18,15 +18,17 @@ import (
 )
 
 const (
-	// slowSpell is how long the leader's disk is slow with all followers, and then with a bare majority.
-	slowSpell = 10 * time.Second
+	// handOverBound is the 15 s in which a very slow leader hands over, with time to see it.
+	handOverBound = 18 * time.Second
+	// staySpell is how long a leader is watched that must stay.
+	staySpell = 8 * time.Second
 	// A job is stopped by `fencepost lock` when its lease of jobTTL has less than jobMargin left.
 	jobTTL, jobMargin = 10 * time.Second, 2 * time.Second
 )
 
-// oneSlowDisk is N11L: each flush of the leader takes 0.5 s in the first hit, and 0.1 to 2 s in
-// the others. In the first, followers then fail, so that commits need the slow disk. The leader has
-// to stay, and no holder may lose its lease.
+// oneSlowDisk is N11L. In the first hit, each flush of the leader takes 0.3 s. It has to stay, also
+// when followers fail. In the others a flush takes 0.6 to 2 s. The leader has to hand over, and the
+// next one has to stay. No holder may lose its lease.
 type oneSlowDisk struct {
 	r *rand.Rand
 	load.Keepers
@@ -53,9 +55,9 @@ func (a *oneSlowDisk) land(ctx context.Context, c *testbed.Cluster) (*landing, e
 		l.Node.Release()
 		return nil, err
 	}
-	flush := 500 * time.Millisecond
+	flush := 300 * time.Millisecond
 	if a.hits > 0 {
-		flush = testbed.Between(a.r, 100*time.Millisecond, 2*time.Second)
+		flush = testbed.Between(a.r, 600*time.Millisecond, 2*time.Second)
 	}
 	at := c.Recorder.Now()
 	t, err := testbed.Tamper(ctx, l.Node, testbed.SyncCalls, fmt.Sprintf("delay_enter=%d", flush.Microseconds()), "(DELAYED)")
@@ -68,10 +70,12 @@ func (a *oneSlowDisk) land(ctx context.Context, c *testbed.Cluster) (*landing, e
 	what := fmt.Sprintf("each flush of %s takes %s, which led in term %d", l.Node.Name, flush.Round(time.Millisecond), l.Term)
 	return &landing{at: at, what: what, hold: time.Second, heal: func(ctx context.Context) (string, error) {
 		defer l.Node.Release()
-		a.expectStay(ctx, c, l)
 		var err error
 		if a.hits == 1 {
+			a.expectStay(ctx, c, l)
 			err = a.failFollowers(ctx, c, l)
+		} else {
+			a.expectHandOver(ctx, c, l)
 		}
 		endJob()
 		err = errors.Join(err, t.Detach())
@@ -83,10 +87,21 @@ func (a *oneSlowDisk) land(ctx context.Context, c *testbed.Cluster) (*landing, e
 	}}, nil
 }
 
-func (a *oneSlowDisk) expectStay(ctx context.Context, c *testbed.Cluster, slow testbed.Leadership) {
-	_ = testbed.Sleep(ctx, slowSpell) // if ctx has ended, so does the next call
-	if now, err := c.Leader(ctx, 0); err != nil || now != slow {
-		a.leaders = append(a.leaders, fmt.Sprintf("the disk of %s was slow, and its term %d ended", slow.Node.Name, slow.Term))
+func (a *oneSlowDisk) expectHandOver(ctx context.Context, c *testbed.Cluster, slow testbed.Leadership) {
+	bounded, cancel := context.WithTimeout(ctx, handOverBound)
+	defer cancel()
+	next, err := c.Leader(bounded, slow.Term)
+	if err != nil || next.Node == slow.Node {
+		a.leaders = append(a.leaders, fmt.Sprintf("the disk of %s was slow, and no other node led within %s", slow.Node.Name, handOverBound))
+		return
+	}
+	a.expectStay(ctx, c, next)
+}
+
+func (a *oneSlowDisk) expectStay(ctx context.Context, c *testbed.Cluster, l testbed.Leadership) {
+	_ = testbed.Sleep(ctx, staySpell) // if ctx has ended, so does the next call
+	if now, err := c.Leader(ctx, 0); err != nil || now != l {
+		a.leaders = append(a.leaders, fmt.Sprintf("%s led in term %d, and did not lead in it %s later", l.Node.Name, l.Term, staySpell))
 	}
 }
 
@@ -141,7 +156,7 @@ func (a *oneSlowDisk) startJob(ctx context.Context, c *testbed.Cluster, leader *
 
 func (a *oneSlowDisk) Verdicts(*judge.Evidence) []*check.Verdict {
 	return []*check.Verdict{
-		{Name: "a leader with a slow disk stays", Findings: a.leaders, Note: fmt.Sprintf("%d leaders", a.hits)},
+		{Name: "only a leader with a very slow disk hands over", Findings: a.leaders, Note: fmt.Sprintf("%d leaders", a.hits)},
 		{Name: "one slow disk stops no job with the default TTL", Findings: a.jobs, Note: fmt.Sprintf("%d jobs", a.hits)},
 		a.Keepers.Verdict(),
 	}

@@ -60,7 +60,7 @@ func Table() []*Nemesis {
 			Detection: testbed.DiskBound, Make: func(r *rand.Rand) Attack { return &slowDisk{r: r} },
 		},
 		{
-			ID: "N11L", What: "each flush of the leader alone takes 0.1 to 2 s; once, followers then fail", Unit: "slow leader", CI: 2, Release: 50, Batch: 10, Settle: true, Namespace: true,
+			ID: "N11L", What: "each flush of the leader alone takes 0.3 to 2 s; once, followers then fail", Unit: "slow leader", CI: 2, Release: 50, Batch: 10, Settle: true, Namespace: true,
 			Make: func(r *rand.Rand) Attack { return &oneSlowDisk{r: r} },
 		},
 		{
