@@ -97,7 +97,7 @@ func (w *world) trySlowDisks(r *rand.Rand) bool {
 	quickMajority := len(slow) <= len(w.hosts)/2
 	flush := between(r, leastSlowFlush, mostSharedFlush)
 	if quickMajority && r.IntN(2) == 0 {
-		flush = between(r, handOverFlush+10*time.Millisecond, w.config.DiskBound*9/10)
+		flush = between(r, handOverFlush+10*time.Millisecond, w.config.DiskBound*9/10/settingFlushes) // a hand-over stores a term
 	}
 	fail := func(format string, args ...any) {
 		w.wrong.add(fmt.Sprintf("%d disks took %s a flush, first %s, and %s led: ", len(slow), flush, slow[0].name, leader.name) + fmt.Sprintf(format, args...))
