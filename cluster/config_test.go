@@ -17,7 +17,9 @@ func TestConfigRefusesAddressesThatOthersCannotReach(t *testing.T) {
 	} {
 		cfg := DefaultConfig()
 		cfg.Name, cfg.DataDir, cfg.HTTPAddr, cfg.RaftAddr = "n", "d", addr, "127.0.0.1:7101"
-		cfg.Peers, cfg.Expect, cfg.Exit = []string{"http://127.0.0.1:7001"}, 1, func(string) {}
+		cfg.Peers = []string{"http://127.0.0.1:7001"}
+		cfg.Expect = 1
+		cfg.Exit = func(string) {}
 		err := cfg.Validate()
 		if (err == nil) != ok || err != nil && !strings.Contains(err.Error(), "others cannot reach") {
 			t.Errorf("%s: %v", addr, err)
@@ -33,8 +35,13 @@ func TestTimeoutsThatAreSetAloneStayValid(t *testing.T) {
 		{heartbeat: 200 * ms, election: 200 * ms}, {heartbeat: time.Second, election: time.Second}, {heartbeat: 50 * ms, lease: 50 * ms}, {election: 250 * ms, lease: 250 * ms},
 	} {
 		cfg := DefaultConfig()
-		cfg.Name, cfg.DataDir, cfg.HTTPAddr, cfg.RaftAddr = "n", "d", "127.0.0.1:7001", "127.0.0.1:7101"
-		cfg.Peers, cfg.Expect, cfg.Exit = []string{"http://127.0.0.1:7001"}, 1, func(string) {}
+		cfg.Name = "n"
+		cfg.DataDir = "d"
+		cfg.HTTPAddr = "127.0.0.1:7001"
+		cfg.RaftAddr = "127.0.0.1:7101"
+		cfg.Peers = []string{"http://127.0.0.1:7001"}
+		cfg.Expect = 1
+		cfg.Exit = func(string) {}
 		cfg.Heartbeat = cmp.Or(set.heartbeat, cfg.Heartbeat)
 		cfg.Election = cmp.Or(set.election, cfg.Election)
 		cfg.LeaderLease = cmp.Or(set.lease, cfg.LeaderLease)

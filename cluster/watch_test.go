@@ -383,7 +383,7 @@ func TestP13_ACutOffNodesWatchEndsAndIsResumed(t *testing.T) {
 		second := l.mustAcquire("db", time.Hour)
 		time.Sleep(time.Minute)
 		story := func(n *simNode) (got string) {
-		time.Sleep(200 * time.Millisecond) // it knows that it has caught up only from the next message
+			time.Sleep(200 * time.Millisecond) // it knows that it has caught up only from the next message
 			for _, e := range eventsOf(t, n, from, second.Token) {
 				got += fmt.Sprintf("%s %s: %d, was %d; ", e.Kind, e.Name, e.Token, e.PreviousToken)
 			}
