@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	metrics "github.com/hashicorp/go-metrics/compat"
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
@@ -26,6 +27,7 @@ const (
 //
 // It replaces Raft's VerifyLeader, which counts non-voters, and answers to messages from before the call.
 func (t *Transport) ConfirmLeader(ctx context.Context, term uint64) error {
+	metrics.IncrCounter([]string{"raft", "verify_leader"}, 1) // a released metric, which VerifyLeader would count
 	c := t.router.quorum.request(term)
 	await.Signal(t.extra.wake)
 	select {
