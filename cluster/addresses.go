@@ -67,7 +67,7 @@ func (a *addresses) reasonToYield(mb *member, self string) string {
 		return why
 	}
 	api, raftPort := a.monitor.Unreached()
-	healthy := func(id raft.ServerID) bool { return mb.health.healthy(string(id)) }
+	healthy := func(id raft.ServerID) bool { return mb.healthy(string(id)) }
 	if raftPort != "" && mb.majorityWithout(self, healthy) == nil {
 		return "" // a successor would need this node's vote, and can't ask for it
 	}

@@ -91,7 +91,6 @@ type member struct {
 	transport *transport.Transport
 	store     *storage.Store
 	notify    chan bool
-	health    *health
 	backoff   *election.Backoff
 	close     func() error // store and transport
 }
@@ -120,6 +119,11 @@ func (m *member) server(id string) (raft.Server, bool) {
 
 func (m *member) leads(term uint64) bool {
 	return m.raft.State() == raft.Leader && m.raft.CurrentTerm() == term
+}
+
+// healthy is false if this node leads, and its last heartbeat to the other one has failed.
+func (m *member) healthy(id string) bool {
+	return m.raft.State() != raft.Leader || !m.transport.IsSilent(raft.ServerID(id), m.raft.CurrentTerm())
 }
 
 // rpcHeader begins a Raft message that the node with this id sends past the library.

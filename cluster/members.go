@@ -96,7 +96,7 @@ func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node)
 	formers, displaced := ms.predecessors(mb, node)
 	for _, id := range formers {
 		// Nobody sends heartbeats to what is not in the configuration any more.
-		if _, member := mb.server(id); member && mb.health.healthy(id) {
+		if _, member := mb.server(id); member && mb.healthy(id) {
 			return ErrNameInUse
 		}
 	}
@@ -143,7 +143,7 @@ func (ms *membership) displace(ctx context.Context, mb *member, node *fsmpb.Node
 		if err := ms.answersRaft(mb, raft.ServerID(node.Id), other.Address); err != nil {
 			return err
 		}
-	} else if mb.health.healthy(string(other.ID)) { // a newcomer doesn't speak Raft yet, and can prove nothing
+	} else if mb.healthy(string(other.ID)) { // a newcomer doesn't speak Raft yet, and can prove nothing
 		return ErrNameInUse
 	}
 	ms.cfg.Logger.Info("a node has taken over another member's Raft address", "name", node.Name, "address", other.Address, "former_owner", other.ID)
@@ -216,7 +216,7 @@ func (ms *membership) promote(ctx context.Context, mb *member) {
 			continue
 		}
 		want := ms.machine.Member(string(s.ID))
-		if !want.GetVoter() || !mb.health.healthy(want.Id) { // asking a silent node would hold up other changes
+		if !want.GetVoter() || !mb.healthy(want.Id) { // asking a silent node would hold up other changes
 			continue
 		}
 		own := ms.report.Status().Index // before the question, so that its round trip doesn't count as lag
@@ -337,7 +337,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 
 // apiProblem explains a member that takes this leader's entries, while its API doesn't answer; "": it takes none.
 func apiProblem(mb *member, node *fsmpb.Node, answer PeerStatus, err error) string {
-	if !mb.health.healthy(node.Id) || !mb.transport.Replicates(raft.ServerID(node.Id), activeWithin) || errors.Is(err, context.Canceled) {
+	if !mb.healthy(node.Id) || !mb.transport.Replicates(raft.ServerID(node.Id), activeWithin) || errors.Is(err, context.Canceled) {
 		return ""
 	}
 	if err == nil {
@@ -348,7 +348,7 @@ func apiProblem(mb *member, node *fsmpb.Node, answer PeerStatus, err error) stri
 
 // raftProblem explains a member whose API answers, while this leader's heartbeats keep failing; "": they don't.
 func raftProblem(mb *member, s raft.Server, answer PeerStatus) string {
-	if mb.health.healthy(answer.ID) || answer.LastContactMS < peers.UnreachableAfter.Milliseconds() {
+	if mb.healthy(answer.ID) || answer.LastContactMS < peers.UnreachableAfter.Milliseconds() {
 		return ""
 	}
 	return fmt.Sprintf("its API answers, but the leader does not reach its Raft address %s. Check its --advertise-raft, its Raft certificate and the firewall", s.Address)
@@ -365,7 +365,7 @@ func (ro *roster) aliveVoters(ctx context.Context, mb *member, enough func(map[s
 	for since := time.Now(); ; {
 		alive := map[string]Member{}
 		for _, m := range ro.Members(ctx) {
-			if m.Voter && (m.ID == self || m.Healthy && mb.health.healthy(m.ID)) {
+			if m.Voter && (m.ID == self || m.Healthy && mb.healthy(m.ID)) {
 				alive[m.ID] = m
 			}
 		}

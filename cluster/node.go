@@ -223,12 +223,13 @@ func (n *Node) run(p *parts) error {
 	if own := n.identity.get().ClusterID; of != "" && of != own {
 		return errors.Join(fmt.Errorf("the data directory's snapshot is of cluster %s, its node.json of %s", of, own), r.Shutdown().Error())
 	}
-	mb := &member{raft: r, transport: peers, store: p.store, notify: notify, health: watchHealth(r), backoff: election.NewBackoff(r), close: p.close}
+	observer := newObserver(r)
+	mb := &member{raft: r, transport: peers, store: p.store, notify: notify, backoff: election.NewBackoff(r), close: p.close}
 	n.life.member.Store(mb)
 	work := &leaderWork{cfg: &n.cfg, life: n.life, machine: n.machine, lead: n.lead, proposer: n.proposer, waits: n.waits, tendMembers: n.members.tendMembers}
 	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics}
 	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })
-	n.wg.Go(func() { mb.health.run(n.life.closed, n.cfg.Logger, n.metrics.leaderChanges.Inc) })
+	n.wg.Go(func() { observer.run(n.life.closed, n.cfg.Logger, n.metrics.leaderChanges.Inc) })
 	n.wg.Go(func() { work.watchCommits(n.life.closed, mb, n.identity.get().ID) })
 	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
 	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
@@ -268,7 +269,6 @@ func (n *Node) shutDown() error {
 		if err := mb.raft.Shutdown().Error(); err != nil {
 			errs = append(errs, fmt.Errorf("shut down raft: %w", err))
 		}
-		mb.raft.DeregisterObserver(mb.health.observer)
 		errs = append(errs, mb.close())
 	}
 	if n.identity.dir != nil {

@@ -41,7 +41,7 @@ func (rp *reporter) peerView() peers.View {
 		id := string(server.ID)
 		view.Members = append(view.Members, peers.Member{
 			ID: id, Name: cmp.Or(rp.machine.Member(id).GetName(), id), URL: rp.recordedURL(id), RaftAddr: string(server.Address),
-			Voter: server.Suffrage == raft.Voter, Missing: routes[server.ID] != "" || !mb.health.healthy(id),
+			Voter: server.Suffrage == raft.Voter, Missing: routes[server.ID] != "" || !mb.healthy(id),
 		})
 	}
 	return view

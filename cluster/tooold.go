@@ -63,7 +63,7 @@ func (t *tooOldNodes) problems(mb *member) (problems []string) {
 	for _, name := range slices.Sorted(maps.Keys(nodes)) {
 		n := nodes[name]
 		_, member := mb.server(n.id)
-		down := member && !mb.health.healthy(n.id)
+		down := member && !mb.healthy(n.id)
 		if down || time.Since(n.refused) < tooOldLife {
 			problems = append(problems, name+" is refused: "+n.why.Error())
 		}

@@ -109,7 +109,7 @@ func (tr *transfers) successor(ctx context.Context, mb *member, tried map[string
 	}
 	next := func(m Member) int { return (at(m.ID) - at(self) + len(servers)) % len(servers) }
 	list = slices.DeleteFunc(list, func(m Member) bool {
-		return !m.Voter || m.Unfit || m.ID == self || at(m.ID) < 0 || !mb.health.healthy(m.ID)
+		return !m.Voter || m.Unfit || m.ID == self || at(m.ID) < 0 || !mb.healthy(m.ID)
 	})
 	if len(list) == 0 {
 		return Member{}, false

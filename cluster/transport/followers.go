@@ -13,6 +13,7 @@ import (
 type follower struct {
 	heard    time.Time          // when it last answered a heartbeat,
 	addr     raft.ServerAddress // and where
+	silent   bool               // its last heartbeat has failed
 	active   time.Time          // when it last answered an append, or took a piece of a snapshot
 	upToDate time.Time          // when it last had all that was committed, but for CaughtUp entries
 	refused  time.Time          // when it last could not store entries
@@ -21,6 +22,12 @@ type follower struct {
 
 	sent    time.Time      // when the entries that it has yet to acknowledge were first sent; zero: none
 	appends latency.Recent // how long it took to acknowledge entries, retries included
+}
+
+func (f *follower) noteHeartbeat(at raft.ServerAddress) {
+	f.heard = time.Now()
+	f.addr = at
+	f.silent = false
 }
 
 func (f *follower) noteSending() {
@@ -85,14 +92,24 @@ func (fs *followers) get(id raft.ServerID) follower {
 	return follower{}
 }
 
+// getInTerm is get, but ignores the records of other terms.
+func (fs *followers) getInTerm(id raft.ServerID, term uint64) follower {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if f := fs.byID[id]; f != nil && fs.term == term {
+		return *f
+	}
+	return follower{}
+}
+
 // Matched is the last index that a node has acknowledged to this leader in a term.
 func (t *Transport) Matched(id raft.ServerID, term uint64) uint64 {
-	t.followers.mu.Lock()
-	defer t.followers.mu.Unlock()
-	if f := t.followers.byID[id]; f != nil && t.followers.term == term {
-		return f.matched
-	}
-	return 0
+	return t.followers.getInTerm(id, term).matched
+}
+
+// IsSilent says that this leader's last heartbeat to a node in a term has failed.
+func (t *Transport) IsSilent(id raft.ServerID, term uint64) bool {
+	return t.followers.getInTerm(id, term).silent
 }
 
 // AppendTime returns how long a node usually takes to acknowledge entries: a round trip and a flush.

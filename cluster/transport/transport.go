@@ -131,11 +131,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args 
 		return ErrResigned
 	}
 	if heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0; heartbeat {
-		err := t.Network.AppendEntries(id, to, args, resp)
-		if err == nil {
-			t.followers.update(id, max(args.Term, resp.Term), func(f *follower) { f.heard, f.addr = time.Now(), to })
-		}
-		return err
+		return t.sendHeartbeat(id, to, args, resp)
 	}
 	for rest := *args; ; {
 		part := rest
@@ -146,6 +142,15 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args 
 		last := part.Entries[len(part.Entries)-1]
 		rest.PrevLogEntry, rest.PrevLogTerm, rest.Entries = last.Index, last.Term, rest.Entries[len(part.Entries):]
 	}
+}
+
+func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if err := t.Network.AppendEntries(id, to, args, resp); err != nil {
+		t.followers.update(id, args.Term, func(f *follower) { f.silent = true })
+		return err
+	}
+	t.followers.update(id, max(args.Term, resp.Term), func(f *follower) { f.noteHeartbeat(to) })
+	return nil
 }
 
 // firstMessage returns the entries that fit into one message, and at least one.

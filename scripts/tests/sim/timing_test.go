@@ -278,3 +278,28 @@ func TestALeaderBehindAFirewallDoesNotWinAgainAgainstSlowDisks(t *testing.T) {
 		}
 	}
 }
+
+// A leader neither promotes nor hands over to a member that it takes for dead.
+func TestP9_AHeartbeatLostInAnEarlierTermMarksNobodyAsDead(t *testing.T) {
+	inCalmWorld(t, Options{Seed: 1}, func(t *testing.T, w *world, leader *host) {
+		missed, interim := w.others(leader)[0], w.others(leader)[1]
+		transfer := func(from, to *host) {
+			t.Helper()
+			if _, err := from.up.Load().node.Transfer(t.Context(), to.name); err != nil {
+				t.Fatalf("transfer from %s to %s: %v", from.name, to.name, err)
+			}
+		}
+		began := time.Now()
+		link := w.net.link(leader.name, missed.name)
+		link.dropRaft.Add(1)
+		time.Sleep(w.config.Heartbeat / 4) // longer than the pause between two heartbeats
+		link.dropRaft.Add(-1)
+		transfer(leader, interim)
+		transfer(interim, leader)
+		if link.dropped.Load() == 0 || time.Since(began) >= rpcBound {
+			t.Fatal("the fault has not landed: no heartbeat times out in the later term")
+		}
+		time.Sleep(3 * rpcBound)
+		transfer(leader, missed)
+	})
+}
