@@ -17,9 +17,13 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # The profile is not named default.pgo: Go would then use it for tests too, and compile every package twice.
+PGO_PROFILE := cmd/fencepost/cpu.pgo
+# A first trial should not wait for the optimizer.
+run cluster kill-leaders: PGO_PROFILE := off
+
 # -buildvcs=false makes a clone and a source archive of one commit give the same bytes.
 build: ## build bin/fencepost
-	CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -pgo=cmd/fencepost/cpu.pgo -ldflags='-s -X main.sourceCommit=$(SOURCE_COMMIT)' -o $(BIN) ./cmd/fencepost
+	CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -pgo=$(PGO_PROFILE) -ldflags='-s -X main.sourceCommit=$(SOURCE_COMMIT)' -o $(BIN) ./cmd/fencepost
 
 .PHONY: source-commit
 source-commit: # for scripts/version.sh
