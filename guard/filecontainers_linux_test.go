@@ -38,6 +38,7 @@ func runIn(t *testing.T, dir string, command ...string) string {
 // buildFileUser builds the program with the package guard of a commit, or with today's for "".
 func buildFileUser(t *testing.T, commit string) (program string) {
 	t.Helper()
+	testtools.DependOn(t, "testdata/fileuser")
 	temp := t.TempDir()
 	dir := "."
 	tags := ""

@@ -116,9 +116,13 @@ func build(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	const mainPackage = "fencepost/cmd/fencepost"
+	if err := dependOnSources(root, mainPackage); err != nil {
+		return "", err
+	}
 	path := filepath.Join(dir, "fencepost")
 	// Leaving out DWARF halves the time to link. Stack traces don't need it.
-	cmd := exec.Command("go", "build", fmt.Sprint("-race=", Race()), "-ldflags=-w", "-o", path, "fencepost/cmd/fencepost")
+	cmd := exec.Command("go", "build", fmt.Sprint("-race=", Race()), "-ldflags=-w", "-o", path, mainPackage)
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building fencepost: %w\n%s", err, out)

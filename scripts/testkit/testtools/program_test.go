@@ -11,6 +11,7 @@ func TestARaceFailsTheRunButKeepsTheExitCode(t *testing.T) {
 	if !Race() {
 		t.Skip("needs -race")
 	}
+	DependOn(t, "testdata/racer")
 	t.Setenv("GORACE", "") // restores what runTests sets
 
 	err := runTests(func() int {

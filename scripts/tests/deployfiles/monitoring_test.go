@@ -66,6 +66,7 @@ func TestDashboardExpressions(t *testing.T) {
 func promtool(t *testing.T, args ...string) {
 	t.Helper()
 	testtools.Need(t, "promtool")
+	testtools.DependOn(t, "../../../deploy")
 	if out, err := exec.Command("promtool", args...).CombinedOutput(); err != nil {
 		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 	}

@@ -31,7 +31,7 @@ func TestClusterNamesTheTakenPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, ports := range map[string][2]int{"HTTP": {port, port + 10}, "Raft": {port + 10, port}} {
-		cmd := exec.CommandContext(t.Context(), "../../cluster.sh", "start", "3")
+		cmd := exec.CommandContext(t.Context(), clusterScript(t), "start", "3")
 		cmd.Env = append(os.Environ(), "FENCEPOST_DIR="+filepath.Join(t.TempDir(), "cluster"), "FENCEPOST_BIN="+server, "READY_SECONDS=5",
 			fmt.Sprintf("BASE_HTTP=%d", ports[0]), fmt.Sprintf("BASE_RAFT=%d", ports[1]))
 		out, err := cmd.CombinedOutput()
@@ -82,7 +82,7 @@ func TestClusterNoticesThatAnotherNodeAnswers(t *testing.T) {
 		}
 		other.Serve(l)
 	}()
-	cmd := exec.CommandContext(t.Context(), "../../cluster.sh", "start", "1")
+	cmd := exec.CommandContext(t.Context(), clusterScript(t), "start", "1")
 	cmd.Env = append(os.Environ(), "FENCEPOST_DIR="+filepath.Join(dir, "cluster"), "FENCEPOST_BIN="+server, "READY_SECONDS=10",
 		fmt.Sprintf("BASE_HTTP=%d", free[0]), fmt.Sprintf("BASE_RAFT=%d", free[1]))
 	out, err := cmd.CombinedOutput()
@@ -98,7 +98,7 @@ func TestClusterStartsWhatIsDown(t *testing.T) {
 	bin := testtools.Program(t)
 	run := func(args ...string) string {
 		t.Helper()
-		cmd := exec.Command("../../cluster.sh", args...)
+		cmd := exec.Command(clusterScript(t), args...)
 		cmd.Env = append(os.Environ(), "FENCEPOST_DIR="+filepath.Join(dir, "cluster"), "FENCEPOST_BIN="+bin, "BASE_HTTP=auto", "READY_SECONDS=60")
 		var errs strings.Builder
 		cmd.Stderr = &errs
@@ -132,4 +132,10 @@ func TestClusterStartsWhatIsDown(t *testing.T) {
 	if status := run("status"); strings.Count(status, "running") != 3 {
 		t.Error(status)
 	}
+}
+
+func clusterScript(t *testing.T) string {
+	const path = "../../cluster.sh"
+	testtools.DependOn(t, path)
+	return path
 }
