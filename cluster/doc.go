@@ -29,6 +29,7 @@
 //	slowdisk.go    reporting a slow disk, and committing without it
 //	timeouts.go    the default timeout, and those that follow from it
 //	status.go      what a node knows of itself and of the others; metrics.go what it tells Prometheus
+//	observer.go    logs members that answer again, and counts changes of leader
 //
 // Members:
 //
