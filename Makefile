@@ -45,7 +45,7 @@ test-long: ## the long tests, and the race detector on clients, whole nodes and 
 	GO=$(GO) scripts/test.sh long $(TESTFLAGS)
 
 databases: ## the guard with PostgreSQL, MariaDB, MySQL and SQLite: 10,000 transactions each, with workers and servers killed
-	cd guard/databases && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_TRANSACTIONS=$${TRANSACTIONS:-10000} FENCEPOST_TEST_FAULTS=$${FAULTS:-100} $(GO) test -v -timeout 60m
+	cd scripts/tests/databases && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_TRANSACTIONS=$${TRANSACTIONS:-10000} FENCEPOST_TEST_FAULTS=$${FAULTS:-100} $(GO) test -v -timeout 60m
 
 .PHONY: database-versions
 database-versions: ## the guard's rules and life on PostgreSQL 14 and 18 and on MySQL 8.0, from conda-forge (SERVERS=postgres14)
@@ -53,7 +53,7 @@ database-versions: ## the guard's rules and life on PostgreSQL 14 and 18 and on 
 
 # The tests mostly wait for each other's locks and timeouts, so several run at once.
 orms: ## the ORM adapters on PostgreSQL, MySQL and MariaDB, and their workers paused and killed 50 times each (FAULTS=5)
-	cd guard/databases && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_FAULTS=$${FAULTS:-50} $(GO) test -tags orms,only -vet=off -ldflags=-w -run '^TestORM' -parallel 4 -timeout 60m $(TESTFLAGS)
+	cd scripts/tests/databases && FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_FAULTS=$${FAULTS:-50} $(GO) test -tags orms,only -vet=off -ldflags=-w -run '^TestORM' -parallel 4 -timeout 60m $(TESTFLAGS)
 
 integrations: build ## the Python and TypeScript packages, Kubernetes controllers, gocron, goose, storage recipes, Terraform, the web page and the packages
 	scripts/pythons.sh
@@ -82,7 +82,7 @@ api: ## Schemathesis and a generated client against the OpenAPI document (needs 
 	FENCEPOST_TEST_TOOLS=all FENCEPOST_TEST_SEED=$(SEED) FENCEPOST_TEST_EXAMPLES=$(EXAMPLES) $(GO) test -C scripts/tests/api -tags api -vet=off -ldflags=-w -v -timeout 20m
 
 partitions: build ## 256 partitions with PostgreSQL through 100 joins, kills and pauses
-	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags partitions,only -vet=off -count 1 -timeout 20m
+	cd scripts/tests/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags partitions,only -vet=off -count 1 -timeout 20m
 
 deployments: ## deploy/compose.yaml and kubernetes.yaml with the real Compose, API server and scheduler
 	FENCEPOST_TEST_TOOLS=all $(GO) test -tags deployments -vet=off -count 1 ./scripts/tests/deployments
@@ -101,7 +101,7 @@ lint: ## gofmt, go vet, staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go' | grep -v '\.pb\.go$$')); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
 	$(GO) vet -tags $(TAGS) ./...
 	$(GO) vet -tags gendocs ./cmd/fencepost
-	cd guard/databases && $(GO) vet -tags $(TAGS)
+	cd scripts/tests/databases && $(GO) vet -tags $(TAGS)
 	cd deploy/schemas && $(GO) vet
 	$(GO) run $(STATICCHECK) -tags $(TAGS) ./...
 
@@ -143,7 +143,7 @@ planted: ## put known bugs into a copy of the sources: each must be found (about
 
 compat: ## check upgrades, stored data, clients and names against the released commits (needs the git history, and the databases)
 	$(GO) test -tags compat -count 1 -v -parallel 4 -timeout 30m ./scripts/tests/compat
-	cd guard/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags compat,only -vet=off -count 1 -timeout 30m
+	cd scripts/tests/databases && FENCEPOST_TEST_TOOLS=all $(GO) test -tags compat,only -vet=off -count 1 -timeout 30m
 
 # This is no suite of its own: it repeats one test of 'make test' more often.
 cuts: ## 50 times: a host under 'fencepost lock' is cut off, and the next takes over

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// These have the shape of drivers' errors. guard/databases tests the real ones.
+// These have the shape of drivers' errors. scripts/tests/databases tests the real ones.
 type (
 	stateError  string
 	fieldsError map[byte]string

@@ -4,7 +4,7 @@
 #
 #   database-versions.sh [postgres14] [postgres18] [mysql80]
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/../guard/databases"
+cd "$(dirname "${BASH_SOURCE[0]}")/../scripts/tests/databases"
 
 work=$(mktemp -d)
 chmod 755 "$work" # the servers run as another user

@@ -55,7 +55,7 @@ run_long() {
 
 # These never get -short. 'make databases' adds the databases that need a server.
 run_modules() {
-  FENCEPOST_TEST_TOOLS='' "$go" test -C guard/databases "${flags[@]}" || failed=1
+  FENCEPOST_TEST_TOOLS='' "$go" test -C scripts/tests/databases "${flags[@]}" || failed=1
   "$go" test -C deploy/schemas "${flags[@]}" || failed=1
   "$go" test -C scripts/peers "${flags[@]}" ./... || failed=1
 }

@@ -18,7 +18,7 @@ import (
 	"fencepost/integrations/trial"
 )
 
-// The ORM scenarios in guard/databases test what all adapters share. These tests are about pgx's own calls.
+// The ORM scenarios in scripts/tests/databases test what all adapters share. These tests are about pgx's own calls.
 
 // A querier is a Pool or a transaction.
 type querier interface {

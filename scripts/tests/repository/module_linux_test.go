@@ -36,7 +36,7 @@ func TestModuleIsRenamedEverywhere(t *testing.T) {
 		}
 	}
 	// These need modules that may not be there. Their own names and ours have changed.
-	for file, want := range map[string]int{"guard/databases/go.mod": 3, "scripts/tests/browser/go.mod": 3, "scripts/peers/go.mod": 3, "integrations/go.mod": 1} {
+	for file, want := range map[string]int{"scripts/tests/databases/go.mod": 3, "scripts/tests/browser/go.mod": 3, "scripts/peers/go.mod": 3, "integrations/go.mod": 1} {
 		if text, err := os.ReadFile(filepath.Join(dir, file)); err != nil || strings.Count(string(text), name) != want {
 			t.Errorf("%s: %v\n%s", file, err, text)
 		}

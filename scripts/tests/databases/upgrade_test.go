@@ -57,7 +57,7 @@ func buildPreviousSetUp(t *testing.T) (program string) {
 			t.Fatalf("%s: %v\n%s", cmd, err, out)
 		}
 	}
-	run("../..", "git", "archive", "-o", filepath.Join(dir, "source.tar"), previousCommit)
+	run("../../..", "git", "archive", "-o", filepath.Join(dir, "source.tar"), previousCommit)
 	run(dir, "tar", "xf", "source.tar")
 	if err := os.WriteFile(filepath.Join(dir, "setup.go"), []byte(printSetUp), 0o600); err != nil {
 		t.Fatal(err)

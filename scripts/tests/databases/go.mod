@@ -1,6 +1,6 @@
 // The tests of package guard with real databases. They are a module of their own, so that the
 // product does not depend on database drivers.
-module fencepost/guard/databases
+module fencepost/scripts/tests/databases
 
 go 1.26.0
 
@@ -32,4 +32,4 @@ require (
 	modernc.org/memory v1.12.1 // indirect
 )
 
-replace fencepost => ../..
+replace fencepost => ../../..

@@ -36,7 +36,7 @@ func TestORMFeaturesOfPython(t *testing.T) {
 			for _, pair := range drivers[d] {
 				cmd := exec.CommandContext(t.Context(), ormTools().Python(t), "-B", "-m", "unittest", "test_features")
 				cmd.Dir = "testdata/orms/python"
-				cmd.Env = append(os.Environ(), "PYTHONPATH="+must(filepath.Abs("../../client/python")), "FENCEPOST_BIN="+ormTools().Program(t),
+				cmd.Env = append(os.Environ(), "PYTHONPATH="+must(filepath.Abs("../../../client/python")), "FENCEPOST_BIN="+ormTools().Program(t),
 					"DIALECT="+string(d), fmt.Sprint("PORT=", s.port), "PYTHON_DRIVER="+pair[0], "PYTHON_ASYNC_DRIVER="+pair[1])
 				if out, err := cmd.CombinedOutput(); err != nil {
 					t.Errorf("with %v: %v\n%s", pair, err, out)

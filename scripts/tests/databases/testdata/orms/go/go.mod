@@ -1,5 +1,5 @@
 // The runner for GORM, database/sql and pgx. It is a module of its own, so that no other depends on GORM.
-module fencepost/guard/databases/testdata/orms/go
+module fencepost/scripts/tests/databases/testdata/orms/go
 
 go 1.26.0
 
@@ -28,6 +28,6 @@ require (
 	golang.org/x/text v0.45.0 // indirect
 )
 
-replace fencepost => ../../../../..
+replace fencepost => ../../../../../..
 
-replace fencepost/integrations => ../../../../../integrations
+replace fencepost/integrations => ../../../../../../integrations

@@ -12,14 +12,14 @@ import (
 	"testing"
 
 	"fencepost/guard"
-	"fencepost/guard/databases/internal/orms"
+	"fencepost/scripts/tests/databases/internal/orms"
 )
 
 var ormDialects = []guard.Dialect{guard.Postgres, guard.MySQL, guard.MariaDB}
 
 // ormTools is shared, so that each ORM is installed once.
 var ormTools = sync.OnceValue(func() *orms.Tools {
-	return orms.NewTools(must(filepath.Abs("../..")), filepath.Join(templates.dir, "orms"))
+	return orms.NewTools(must(filepath.Abs("../../..")), filepath.Join(templates.dir, "orms"))
 })
 
 func startForORMs(t testing.TB, d guard.Dialect) *orms.Server {

@@ -40,7 +40,7 @@ func Adapters(d guard.Dialect) []Adapter {
 	return slices.DeleteFunc(adapters, func(a Adapter) bool { return !slices.Contains(a.dialects, d) })
 }
 
-const runners = "guard/databases/testdata/orms/"
+const runners = "scripts/tests/databases/testdata/orms/"
 
 func pythonRunner(t testing.TB, tools *Tools) *exec.Cmd {
 	cmd := exec.Command(tools.Python(t), filepath.Join(tools.root, runners, "python/runner.py"))

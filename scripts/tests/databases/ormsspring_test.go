@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"fencepost/guard"
-	"fencepost/guard/databases/internal/orms"
+	"fencepost/scripts/tests/databases/internal/orms"
 )
 
 // What only Java has: JDBC's corners on every database, and the starter and the ShedLock provider with each Spring Boot.

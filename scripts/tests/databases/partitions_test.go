@@ -128,7 +128,7 @@ func newFleet(t *testing.T) *fleet {
 	f.db = f.server.db(f.server.port)
 	// A busy machine causes few elections with these, and an election fits into the workers' TTL.
 	flags := []string{"--heartbeat-timeout", "1s", "--election-timeout", "1s", "--leader-lease", "1s", "--disk-bound", "1h"}
-	f.cluster = nodes.Start(t, nodes.Config{Program: must(filepath.Abs("../../bin/fencepost")), Flags: flags})
+	f.cluster = nodes.Start(t, nodes.Config{Program: must(filepath.Abs("../../../bin/fencepost")), Flags: flags})
 	f.client = must(client.New(f.cluster.URLs()))
 	t.Cleanup(func() {
 		for _, w := range f.workers {

@@ -93,7 +93,7 @@ func alembicInstallsAndCompares(p *shop) {
 	if p.isMySQL() { // the page's third block replaces the first
 		blocks, scheme, watermarks = 3, "mysql+pymysql", "fencepost_watermarks"
 	}
-	for _, block := range regexp.MustCompile("(?s)```python\n(.*?)```").FindAllSubmatch(must(os.ReadFile("../../docs/guide/database-life.md")), blocks) {
+	for _, block := range regexp.MustCompile("(?s)```python\n(.*?)```").FindAllSubmatch(must(os.ReadFile("../../../docs/guide/database-life.md")), blocks) {
 		program += string(block[1])
 	}
 	plain := d.Plain(must(d.Schema()), must(d.Protect(p.table)), must(outbox.Schema(d)))

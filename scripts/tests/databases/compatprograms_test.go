@@ -59,14 +59,14 @@ func TestCompatWithReleasedPrograms(t *testing.T) {
 func extractRelease(t *testing.T, commit string) string {
 	t.Helper()
 	root := t.TempDir()
-	output(t, exec.Command("git", "-C", "../..", "archive", "-o", root+"/release.tar", commit))
+	output(t, exec.Command("git", "-C", "../../..", "archive", "-o", root+"/release.tar", commit))
 	output(t, exec.Command("tar", "-C", root, "-xf", root+"/release.tar"))
 	source := must(os.ReadFile("testdata/compatuser/main.go"))
 	modulePath := func(dir string) []byte { // 'make module' renames it
 		return []byte(`"` + strings.TrimSpace(output(t, exec.Command("go", "list", "-C", dir, "-m"))) + "/")
 	}
-	source = bytes.ReplaceAll(source, modulePath("../.."), modulePath(root))
-	dir := filepath.Join(root, "guard/databases")
+	source = bytes.ReplaceAll(source, modulePath("../../.."), modulePath(root))
+	dir := filepath.Join(root, "scripts/tests/databases")
 	if err := os.MkdirAll(dir+"/testdata/compatuser", 0o700); err != nil {
 		t.Fatal(err)
 	}

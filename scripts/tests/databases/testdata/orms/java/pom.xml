@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- A user's project for the tests in guard/databases. They build a copy outside the checkout, with -Dboot.version and -Dfencepost.version. -->
+<!-- A user's project for the tests in scripts/tests/databases. They build a copy outside the checkout, with -Dboot.version and -Dfencepost.version. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
 

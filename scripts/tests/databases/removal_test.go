@@ -117,7 +117,7 @@ func firstSetUp(p *shop) (string, bool) {
 // buildSetUp builds printSetUp with the code of a release.
 func buildSetUp(t *testing.T, commit string) releasedSetUp {
 	dir := t.TempDir()
-	output(t, exec.Command("git", "-C", "../..", "archive", "-o", dir+"/release.tar", commit))
+	output(t, exec.Command("git", "-C", "../../..", "archive", "-o", dir+"/release.tar", commit))
 	output(t, exec.Command("tar", "-C", dir, "-xf", dir+"/release.tar"))
 	if err := os.WriteFile(filepath.Join(dir, "setup.go"), []byte(printSetUp), 0o600); err != nil {
 		t.Fatal(err)
