@@ -12,8 +12,11 @@
 To guard other storage, pass it lease.token. The nodes are those in the environment variable
 FENCEPOST_ENDPOINTS, or a client's. This package needs only the standard library, and Python 3.9 or newer.
 
-The protocol is written once, as coroutines that wait only through a driver (_driver).
-_sync runs them in blocking threads (_blocking), and _async on an event loop (_eventloop).
+The protocol is written once, as coroutines that wait only through a driver (_runtime.driver).
+_sync runs them in blocking threads (_runtime.blocking), and _async on an event loop (_runtime.eventloop).
+
+A subpackage imports only those before it: _runtime, _http, _credentials, _cluster, _lease, _client, _once, _sql.
+A pickle names the module of its class, so moving a public class such as Entry would break stored values.
 """
 
 import sys
@@ -22,14 +25,14 @@ import types
 from . import _limits
 from ._async import AsyncClient, AsyncLease, AsyncWatch
 from ._errors import Compacted, Error, GuardSetupError, Held, LeaseLost, NotRecorded, OutcomeUnknown, Refused, StaleToken, Unavailable
-from ._fenced import fenced
 from ._hooks import Hooks
 from ._keys import Check, Delete, Entry, Put
 from ._limits import *
 from ._once import Run
 from ._reads import Holder, KeyInfo, LeaseInfo
-from ._refusal import refusal
-from ._scope import unfenced
+from ._sql.fenced import fenced
+from ._sql.refusal import refusal
+from ._sql.scope import unfenced
 from ._sync import Client, Lease, Watch
 from ._watch import Event
 

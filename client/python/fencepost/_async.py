@@ -12,16 +12,16 @@ from types import TracebackType
 from typing import Any
 
 from . import _keys, _reads
-from ._acquire import Terms
-from ._block import Block
-from ._calls import Request
-from ._config import BaseClient, default_client
+from ._client.block import Block
+from ._client.config import BaseClient, default_client
+from ._client.lease import BaseLease, txn_under_several, write
+from ._cluster.calls import Request
 from ._errors import LeaseLost, OutcomeUnknown, _LostWhileWriting
-from ._eventloop import EventLoop
 from ._hooks import Hooks
-from ._interrupter import Interrupter
-from ._lease import BaseLease, txn_under_several, write
+from ._lease.acquire import Terms
+from ._lease.interrupter import Interrupter
 from ._once import Run, Turn, check_has_run
+from ._runtime.eventloop import EventLoop
 from ._watch import Event, Follower
 
 # The blocks that use the default client. Nobody calls its aclose, so the last block of an event loop ends its tasks.

@@ -13,9 +13,9 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from ._clock import monotonic
 from ._errors import Error, LeaseLost, log
-from ._process import PerProcess
+from ._runtime.clock import monotonic
+from ._runtime.process import PerProcess
 
 _MAX_THREADS = 16  # in a process
 _MAX_QUEUED = 10_000  # calls in a process; beyond that, new leases get no hooks

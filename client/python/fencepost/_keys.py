@@ -9,9 +9,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Union
 
 from ._arguments import check_index, check_name, path_of
-from ._calls import Call, Request
+from ._cluster.calls import Call, Request
+from ._cluster.nodes import Nodes
 from ._errors import Refused
-from ._nodes import Nodes
 
 Value = Union[bytes, bytearray, memoryview, str]
 

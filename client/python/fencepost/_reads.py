@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from ._arguments import path_of
+from ._cluster.nodes import Nodes
 from ._keys import get_document
-from ._nodes import Nodes
 
 _PAGE_SIZE = 1000  # the most that a node allows
 

@@ -11,14 +11,14 @@ from datetime import timedelta, tzinfo
 from types import TracebackType
 
 from . import _keys, _reads
-from ._acquire import Terms
-from ._block import Block
-from ._blocking import Blocking, run
-from ._config import BaseClient, default_client
+from ._client.block import Block
+from ._client.config import BaseClient, default_client
+from ._client.lease import BaseLease, txn_under_several, write
 from ._errors import LeaseLost
 from ._hooks import Hooks
-from ._lease import BaseLease, txn_under_several, write
+from ._lease.acquire import Terms
 from ._once import Run, Turn, check_has_run
+from ._runtime.blocking import Blocking, run
 from ._watch import Event, Follower
 
 

@@ -11,13 +11,13 @@ from typing import Any
 
 from . import _limits as limits
 from ._arguments import check_index
-from ._calls import Call, Request, back_off
-from ._clock import monotonic
-from ._connection import Connection
+from ._cluster.calls import Call, Request, back_off
+from ._cluster.nodes import Nodes
 from ._errors import Compacted, NetworkError, Refused, TimedOut, Unavailable, log
-from ._http import document
-from ._nodes import Nodes
-from ._socket import Timeout
+from ._http.connection import Connection
+from ._http.messages import document
+from ._http.socket import Timeout
+from ._runtime.clock import monotonic
 
 
 @dataclasses.dataclass(frozen=True)

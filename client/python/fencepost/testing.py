@@ -20,12 +20,12 @@ from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from . import _grant
 from ._async import AsyncClient, AsyncLease
-from ._clock import clocks
-from ._config import reread_environment
+from ._client.config import reread_environment
 from ._devprocess import DevProcess, is_setting
 from ._errors import LeaseLost
+from ._lease import grant as _grant
+from ._runtime.clock import clocks
 from ._sync import Client, Lease
 
 __all__ = ["Server", "start"]

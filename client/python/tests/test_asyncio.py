@@ -27,7 +27,7 @@ async def forever():
 
 def jump(seconds):
     """As if the machine had slept: only the wall clock has moved."""
-    return unittest.mock.patch("fencepost._clock.wall", lambda: time.time() + seconds)
+    return unittest.mock.patch("fencepost._runtime.clock.wall", lambda: time.time() + seconds)
 
 
 class OnALoop(unittest.IsolatedAsyncioTestCase):

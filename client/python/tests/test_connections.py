@@ -7,8 +7,9 @@ import threading
 import unittest
 import unittest.mock
 
-from fencepost import AsyncClient, Client, Lease, OutcomeUnknown, Refused, _clock
-from fencepost._descriptors import is_scarce
+from fencepost import AsyncClient, Client, Lease, OutcomeUnknown, Refused
+from fencepost._runtime.clock import clocks
+from fencepost._runtime.descriptors import is_scarce
 
 from .relay import DROP, Relay
 from .servers import Raw, be_patient, eventually, key, run_program
@@ -17,7 +18,7 @@ from .servers import Raw, be_patient, eventually, key, run_program
 class Kept(unittest.TestCase):
     def setUp(self):
         be_patient(self)
-        idle = unittest.mock.patch("fencepost._pool._IDLE_SECONDS", 3600, create=True)
+        idle = unittest.mock.patch("fencepost._http.pool._IDLE_SECONDS", 3600, create=True)
         idle.start()
         self.addCleanup(idle.stop)
 
@@ -62,18 +63,18 @@ class Kept(unittest.TestCase):
 
         return relay, client, send
 
-    @unittest.mock.patch("fencepost._pool.is_scarce", lambda descriptor: False)
+    @unittest.mock.patch("fencepost._http.pool.is_scarce", lambda descriptor: False)
     def test_many_threads_keep_their_connections_up_to_a_limit(self):
         relay, _, send = self.burst(70)
         send()
         send()
         self.assertEqual(len(relay.sockets), 70 + 6)
 
-    @unittest.mock.patch("fencepost._descriptors.resource.getrlimit", lambda kind: (10_000, 10_000))
+    @unittest.mock.patch("fencepost._runtime.descriptors.resource.getrlimit", lambda kind: (10_000, 10_000))
     def test_descriptors_are_scarce_from_a_quarter_of_the_limit(self):
         self.assertEqual((is_scarce(2499), is_scarce(2500)), (False, True))
 
-    @unittest.mock.patch("fencepost._pool.is_scarce", lambda descriptor: True)
+    @unittest.mock.patch("fencepost._http.pool.is_scarce", lambda descriptor: True)
     def test_a_process_with_few_descriptors_keeps_fewer_connections(self):
         relay, _, send = self.burst(20)
         send()
@@ -85,7 +86,7 @@ class Kept(unittest.TestCase):
         send()
         pool = client._nodes._pool.get()
         for i in range(4):
-            pool._others[i] = pool._others[i]._replace(expires=_clock.clocks())
+            pool._others[i] = pool._others[i]._replace(expires=clocks())
         client.get("absent")
         eventually("the four older ones are closed", lambda: len(relay.closed) == 4)
         self.assertEqual(len(relay.sockets), 5)
@@ -134,7 +135,7 @@ class Kept(unittest.TestCase):
                 client.get("absent")
         self.assertEqual((len(follower.seen), len(leader.seen)), (1 + 3, 2))
 
-    @unittest.mock.patch("fencepost._nodes._RETURN_SECONDS", 3600, create=True)
+    @unittest.mock.patch("fencepost._cluster.nodes._RETURN_SECONDS", 3600, create=True)
     def test_a_leader_that_fails_is_left_alone(self):
         follower, leader = Relay(self), Relay(self, lambda seen: DROP)
         follower.leader = leader.url

@@ -121,11 +121,11 @@ class Observed(unittest.TestCase):
     def test_the_job_of_fencepost_lock_warns_too(self):
         ask(f"/v1/leases/{self.name}/acquire", holder="lock", ttl_ms=600_000)
         job = unittest.mock.patch.dict(os.environ, FENCEPOST_LEASE=self.name)
-        ends_the_wait = unittest.mock.patch("fencepost._block.log.warning", side_effect=KeyError)
+        ends_the_wait = unittest.mock.patch("fencepost._client.block.log.warning", side_effect=KeyError)
         with job, ends_the_wait as warning, contextlib.suppress(KeyError), self.lease(wait=600):
             pass
         self.assertIn(SELF_WAIT, warning.call_args[0][0])
 
     def test_a_second_slot_inside_the_block_is_no_wait(self):
-        with unittest.mock.patch("fencepost._block.log") as log, self.lease(slots=2), self.lease(slots=2, wait=600):
+        with unittest.mock.patch("fencepost._client.block.log") as log, self.lease(slots=2), self.lease(slots=2, wait=600):
             log.warning.assert_not_called()

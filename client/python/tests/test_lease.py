@@ -10,8 +10,8 @@ import unittest.mock
 
 import fencepost
 from fencepost import Client, Lease, LeaseLost
-from fencepost._block import Block
-from fencepost._keeper import Keeper
+from fencepost._client.block import Block
+from fencepost._lease.keeper import Keeper
 
 from .servers import Hung, Node, eventually
 
@@ -52,7 +52,7 @@ class Keeping(unittest.TestCase):
 
     def setUp(self) -> None:
         self.monotonic = self.wall = 1000.0
-        clocks = unittest.mock.patch("fencepost._clock.clocks", lambda: (self.monotonic, self.wall))
+        clocks = unittest.mock.patch("fencepost._runtime.clock.clocks", lambda: (self.monotonic, self.wall))
         clocks.start()
         self.addCleanup(clocks.stop)
 

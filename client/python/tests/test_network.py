@@ -11,7 +11,7 @@ import unittest.mock
 
 import fencepost
 from fencepost import AsyncClient, Client, Unavailable
-from fencepost._http import Response
+from fencepost._http.messages import Response
 
 from .servers import Raw, eventually, key, reply
 

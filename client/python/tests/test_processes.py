@@ -53,7 +53,7 @@ class Processes(unittest.TestCase):
             with Lease(name + "/parent", ttl=6000, client=client) as lease:
                 if os.fork() == 0:
                     with Lease(name + "/child", ttl=6000, client=client) as own:
-                        fencepost._clock.wall = lambda: time.time() + 3000
+                        fencepost._runtime.clock.wall = lambda: time.time() + 3000
                         while own._grant.left() < 5000:
                             time.sleep(0.01)
                     sys.exit()  # through the end of the parent's block

@@ -11,9 +11,9 @@ import unittest.mock
 
 import fencepost
 from fencepost import AsyncClient, AsyncLease, Client, Lease, LeaseLost
-from fencepost._blocking import run
 from fencepost._errors import TimedOut
-from fencepost._keeper import Keeper
+from fencepost._lease.keeper import Keeper
+from fencepost._runtime.blocking import run
 
 from .relay import Relay
 from .servers import ask, be_patient, eventually, need, run_program
@@ -25,7 +25,7 @@ class Batches(unittest.TestCase):
     def setUp(self):
         be_patient(self)
         self.slept = 0
-        clock = unittest.mock.patch("fencepost._clock.wall", lambda: time.time() + self.slept)
+        clock = unittest.mock.patch("fencepost._runtime.clock.wall", lambda: time.time() + self.slept)
         clock.start()
         self.addCleanup(clock.stop)
 
@@ -45,7 +45,7 @@ class Batches(unittest.TestCase):
             self.await_renewal(leases)
         self.assertEqual([seen.path for seen in relay.asked("/renew")], ["/v1/renew"])
 
-    @unittest.mock.patch("fencepost._keeper._MAX_BATCH", 4)
+    @unittest.mock.patch("fencepost._lease.keeper._MAX_BATCH", 4)
     def test_a_batch_has_a_limit(self):
         relay = Relay(self)
         with self.leases(relay, 10) as leases:
@@ -98,7 +98,7 @@ class Batches(unittest.TestCase):
         with (
             self.leases(relay, 2) as leases,
             unittest.mock.patch.object(fencepost, "ATTEMPT_SECONDS", TTL),
-            unittest.mock.patch("fencepost._calls.Hedge.first_answer", side_effect=TimedOut("timed out")) as first_answer,
+            unittest.mock.patch("fencepost._cluster.calls.Hedge.first_answer", side_effect=TimedOut("timed out")) as first_answer,
         ):
             run(Keeper(nodes, nodes.driver)._find_denied([lease._grant for lease in leases]))
         self.assertIn(TTL / 6, [call.args[1] for call in first_answer.call_args_list])
@@ -113,7 +113,7 @@ class Batches(unittest.TestCase):
         relay = Relay(self, answer)
         with (
             self.leases(relay, 1),
-            unittest.mock.patch("fencepost._blocking._Thread.start", side_effect=RuntimeError("can't start new thread")),
+            unittest.mock.patch("fencepost._runtime.blocking._Thread.start", side_effect=RuntimeError("can't start new thread")),
             unittest.mock.patch.multiple("fencepost._limits", MAX_OPEN_RENEWALS=TTL),
             unittest.mock.patch.object(fencepost, "ATTEMPT_SECONDS", 0.2),
         ):

@@ -129,9 +129,9 @@ class Signals(unittest.TestCase):
     def test_sigpipe_does_not_kill_a_program_that_has_restored_its_default(self):
         program = """
             import signal, socket
-            from fencepost._blocking import Blocking, run
-            from fencepost._descriptors import Priority
-            from fencepost._socket import Socket, Timeout
+            from fencepost._runtime.blocking import Blocking, run
+            from fencepost._runtime.descriptors import Priority
+            from fencepost._http.socket import Socket, Timeout
 
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)
             server = socket.create_server(("127.0.0.1", 0))

@@ -11,7 +11,7 @@ import sys
 import unittest
 
 from fencepost import GuardSetupError, Lease, LeaseLost, StaleToken, fenced, refusal
-from fencepost._statements import Kind, classify
+from fencepost._sql.statements import Kind, classify
 
 SCHEMA = pathlib.Path(__file__).resolve().parents[3] / "guard" / "schema" / "sqlite.sql"
 

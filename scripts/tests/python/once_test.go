@@ -13,11 +13,11 @@ import (
 // pythonStarts prints the outcome of each start.
 const pythonStarts = `
 import json
-from fencepost import Client, Error, _once, _record
+from fencepost import Client, Error, _once
 client = Client()
 for line in open("starts"):
     name, start = json.loads(line)
-    _once.now = lambda: _record.parse_time(start["Now"])
+    _once.now = lambda: _once.record.parse_time(start["Now"])
     when = {"value": start["Value"]} if start["Value"] else {"per": start["Seconds"], "zone": start["Zone"]}
     try:
         run = client.once(name, lambda lease, run: None, ttl=600, **when)

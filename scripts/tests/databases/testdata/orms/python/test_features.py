@@ -30,7 +30,7 @@ from fencepost import (
     testing,
     unfenced,
 )
-from fencepost._guard import Guard
+from fencepost._sql.guard import Guard
 from sqlalchemy import insert, select, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
@@ -678,8 +678,8 @@ class DjangoTest(Base):
 
     def test_a_release_without_a_hooked_method_is_refused(self):
         for database, adapter, kind, name in (
-            (connection, "fencepost._django", BaseDatabaseWrapper, "_rollback"),
-            (admin, "fencepost._sqlalchemy", sqlalchemy.pool._ConnectionFairy, "__getattr__"),
+            (connection, "fencepost._sql.django", BaseDatabaseWrapper, "_rollback"),
+            (admin, "fencepost._sql.sqlalchemy", sqlalchemy.pool._ConnectionFairy, "__getattr__"),
         ):
             importlib.import_module(adapter)
             self.addCleanup(sys.modules.update, {adapter: sys.modules.pop(adapter)})

@@ -1,0 +1,1 @@
+"""Requests to a cluster: the choice of a node, retries and hedging."""

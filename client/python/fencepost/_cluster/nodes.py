@@ -1,0 +1,183 @@
+"""Which node to ask next."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import math
+import urllib.parse
+import weakref
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from .. import _limits as limits
+from .._credentials.credentials import Credentials, authorization
+from .._errors import KeptConnectionClosed, NetworkError, NoDescriptor, TimedOut
+from .._http.connection import Connection
+from .._http.endpoints import Address, Endpoint
+from .._http.messages import Response
+from .._http.pool import Pool
+from .._runtime.clock import monotonic
+from .._runtime.descriptors import Priority
+from .._runtime.driver import Background, Driver
+from .._runtime.process import PerProcess
+from .members import Failure, Roster
+from .waiters import Waiters
+
+_RETURN_SECONDS = 10.0  # after each failure in a row, before the client goes back to a leader that has failed it
+
+
+class Nodes:
+    """Chooses the leader if it is a configured address, else the one that last answered, else the one that
+    failed longest ago. Discovered members are asked once all configured addresses have failed.
+
+    Threads share it without a lock. A race costs at most an attempt at a bad address."""
+
+    def __init__(self, driver: Driver, endpoints: Sequence[Endpoint], credentials: Credentials, patience: float) -> None:
+        self.driver, self.endpoints, self.credentials, self.patience = driver, endpoints, credentials, patience
+        self.members: tuple[Address, ...] = ()
+        self._at: Address | None = None
+        self._failures: dict[Address, Failure] = {}  # since each last answered
+        self._leader: str | None = None  # as the last answer named it; None: no cluster has answered
+        self._discovery, self._discovery_pause = Background(driver), 0.0
+        self._roster = Roster(driver, credentials)
+        self._pool = PerProcess(Pool)
+        self.waiters = PerProcess(Waiters)
+
+    def connection(self, address: Address, seconds: float, priority: Priority = Priority.NORMAL) -> Connection:
+        return Connection(self.driver, address, self.credentials.tls, seconds, self._pool.get(), priority)
+
+    def close_idle(self) -> None:
+        self._pool.get().close()
+
+    def configured(self) -> list[Address]:
+        return [address for endpoint in self.endpoints for address in endpoint.addresses]
+
+    def unresolved(self) -> list[str]:
+        """Says of each endpoint without an address why it has none."""
+        return [f"{endpoint.url}: {endpoint.problem}" for endpoint in self.endpoints if not endpoint.addresses]
+
+    def all(self) -> list[Address]:
+        configured = self.configured()
+        targets = {address.target for address in configured}
+        return configured + [member for member in self.members if member.target not in targets]
+
+    def pick(self) -> Address | None:
+        """None: no name has an address yet."""
+        at, among, failures = self._at, self.all(), self._failures
+        if at in among:
+            return at
+        if any(not address.cluster and address not in failures for address in among):
+            among = [address for address in among if not address.cluster]
+        return min(among, key=lambda address: failures.get(address, Failure()).until) if among else None
+
+    def answered(self, address: Address, response: Response) -> None:
+        """Keeps using an address, or goes on to the leader that it names, which saves a hop."""
+        self._failures.pop(address, None)
+        best = self._leader_instead(address, response.headers.get("fencepost-leader", ""))
+        if self._at != best:
+            self._at, self._discovery_pause = best, limits.MEMBERS_SECONDS / 5
+        self.heard(response)
+
+    def _leader_instead(self, address: Address, url: str) -> Address:
+        """Only a configured address counts: whoever gave the address of a proxy wants it to be used."""
+        leader = _host_and_port(url)
+        if not leader or address.is_at(*leader):
+            return address
+        for candidate in self.configured():
+            failure = self._failures.get(candidate, Failure())
+            if candidate.is_at(*leader) and monotonic() >= failure.until + _RETURN_SECONDS * min(failure.times, 6):
+                return candidate
+        return address
+
+    def heard(self, response: Response) -> None:
+        """Notes who leads: a new leader may mean new members."""
+        leader = response.headers.get("fencepost-leader", "")
+        if "fencepost-cluster" in response.headers and leader != self._leader:
+            self._leader, self._discovery_pause = leader, limits.MEMBERS_SECONDS / 5
+        self.refresh()
+
+    def failed(self, address: Address, silence: float = 0.0) -> None:
+        """Leaves an address. One that has cost so many seconds of silence is passed over for a while."""
+        known = self.all()
+        failures = {a: failure for a, failure in self._failures.copy().items() if a in known}
+        failures[address] = failures.get(address, Failure()).again(min(silence, limits.CONNECT_SECONDS), limits.AVOID_SECONDS)
+        self._failures = failures
+        if self._at == address:
+            self._at = None
+        self._pool.get().close(address)
+        address.endpoint.refresh(soon=True)
+
+    def broke(self, address: Address, error: NetworkError) -> None:
+        """Leaves an address after a network error, unless the error says nothing about the node."""
+        if isinstance(error, KeptConnectionClosed):
+            self._pool.get().close(address)  # the next attempt gets a new connection
+        elif not isinstance(error, NoDescriptor):
+            self.failed(address, math.inf if isinstance(error, TimedOut) else 0.0)
+
+    async def await_lookups(self) -> None:
+        """Waits a moment for current addresses. Not for renewals."""
+        for endpoint in self.endpoints:
+            endpoint.refresh()
+        for endpoint in self.endpoints:
+            await endpoint.await_lookup()
+
+    def refresh(self) -> float:
+        """Starts the DNS lookups and the discovery that are due, and says how soon to call it again."""
+        for endpoint in self.endpoints:
+            endpoint.refresh()
+        if self._leader is None:
+            return limits.LOOKUP_SECONDS
+        alive, driver = weakref.ref(self), self.driver
+
+        async def discover() -> None:
+            await driver.sleep(0.1)  # a client that is gone by then needs no members
+            if nodes := alive():
+                await nodes._discover()
+
+        self._discovery.start(discover, self._discovery_pause)
+        return limits.MEMBERS_SECONDS / 5
+
+    async def _discover(self) -> None:
+        for _ in self.all():
+            address = self.pick()
+            if address is None:
+                return
+            await self.credentials.refresh()
+            token = self.credentials.token
+            try:
+                with contextlib.closing(self.connection(address, limits.ATTEMPT_SECONDS)) as connection:
+                    await connection.open()
+                    response = await connection.get("/v1/cluster?consistency=stale", {"Prefer": "return=minimal", **authorization(token)})
+            except NetworkError as e:
+                self.broke(address, e)
+                continue
+            await self.credentials.note(token, response.status)
+            self._discovery_pause = min(2 * self._discovery_pause, limits.MEMBERS_SECONDS)
+            cluster = response.document
+            if response.status == 200 and cluster.get("cluster_id") and cluster.get("leader") and not cluster.get("removed"):
+                self.answered(address, response)
+                await self._learn(address.endpoint.scheme, cluster)
+                return
+            if 200 < response.status < 500:
+                return  # we may not ask
+            self.failed(address)  # its list may be outdated
+
+    async def _learn(self, scheme: str, cluster: Mapping[str, Any]) -> None:
+        configured = self.configured()
+        members = await self._roster.update(scheme, cluster, configured)
+        if set(members) != set(self.members):
+            self._discovery_pause = limits.MEMBERS_SECONDS / 5
+        self.members = members
+        for address in configured:
+            if address.target in self._roster.former and address != self._at:
+                self.failed(address, limits.CONNECT_SECONDS)  # without spending a renewal's time on finding that out
+
+
+@functools.lru_cache(maxsize=64)
+def _host_and_port(url: str) -> tuple[str, int] | None:
+    try:
+        parts = urllib.parse.urlsplit(url)
+        return (parts.hostname, parts.port) if parts.hostname and parts.port else None
+    except ValueError:
+        return None

@@ -1,0 +1,1 @@
+"""HTTP/1.1 with one address: sockets, messages, and the pool of connections."""

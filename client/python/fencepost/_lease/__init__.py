@@ -1,0 +1,1 @@
+"""Acquiring a lease, renewing it, and noticing its loss."""

@@ -1,0 +1,95 @@
+"""What the protocol needs of the outside world. Only the two drivers wait."""
+
+from __future__ import annotations
+
+import math
+import select
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, Protocol, TypeVar
+
+from .clock import monotonic
+
+T = TypeVar("T")
+Work = Callable[[], Coroutine[Any, Any, T]]
+
+
+class Alarm(Protocol):
+    """Wakes one sleeper. A ring while it is awake ends its next wait."""
+
+    def ring(self) -> None: ...
+
+    async def wait(self, seconds: float) -> None: ...
+
+
+class Job(Protocol):
+    def running(self) -> bool: ...
+
+    async def wait(self, seconds: float) -> None: ...
+
+
+class Driver(Protocol):
+    def scope(self) -> object:
+        """What the work that is spawned now belongs to: the running event loop, if any."""
+
+    async def wait(self, descriptors: Sequence[int], write: bool, seconds: float) -> bool:
+        """Waits until one of the sockets can be read, or written. False: the time is up."""
+
+    async def resolve(self, host: str, port: int) -> Sequence[tuple[Any, ...]]:
+        """Returns what socket.getaddrinfo does."""
+
+    async def sleep(self, seconds: float) -> None: ...
+
+    async def pace(self, urgent: bool) -> None:
+        """Precedes an attempt. It holds back a burst of them, which would keep answers and renewals waiting."""
+
+    def alarm(self) -> Alarm: ...
+
+    def spawn(self, work: Work[None], name: str) -> Job | None:
+        """Starts the work in the background. None: that is not possible now."""
+
+    async def finish(self, work: Work[T]) -> T:
+        """Does the work to its end. A cancellation is raised only after that."""
+
+    async def close(self) -> None:
+        """Ends the tasks that it has spawned in the running event loop."""
+
+
+def poll(descriptors: Sequence[int], write: bool, seconds: float) -> bool:
+    """Is Driver.wait, but blocks."""
+    if not hasattr(select, "poll"):  # Windows
+        return any(select.select([] if write else descriptors, descriptors if write else [], descriptors, seconds))
+    poller = select.poll()
+    for descriptor in descriptors:
+        poller.register(descriptor, select.POLLOUT if write else select.POLLIN)
+    return bool(poller.poll(seconds * 1000))
+
+
+class Background:
+    """Work that runs once at a time. It has no lock, which a fork could copy locked."""
+
+    def __init__(self, driver: Driver) -> None:
+        self._driver = driver
+        self._job: Job | None = None
+        self._began = -math.inf
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Background, (self._driver,)  # so that a Client can be passed to another process
+
+    def start(self, work: Work[None], every: float) -> None:
+        """Starts the work, unless it runs, or last began less than so many seconds ago."""
+        if self.running() or monotonic() < self._began + every:
+            return
+        before, self._began = self._began, monotonic()
+        if job := self._driver.spawn(work, "fencepost finds nodes"):
+            self._job = job
+        else:
+            self._began = before
+
+    def running(self) -> bool:
+        return self._job is not None and self._job.running()
+
+    async def wait(self, seconds: float) -> bool:
+        """Waits for the work until so long after it began. False: it was never started."""
+        if self._job and self._job.running():
+            await self._job.wait(max(0.0, self._began + seconds - monotonic()))
+        return self._job is not None

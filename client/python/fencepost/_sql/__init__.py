@@ -1,0 +1,1 @@
+"""Fences the transactions of SQLAlchemy and Django with the SQL guard."""

@@ -1,0 +1,149 @@
+"""The block that fences all transactions of a job."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import re
+import sys
+import warnings
+from collections.abc import Iterator
+from types import TracebackType
+from typing import Any
+
+from .._client.lease import BaseLease
+from .._lease.grant import Grant
+from . import fence as _fence
+from . import scope as _scope
+from .guard import fence_out_former_holders
+from .scope import Database, Scope
+
+# The oldest and the newest release whose private methods the adapters are known to fit.
+_KNOWN_RELEASES = {"django": ((3, 2), (6, 1)), "sqlalchemy": ((2, 0), (2, 1))}
+
+
+class fenced:
+    """Fences every transaction on a database from the beginning of a with block to its end.
+
+        with Lease("payroll") as lease, fenced(lease, engine, "orders"):
+            run_payroll()  # raises StaleToken once a newer holder has guarded orders
+
+    database is SQLAlchemy's Engine or AsyncEngine, or Django's connection or its alias. In a coroutine, use async with.
+    The resources are those of the SQL guard, usually tables. Without any, it guards "lease:" and the lease's name.
+
+    Tasks that start in the block are fenced too, and are refused after it. Threads are fenced only if they
+    run in a copy of the context. Make a new fenced for each block."""
+
+    def __init__(self, lease: BaseLease, database: object, *resources: str) -> None:
+        if not isinstance(lease, BaseLease):
+            raise TypeError(f"fenced needs a Lease or an AsyncLease, not {type(lease).__name__}")
+        if lease._terms.slots != 1:
+            raise ValueError(f"lease {lease.name} has slots, but the SQL guard admits only the newest token: use an exclusive lease")
+        for resource in resources:
+            if not isinstance(resource, str):
+                raise TypeError(f"each resource must be a str, such as a table's name, not {type(resource).__name__}")
+            if not resource:
+                raise ValueError("a resource must not be empty")
+        self._lease = lease
+        self._target = database
+        self._resources = sorted(set(resources))
+        self._scope: Scope | None = None
+
+    def __enter__(self) -> None:
+        database = _adapt(self._target)
+        if database.asyncio_only:
+            raise TypeError("an AsyncEngine needs 'async with fenced(...)'")
+        grant = self._check_entry(database)
+        self._enter(self._start(database, grant))
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        scope = self._leave()
+        _fence.abort_open_transactions(scope)
+        _report_swallowed(scope, error)
+
+    async def __aenter__(self) -> None:
+        database = _adapt(self._target)
+        grant = self._check_entry(database)
+        self._enter(await database.run_blocking(functools.partial(self._start, database, grant)))
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        scope = self._leave()
+        if _fence.is_in_use(scope) and not isinstance(error, GeneratorExit):
+            await scope.database.run_blocking(functools.partial(_fence.abort_open_transactions, scope))
+        _report_swallowed(scope, error)
+
+    def _check_entry(self, database: Database) -> Grant:
+        if self._scope:
+            raise RuntimeError("this fenced is in use: make a new one for each block")
+        self._lease.check()
+        for enclosing in _scope.current(database.key):
+            enclosing.check()
+        if _fence.has_open_transaction(database.key):
+            raise _fence.already_in_transaction()
+        assert self._lease._grant  # or check would have raised
+        return self._lease._grant
+
+    def _start(self, database: Database, grant: Grant) -> Scope:
+        resources = self._resources or [f"lease:{grant.name}"]
+        try:
+            with _scope.unfenced(), database.connect() as link:
+                guard = fence_out_former_holders(link, resources, grant.name, grant.token)
+        except Exception as error:
+            if refused := _scope.refusal_of(grant, error):
+                raise refused from error
+            raise
+        return Scope(database, grant, guard)
+
+    def _enter(self, scope: Scope) -> None:
+        self._scope = scope
+        _scope.enter(scope)
+
+    def _leave(self) -> Scope:
+        scope = self._scope
+        assert scope
+        self._scope = None
+        _scope.leave(scope)
+        return scope
+
+
+def _report_swallowed(scope: Scope, error: BaseException | None) -> None:
+    """A Session ends its begin block silently if the job has swallowed the error of a flush."""
+    if error is None and scope.stale:
+        scope.check()
+
+
+def _adapt(database: Any) -> Database:
+    """Imports an adapter only for an object of its ORM."""
+    if _is_a(database, "sqlalchemy.engine", "Engine") or _is_a(database, "sqlalchemy.ext.asyncio", "AsyncEngine"):
+        with _hooking("sqlalchemy"):
+            from .sqlalchemy import EngineDatabase
+        return EngineDatabase(database)
+    if _is_a(database, "django.db.backends.base.base", "BaseDatabaseWrapper") or _is_a(database, "django.utils.connection", "ConnectionProxy"):
+        database = database.alias
+    if isinstance(database, str) and "django" in sys.modules:
+        with _hooking("django"):
+            from .django import AliasDatabase
+        return AliasDatabase(database)
+    raise TypeError(f"fenced needs SQLAlchemy's Engine or AsyncEngine, or Django's connection or its alias, not {type(database).__name__}")
+
+
+@contextlib.contextmanager
+def _hooking(orm: str) -> Iterator[None]:
+    """Surrounds the import of an adapter, which looks up all the ORM's methods before it replaces any."""
+    version = sys.modules[orm].__version__
+    release = tuple(int(number) for number in re.findall(r"\d+", version)[:2])
+    oldest, newest = _KNOWN_RELEASES[orm]
+    known = f"{orm} {oldest[0]}.{oldest[1]} to {newest[0]}.{newest[1]}"
+    if release < oldest:
+        raise RuntimeError(f"fenced doesn't support {orm} {version}: use {known}")
+    try:
+        yield
+    except (AttributeError, ImportError) as error:
+        raise RuntimeError(f"fenced doesn't support {orm} {version} ({error}): upgrade the fencepost package, or use {known}") from error
+    if release > newest:
+        text = f"fenced knows {known}, and {version} may have new ways to send statements that it doesn't fence: upgrade the fencepost package"
+        warnings.warn(text, RuntimeWarning, stacklevel=5)
+
+
+def _is_a(value: object, module: str, name: str) -> bool:
+    return isinstance(value, getattr(sys.modules.get(module), name, ()))
