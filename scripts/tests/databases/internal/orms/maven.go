@@ -57,12 +57,12 @@ func (tools *Tools) Java(t testing.TB, boot string, args ...string) *exec.Cmd {
 			%s -Dboot.version=%s -Dfencepost.version=%s -Dmdep.outputFile=classpath %s dependency:build-classpath`,
 			runners, tools.maven(), boot, version, goals))
 	}
-	compiled := build(Boot4, "test-compile")
+	compiled := build(Boot4, "compile")
 	jars, err := os.ReadFile(filepath.Join(build(boot, ""), "classpath"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	classpath := fmt.Sprintf("%s/target/classes:%[1]s/target/test-classes:%s", compiled, jars)
+	classpath := fmt.Sprintf("%s/target/classes:%s", compiled, jars)
 	return exec.Command("java", slices.Concat(briefJVM, []string{"-cp", classpath}, args)...)
 }
 

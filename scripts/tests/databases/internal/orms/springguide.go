@@ -1,7 +1,6 @@
 package orms
 
 import (
-	"context"
 	"errors"
 	"os"
 	"os/exec"
@@ -105,27 +104,4 @@ func buildSpringGuide(t *testing.T, tools *Tools) (dir string) {
 		t.Fatalf("mvn package: %v\n%s", err, out)
 	}
 	return dir
-}
-
-// JavaFeatures runs the JUnit tests in testdata/orms/java with a version of Spring Boot. Each server gets
-// a database with the guard. The first is PostgreSQL, and also gets one without.
-func JavaFeatures(t *testing.T, tools *Tools, boot string, servers []*Server, classes ...string) {
-	java := tools.Java(t, boot, "org.junit.platform.console.ConsoleLauncher", "execute", "--disable-banner", "--disable-ansi-colors", "--fail-if-no-tests")
-	var guarded []string
-	for _, server := range servers {
-		guarded = append(guarded, server.newDatabase(t, tools, hasty).jdbcURL())
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*startPatience)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, java.Path, java.Args[1:]...)
-	for _, class := range classes {
-		cmd.Args = append(cmd.Args, "--select-class", "features."+class)
-	}
-	cmd.Env = append(withoutFencepostSettings(), "FENCEPOST_BIN="+tools.Program(t), "TEST_DATABASES="+strings.Join(guarded, ","),
-		"TEST_DATABASE_WITHOUT_GUARD="+servers[0].newDatabase(t, tools, missing).jdbcURL())
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	t.Logf("%s", regexp.MustCompile(`\d+ tests successful`).Find(out))
 }

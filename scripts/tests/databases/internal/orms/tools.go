@@ -58,7 +58,7 @@ func (tools *Tools) goProgram(t testing.TB, source string) string {
 // Python returns an interpreter that has the pinned ORMs and drivers.
 func (tools *Tools) Python(t testing.TB) string {
 	t.Helper()
-	const pins = runners + "python/requirements.txt"
+	const pins = "client/python/tests/requirements.txt"
 	dir := tools.cached(t, `python3 -m venv . && bin/pip install -q --disable-pip-version-check --no-deps -r "$ROOT/`+pins+`"`, pins)
 	return filepath.Join(dir, "bin/python")
 }

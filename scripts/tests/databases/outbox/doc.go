@@ -1,0 +1,2 @@
+// Package outbox tests the outbox's rules, on real databases.
+package outbox

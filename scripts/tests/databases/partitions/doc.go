@@ -1,0 +1,2 @@
+// Package partitions tests partitioned workers that join, leave, pause and die, on real databases.
+package partitions

@@ -1,0 +1,2 @@
+// Package rules tests the guard's five rules, its set-up and its Go calls, on real databases.
+package rules
