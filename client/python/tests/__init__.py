@@ -1,1 +1,1 @@
-"""What scripts/tests/conformance does not check. Run python3 -m unittest in client/python, after make build."""
+"""What scripts/tests/conformance does not check. Run pytest in client/python, with the packages in requirements.txt."""

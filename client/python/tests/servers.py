@@ -24,19 +24,22 @@ import unittest
 import unittest.mock
 import urllib.request
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import Any, NoReturn
 
-SCRIPT = pathlib.Path(__file__).resolve().parents[3] / "scripts" / "cluster.sh"
+import pytest
+
+from fencepost._devprocess import DevProcess
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+_NEEDS_ALL_TOOLS = os.environ.get("FENCEPOST_TEST_TOOLS") == "all"  # the variable is unset while tests run
 
 
 @functools.cache
 def real_node() -> str:
     """The URL of a cluster of one node, which all tests share."""
-    temporary = tempfile.TemporaryDirectory()
-    env = {**os.environ, "FENCEPOST_DIR": temporary.name + "/cluster", "BASE_HTTP": "auto", "READY_SECONDS": "120", "FENCEPOST_DISK_BOUND": "1h"}
-    atexit.register(temporary.cleanup)
-    atexit.register(subprocess.run, [SCRIPT, "stop"], env=env, stdout=subprocess.DEVNULL, check=True)
-    return subprocess.check_output([SCRIPT, "start", "1"], env=env, text=True).strip()
+    node = DevProcess()  # testing.start would also take over the environment, which the tests of the fixture check
+    atexit.register(node.stop)
+    return node.endpoint
 
 
 def ask(path: str, **body: Any) -> Any:
@@ -167,7 +170,15 @@ def run_program(source: str, *arguments: str) -> str:
     return done.stdout.strip()
 
 
-def need(test: unittest.TestCase, package: str) -> None:
-    """Skips the test without a package. With FENCEPOST_TEST_TOOLS=all, as in CI, it fails instead."""
-    if not importlib.util.find_spec(package):
-        (test.fail if os.environ.get("FENCEPOST_TEST_TOOLS") == "all" else test.skipTest)(f"needs the package {package}")
+def need(*packages: str) -> None:
+    """Skips the test or module unless the packages are installed."""
+    for package in packages:
+        if not importlib.util.find_spec(package):
+            missing(f"the package {package} is not installed: run 'pip install -r tests/requirements.txt'")
+
+
+def missing(reason: str) -> NoReturn:
+    """Skips the test or module. With FENCEPOST_TEST_TOOLS=all, as in CI, it fails instead."""
+    if _NEEDS_ALL_TOOLS:
+        pytest.fail(reason, pytrace=False)
+    pytest.skip(reason, allow_module_level=True)

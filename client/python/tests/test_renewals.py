@@ -178,7 +178,7 @@ class Disturbed(unittest.TestCase):
         asyncio.run(main())
 
     def test_freezegun_stops_no_wait_and_ends_no_lease(self):
-        need(self, "freezegun")
+        need("freezegun")
         program = """
             import asyncio, sys, freezegun
             from fencepost import AsyncLease, Held, Lease

@@ -11,6 +11,8 @@ import threading
 import unittest
 
 import fencepost
+import pytest
+
 from fencepost import Client, Lease, LeaseLost
 
 from .servers import ask, be_patient, eventually, real_node, run_program
@@ -59,6 +61,7 @@ class Signals(unittest.TestCase):
     def handle(self, number, handler):
         self.addCleanup(signal.signal, number, signal.signal(number, handler))
 
+    @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")  # the exception may come before its first step
     def test_an_exception_at_any_point_leaks_nothing_and_is_not_swallowed(self):
         def handler():
             raise TimeoutError("from the handler")  # it is an OSError, like those of a socket

@@ -1,4 +1,4 @@
-"""What fenced and refusal do without a database server. scripts/tests/databases tests them with the ORMs."""
+"""What fenced and refusal do without a database server. The tests with the ORMs are in orms/."""
 
 from __future__ import annotations
 

@@ -17,16 +17,14 @@ from unittest import mock
 
 from fencepost import AsyncLease, Client, Held, Lease, LeaseLost, testing
 
-from .servers import Node, eventually
+from .servers import ROOT, Node, eventually
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
-PROGRAM = os.environ.get("FENCEPOST_BIN") or str(ROOT / "bin" / "fencepost")
 LONG = 3600
 
 
 class FixtureTest(unittest.TestCase):
     def setUp(self) -> None:
-        self.set_variables(FENCEPOST_BIN=PROGRAM, PYTHONPATH=str(ROOT / "client" / "python"))
+        self.set_variables(PYTHONPATH=str(ROOT / "client" / "python"))
 
     def set_variables(self, **variables: str) -> None:
         patch = mock.patch.dict(os.environ, variables)
@@ -156,7 +154,7 @@ class Isolation(FixtureTest):
                 with Lease("job", LONG) as lease:
                     lease.put("report", "mine")
                 self.assertEqual(server.client.get("report"), b"mine")
-                self.assertEqual(subprocess.check_output([PROGRAM, "kv", "get", "report"]).strip(), b"mine")
+                self.assertEqual(subprocess.check_output([os.environ["FENCEPOST_BIN"], "kv", "get", "report"]).strip(), b"mine")
 
         self.assertEqual((real.asked, list(data.iterdir()), dict(os.environ)), ([], [], before))
 
