@@ -4,28 +4,28 @@
 #
 #   database-versions.sh [postgres14] [postgres18] [mysql80]
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/../scripts/tests/databases"
+cd "$(dirname "${BASH_SOURCE[0]}")/tests/databases/rules"
 
 work=$(mktemp -d)
 chmod 755 "$work" # the servers run as another user
 trap 'rm -rf "$work"' EXIT
 
-# test_on VARIABLE PATTERN PACKAGE... installs a server, names its programs in the variable, and runs the tests that match.
+# test_on PATTERN PACKAGE... installs a server, puts it first in PATH, and runs the tests that match.
 test_on() {
-  local variable=$1 pattern=$2 packages=("${@:3}")
+  local pattern=$1 packages=("${@:2}")
   local prefix=$work/${packages[0]//=/-}
   echo "${packages[0]}"
   micromamba create -q -y -p "$prefix" -c conda-forge "${packages[@]}"
-  env FENCEPOST_TEST_TOOLS=all "$variable=$prefix/bin" "${GO:-go}" test -vet=off -ldflags=-w -run "$pattern"
+  FENCEPOST_TEST_TOOLS=all PATH="$prefix/bin:$PATH" "${GO:-go}" test -run "$pattern"
 }
 
 postgres='^TestLife$/postgres|^TestFiveRules$/postgres/direct/read_committed'
 (($# > 0)) || set -- postgres14 postgres18 mysql80
 for server in "$@"; do
   case $server in
-    postgres14) test_on FENCEPOST_TEST_POSTGRES "$postgres" postgresql=14 ;;
-    postgres18) test_on FENCEPOST_TEST_POSTGRES "$postgres" postgresql=18 ;;
-    mysql80) test_on FENCEPOST_TEST_MYSQL '^Test(Life|FiveRules)$/mysql' mysql-server=8.0.29 mysql-client=8.0.29 ;;
+    postgres14) test_on "$postgres" postgresql=14 ;;
+    postgres18) test_on "$postgres" postgresql=18 ;;
+    mysql80) test_on '^Test(Life|FiveRules)$/mysql' mysql-server=8.0.29 mysql-client=8.0.29 ;;
     *)
       echo "there is no server '$server': use postgres14, postgres18 or mysql80" >&2
       exit 2

@@ -19,7 +19,9 @@ on '^(?!client/typescript/).*\.[cm]?js$' eslint --config .ci/eslint.config.cjs
 (cd client/typescript && npm ci --prefer-offline --ignore-scripts && npm run lint)
 for module in $(git ls-files '*/go.mod'); do
   dir=${module%/go.mod}
+  [[ -n $(git ls-files "$dir/*.go") ]] || continue
+  go vet -C "$dir" -tags "$TAGS" ./...
   if grep -q "^$dir/.*\.go$" <<<"$added"; then
-    (cd "$dir" && go vet -tags "$TAGS" ./... && go run "$staticcheck" -tags "$TAGS" ./...)
+    (cd "$dir" && go run "$staticcheck" -tags "$TAGS" ./...)
   fi
 done

@@ -35,7 +35,7 @@ for plant in "${plants[@]}"; do
   patch -d "$work" -s -p1 -F0 <"$plant" >/dev/null
   began=$SECONDS
   status=0
-  (cd "$work" && SIM_FAILOVERS=${FAILOVERS:-500} SIM_SEED=1 timeout 600 $run) >"$work/out" 2>&1 || status=$?
+  (cd "$work" && SIM_FAILOVERS=${FAILOVERS:-500} SIM_SEED=1 GOGC=400 timeout 600 $run) >"$work/out" 2>&1 || status=$?
   if ((status == 0 || status == 124)) || grep -q 'panic: test timed out' "$work/out"; then
     echo "FAIL $name: nothing has found it in time ($run)"
     failed=$((failed + 1))

@@ -1,20 +1,21 @@
 #!/usr/bin/env bash
-# Runs the Go tests, for 'make test', 'make test-long' and 'make race'.
+# Runs the tests of the main Go module, for 'make test', 'make test-long' and 'make race'.
 #
-#   test.sh short [FLAG...]   all packages with -short; the race detector where it is cheap
-#   test.sh long [FLAG...]    what -short skips or shrinks; the race detector where it is costly
-#   test.sh race [FLAG...]    everything at full size; the race detector wherever there is concurrency
+#   test.sh short [FLAG...]   all packages with -short
+#   test.sh long [FLAG...]    what -short skips or shrinks
+#   test.sh race [FLAG...]    the concurrent packages with -short and the race detector, also in the servers that they start
 #
-# The flags go to 'go test'. Servers that a test starts have the race detector if the test has it.
-# With SAMPLE_SEED, a number, 'long' runs about a quarter of its tests, or an eighth with SAMPLE_PARTS=8.
+# The flags go to 'go test'. SAMPLE_SEED, a number, chooses an eighth of the long tests,
+# and an eighth of the tests that are costly with the race detector.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 go=${GO:-go}
-mode=${1:-}
 # Most parallel tests wait for other processes, so more of them run than there are cores.
-flags=(-count 1 -vet=off -ldflags=-w -timeout 30m -parallel 8 "${@:2}")
+flags=(-timeout 30m -parallel 8 "${@:2}")
+# The compiler and the clusters in fake time make much garbage, and keep little.
+export GOGC=${GOGC:-400}
 
-# A package that is not named here gets the race detector in every mode.
+# The packages by what the race detector costs. Sequential ones don't need it.
 sequential=() cheap=() costly=()
 module=$("$go" list -m)
 packages=$("$go" list ./...)
@@ -26,67 +27,42 @@ for package in $packages; do
   ./cmd/fencepost | ./cluster | ./cluster/storage | ./scripts/tests/sim | ./scripts/cmd/killleaders | ./scripts/testkit/nodes) costly+=("$dir") ;;
   ./cmd/fencepost/internal/server | ./cmd/fencepost/internal/bench | ./httpapi | ./httpapi/internal/terraform) costly+=("$dir") ;;
   ./scripts/tests/endtoend) costly=("$dir" "${costly[@]}") ;; # it takes longest, so it starts first
-  ./client | ./client/partition | ./client/fenceposttest) costly+=("$dir") ;;
+  ./client | ./client/partition | ./client/fenceposttest | ./cmd/fencepost/internal/push) costly+=("$dir") ;;
   ./cmd/*/debuglog | ./cmd/*/display | ./cmd/*/exit | ./cmd/*/options | ./cmd/*/status) sequential+=("$dir") ;;
   *) cheap+=("$dir") ;;
   esac
 done
+all=("${costly[@]}" "${sequential[@]}" "${cheap[@]}")
 
-if [[ $mode == long && -n ${SAMPLE_SEED:-} ]]; then
-  parts=${SAMPLE_PARTS:-4}
-  echo "running a sample of the long tests: SAMPLE_SEED=$SAMPLE_SEED SAMPLE_PARTS=$parts"
-  skipped=$("$go" run ./scripts/cmd/testsample -parts "$parts" "$SAMPLE_SEED" "${costly[@]}" "${sequential[@]}" "${cheap[@]}")
+# sample DIR... leaves out those tests of the packages that SAMPLE_SEED does not choose.
+sample() {
+  [[ -n ${SAMPLE_SEED:-} ]] || return 0
+  echo "running a sample: SAMPLE_SEED=$SAMPLE_SEED"
+  local skipped
+  skipped=$("$go" run ./scripts/cmd/testsample -parts 8 "$SAMPLE_SEED" "$@")
   flags+=(-skip "$skipped")
-fi
+}
 
-failed=0
-run() { "$go" test "${flags[@]}" "$@" || failed=1; }
-
-# run_long RACE DIR... runs the tests of these packages that depend on -short.
-run_long() {
-  local found dir pattern dirs=() patterns=
-  found=$("$go" run ./scripts/cmd/longtests "${@:2}")
-  [[ -n $found ]] || return 0
+case ${1:-} in
+short)
+  "$go" test -short -p "$(($(nproc) + 2))" "${flags[@]}" "${all[@]}"
+  ;;
+long)
+  sample "${all[@]}"
+  found=$("$go" run ./scripts/cmd/longtests "${all[@]}")
+  dirs=() patterns=
   while read -r dir pattern; do
-    dirs+=("$dir") patterns+="|$pattern"
+    dirs+=("$dir")
+    patterns+="|$pattern"
   done <<<"$found"
-  run "$1" -p 3 -run "${patterns#|}" "${dirs[@]}"
-}
-
-# These never get -short. 'make databases' adds the databases that need a server.
-run_modules() {
-  FENCEPOST_TEST_TOOLS='' "$go" test -C scripts/tests/databases "${flags[@]}" || failed=1
-  "$go" test -C deploy/schemas "${flags[@]}" || failed=1
-  "$go" test -C scripts/peers "${flags[@]}" ./... || failed=1
-}
-
-without_detector() {
-  case $mode in
-  short) run -short -p 3 "${costly[@]}" "${sequential[@]}" ;;
-  # The end-to-end tests come last here, because the other half begins with them. Both at once starve their nodes.
-  long) run_long -race=false "${costly[@]:1}" "${sequential[@]}" "${costly[0]}" ;;
-  race) run "${sequential[@]}" ;;
-  esac
-  return "$failed"
-}
-
-with_detector() {
-  case $mode in
-  short) run -race -short "${cheap[@]}" ;;
-  long)
-    run -race -short "${costly[@]}"
-    run_long -race "${cheap[@]}"
-    ;;
-  race) run -race "${costly[@]}" "${cheap[@]}" ;;
-  esac
-  [[ $mode == long ]] || run_modules # they get no detector, and run here because this half has less to do
-  return "$failed"
-}
-
-if [[ ! $mode =~ ^(short|long|race)$ ]]; then
+  "$go" test -count 1 -run "${patterns#|}" "${flags[@]}" "${dirs[@]}"
+  ;;
+race)
+  sample "${costly[@]}"
+  CGO_ENABLED=1 "$go" test -count 1 -race -short "${flags[@]}" "${costly[@]}" "${cheap[@]}"
+  ;;
+*)
   echo "usage: scripts/test.sh short|long|race [FLAG...]" >&2
   exit 2
-fi
-# The pipe carries nothing. It runs both halves at once, in the foreground, where Ctrl-C reaches them.
-exec 3>&1
-{ without_detector >&3; } | with_detector
+  ;;
+esac

@@ -1,4 +1,4 @@
-//go:build spec
+//go:build suite
 
 package waits
 

@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -73,7 +74,9 @@ func isCached(t *testing.T, root string) bool {
 	t.Helper()
 	test := exec.Command("go", "test", "./tests")
 	test.Dir = root
-	test.Env = append(os.Environ(), "GOFLAGS=", "GOWORK=off")
+	// The caller's flags save compiling the standard library again, but -count would switch the cache off.
+	flags := regexp.MustCompile(`-+count=\d+`).ReplaceAllString(os.Getenv("GOFLAGS"), "")
+	test.Env = append(os.Environ(), "GOFLAGS="+flags, "GOWORK=off")
 	out, err := test.CombinedOutput()
 	if err != nil {
 		t.Fatalf("go test: %v\n%s", err, out)

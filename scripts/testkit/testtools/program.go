@@ -121,8 +121,8 @@ func build(dir string) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(dir, "fencepost")
-	// Leaving out DWARF halves the time to link. Stack traces don't need it.
-	cmd := exec.Command("go", "build", fmt.Sprint("-race=", Race()), "-ldflags=-w", "-o", path, mainPackage)
+	// Unlike 'go build', 'go run' caches the linked program, so the packages share it. This runs cp on it.
+	cmd := exec.Command("go", "run", fmt.Sprint("-race=", Race()), "-exec", "cp", mainPackage, path)
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building fencepost: %w\n%s", err, out)

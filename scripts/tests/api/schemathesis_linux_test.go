@@ -1,4 +1,4 @@
-//go:build api
+//go:build suite
 
 package api
 

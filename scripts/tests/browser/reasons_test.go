@@ -66,7 +66,7 @@ func TestWebPageGivesTheTrueReasonOfEachRefusal(t *testing.T) {
 
 // keepPicture is for a person who wants to see what a test saw.
 func keepPicture(t *testing.T, p *browser.Page, name string) {
-	if dir := os.Getenv("FENCEPOST_TEST_PICTURES"); dir != "" {
+	if dir := *pictures; dir != "" {
 		if err := os.WriteFile(filepath.Join(dir, name), p.Picture(), 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -16,7 +16,7 @@ import (
 	"fencepost/scripts/tests/browser"
 )
 
-var pictures = flag.String("pictures", "", "write the documentation's pictures of the web page into this directory")
+var pictures = flag.String("pictures", "", "write the tests' pictures of the web page into this directory")
 
 // work makes a cluster look as if people used it: jobs that run, one that was too late, and a queue.
 // What happens to that one is apart by this much, which is easier to see in a picture.

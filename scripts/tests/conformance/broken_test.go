@@ -26,7 +26,6 @@ func TestBrokenClientsAreCaught(t *testing.T) {
 			const control = "C11_guarded_keys" // passes, so the client is broken in nothing else
 			adapter := buildGoAdapter(t, "-overlay", plant(t, tt.bug))
 			suite := exec.Command(os.Args[0], "-test.v", "-test.run", "TestClients/adapter/"+tt.testCase+"|TestClients/adapter/"+control, "-adapter", adapter)
-			suite.Env = append(os.Environ(), programVariable+"="+testtools.Program(t))
 			out, err := suite.CombinedOutput()
 			for _, want := range []string{"--- FAIL: TestClients/adapter/" + tt.testCase, tt.complaint, "--- PASS: TestClients/adapter/" + control} {
 				if err == nil || !strings.Contains(string(out), want) {

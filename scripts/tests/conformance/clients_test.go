@@ -182,16 +182,8 @@ func cases() []testCase {
 	}
 }
 
-// programVariable passes the fencepost binary to a suite that a test runs.
-const programVariable = "FENCEPOST_TEST_PROGRAM"
-
 func TestMain(m *testing.M) {
 	flag.Set("test.parallel", "24") // most cases wait; the command line overrides this
-	if program := os.Getenv(programVariable); program != "" {
-		testtools.UseProgram(program)
-		m.Run()
-		return
-	}
 	testtools.Main(m)
 }
 

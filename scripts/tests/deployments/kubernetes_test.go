@@ -1,4 +1,4 @@
-//go:build deployments
+//go:build suite
 
 package deployments
 

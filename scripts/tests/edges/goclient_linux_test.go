@@ -1,4 +1,4 @@
-//go:build edges
+//go:build suite
 
 // What only the Go client and the program have. scripts/tests/conformance tests what all clients share.
 

@@ -1,4 +1,4 @@
-//go:build edges
+//go:build suite
 
 package edges
 

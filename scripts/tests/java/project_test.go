@@ -1,4 +1,4 @@
-//go:build java && linux
+//go:build suite && linux
 
 // Package java tests the Java client's jars from outside the checkout. scripts/java.sh builds them first.
 package java

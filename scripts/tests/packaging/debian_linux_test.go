@@ -1,4 +1,4 @@
-//go:build integrations
+//go:build suite
 
 package packaging
 

@@ -1,4 +1,4 @@
-//go:build integrations
+//go:build suite
 
 package packaging
 
@@ -45,7 +45,7 @@ func TestModulesInstallOutsideTheCheckout(t *testing.T) {
 	// Users have module caches of their own. The downloads in a cache have a proxy's layout.
 	dependencies := "file://" + owner.run("go", "env", "GOMODCACHE") + "/cache/download"
 	user := func(cache string, env ...string) shell {
-		s := shell{t, t.TempDir(), owner.env}.with("GOMODCACHE="+cache, "GOFLAGS=-modcacherw -ldflags=-w").with(env...)
+		s := shell{t, t.TempDir(), owner.env}.with("GOMODCACHE="+cache, "GOFLAGS=-modcacherw "+os.Getenv("GOFLAGS")).with(env...)
 		s.run("go", "mod", "init", "example.com/user")
 		return s
 	}

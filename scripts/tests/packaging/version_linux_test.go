@@ -1,4 +1,4 @@
-//go:build integrations
+//go:build suite
 
 package packaging
 
@@ -18,7 +18,7 @@ import (
 func TestBuildShowsItsCommit(t *testing.T) {
 	testtools.Need(t, "git", "make", "curl", "dpkg", "dpkg-deb")
 	sources := shell{t, checkout.Copy(t), nil}.with(
-		"GOFLAGS=-buildvcs=false", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1",
+		"GOFLAGS=-buildvcs=false "+os.Getenv("GOFLAGS"), "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1",
 		"GIT_AUTHOR_NAME=test", "GIT_AUTHOR_EMAIL=test@example.com", "GIT_COMMITTER_NAME=test", "GIT_COMMITTER_EMAIL=test@example.com")
 	program := filepath.Join(sources.dir, "bin/fencepost")
 	setVersion := func(version string) {

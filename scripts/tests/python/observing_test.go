@@ -1,4 +1,4 @@
-//go:build integrations && linux
+//go:build suite && linux
 
 package python
 

@@ -90,6 +90,6 @@ func TestVersionsThatAreReleasedHaveUpgradeNotesAndChecks(t *testing.T) {
 		}
 		wantInFile(t, "docs/operations/upgrades.md", "\n## From "+r.version+"\n")
 		wantInFile(t, "scripts/tests/compat/builds_test.go", `"`+r.commit)
-		wantInFile(t, "scripts/tests/databases/compat_test.go", `"`+r.commit)
+		wantInFile(t, "scripts/tests/databases/compat/compat_test.go", `"`+r.commit)
 	}
 }

@@ -1,4 +1,4 @@
-//go:build spec
+//go:build suite
 
 package spec
 
@@ -107,7 +107,7 @@ func (r *changedRules) build(t *testing.T) string {
 		t.Fatal(err)
 	}
 	program := filepath.Join(r.dir, "changed.test")
-	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags=spec", "-vet=off", "-ldflags=-w",
+	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags=suite", "-vet=off", "-ldflags=-w",
 		"-overlay="+r.write(t, "overlay.json", string(overlay)), "-o="+program)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building with changed rules: %v\n%s", err, out)

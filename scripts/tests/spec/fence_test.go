@@ -1,4 +1,4 @@
-//go:build spec
+//go:build suite
 
 // Package spec checks the specification in docs/internals/spec. Delivery is checked beside the code that it is tied to, in cluster/internal/waits.
 package spec

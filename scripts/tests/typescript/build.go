@@ -1,7 +1,7 @@
 // Package typescript builds the TypeScript client for tests. Its own tests check the client from outside:
 // its package, the examples of its page, and that it agrees with the Go client on when a job is due. Run them with
 //
-//	go test -tags integrations ./scripts/tests/typescript
+//	go test -tags suite ./scripts/tests/typescript
 //
 // They need Node 20 or newer, npm with a registry, and PostgreSQL.
 package typescript

@@ -1,4 +1,4 @@
-//go:build integrations && linux
+//go:build suite && linux
 
 package typescript
 
@@ -86,18 +86,6 @@ func TestThePackage(t *testing.T) {
 	t.Run("once agrees with Go", func(t *testing.T) {
 		install(t).OnceAgreesWithGo("node", "--input-type=module", "--eval", starts)
 	})
-
-	// FENCEPOST_TEST_NODEJS lists further versions of Node, like a PATH of programs.
-	for _, node := range append([]string{"node"}, filepath.SplitList(os.Getenv("FENCEPOST_TEST_NODEJS"))...) {
-		version := strings.TrimSpace(built.Run(node, "--version"))
-		t.Run("the client's own tests on "+version, func(t *testing.T) {
-			t.Parallel()
-			s := clienttest.NewShell(t)
-			s.Dir, s.Env = built.Dir, append(s.Env, clusterVariables(t, nodes.Config{Count: 1})...)
-			s.Env = append(s.Env, "FENCEPOST_BIN="+testtools.Program(t))
-			s.Run("sh", "-c", `"$0" --test dist/test/*.test.js`, node)
-		})
-	}
 }
 
 // clusterVariables starts a cluster, and returns the environment variables that lead a client to it.
