@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
 # Lints, builds and tests the Java modules, and runs the client's tests again on Java 25, which has virtual threads.
 # It needs Maven and JDK 17. Java 25 comes from /usr/lib/jvm, or else micromamba installs it into a temporary directory.
+# The adapters' tests also need PostgreSQL, MySQL and MariaDB.
 #
-# Environment: FENCEPOST_BIN (bin/fencepost).
+# Environment: FENCEPOST_BIN (built from the checkout).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-export FENCEPOST_BIN=${FENCEPOST_BIN:-$PWD/bin/fencepost}
+FENCEPOST_BIN=$(scripts/test-program.sh)
+export FENCEPOST_BIN
 maven=(mvn --batch-mode --no-transfer-progress -f client/java)
 
 work=$(mktemp -d)
@@ -21,4 +23,3 @@ fi
 "${maven[@]}" -Plint,benchmark verify
 "$java25" -version
 "${maven[@]}" -pl client,junit -Djvm="$java25" test
-FENCEPOST_TEST_TOOLS=all "${GO:-go}" test -tags java -vet=off -ldflags=-w -count 1 -timeout 20m ./scripts/tests/java

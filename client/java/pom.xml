@@ -25,6 +25,11 @@
     <!-- A fixed time makes the jars reproducible. -->
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
     <junit.version>5.14.5</junit.version>
+    <shedlock.version>7.9.0</shedlock.version>
+    <boot4.version>4.2.0</boot4.version>
+    <!-- The adapters' tests take the versions of their libraries and drivers from this Spring Boot. -->
+    <boot.version>${boot4.version}</boot.version>
+    <scripts.directory>${project.basedir}/../../../scripts</scripts.directory>
     <!-- Tests are short, so the optimizing compiler would cost more than it gains. -->
     <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
   </properties>
@@ -72,7 +77,41 @@
           <version>3.5.4</version>
           <configuration>
             <useModulePath>false</useModulePath>
+            <environmentVariables>
+              <FENCEPOST_BIN>${project.build.directory}/fencepost</FENCEPOST_BIN>
+            </environmentVariables>
+            <systemPropertyVariables>
+              <boot.version>${boot.version}</boot.version>
+              <scripts.directory>${scripts.directory}</scripts.directory>
+              <!-- Spring would turn the shell's FENCEPOST_* variables into properties. -->
+              <spring.getenv.ignore>true</spring.getenv.ignore>
+            </systemPropertyVariables>
           </configuration>
+        </plugin>
+        <!-- In a module that uses this plugin, target/fencepost links to the program for the tests' nodes. -->
+        <plugin>
+          <groupId>org.codehaus.mojo</groupId>
+          <artifactId>exec-maven-plugin</artifactId>
+          <version>3.5.1</version>
+          <executions>
+            <execution>
+              <id>test-program</id>
+              <phase>process-test-classes</phase>
+              <goals>
+                <goal>exec</goal>
+              </goals>
+              <configuration>
+                <skip>${skipTests}</skip>
+                <workingDirectory>${project.build.directory}</workingDirectory>
+                <executable>sh</executable>
+                <arguments>
+                  <argument>-c</argument>
+                  <argument>program=$("$0") &amp;&amp; ln -sf "$program" fencepost</argument>
+                  <argument>${scripts.directory}/test-program.sh</argument>
+                </arguments>
+              </configuration>
+            </execution>
+          </executions>
         </plugin>
         <plugin>
           <artifactId>maven-jar-plugin</artifactId>
@@ -91,6 +130,128 @@
   </build>
 
   <profiles>
+    <!-- The tests' needs are in profiles, so that a build with -Dmaven.test.skip doesn't download them. -->
+    <profile>
+      <id>tests</id>
+      <activation>
+        <property>
+          <name>!maven.test.skip</name>
+        </property>
+      </activation>
+      <modules>
+        <module>spring-boot4-test</module>
+      </modules>
+    </profile>
+
+    <!-- Each module with tests in the package "features" gets the sources in test-support, and their dependencies. -->
+    <profile>
+      <id>database-tests</id>
+      <activation>
+        <property>
+          <name>!maven.test.skip</name>
+        </property>
+        <file>
+          <exists>${basedir}/src/test/java/features</exists>
+        </file>
+      </activation>
+      <dependencyManagement>
+        <dependencies>
+          <dependency>
+            <groupId>org.junit</groupId>
+            <artifactId>junit-bom</artifactId>
+            <version>${junit.version}</version>
+            <type>pom</type>
+            <scope>import</scope>
+          </dependency>
+          <dependency>
+            <groupId>org.springframework.boot</groupId>
+            <artifactId>spring-boot-dependencies</artifactId>
+            <version>${boot.version}</version>
+            <type>pom</type>
+            <scope>import</scope>
+          </dependency>
+        </dependencies>
+      </dependencyManagement>
+      <dependencies>
+        <dependency>
+          <groupId>fencepost</groupId>
+          <artifactId>fencepost-junit</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.junit.jupiter</groupId>
+          <artifactId>junit-jupiter</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.assertj</groupId>
+          <artifactId>assertj-core</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.postgresql</groupId>
+          <artifactId>postgresql</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.mariadb.jdbc</groupId>
+          <artifactId>mariadb-java-client</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>com.zaxxer</groupId>
+          <artifactId>HikariCP</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework</groupId>
+          <artifactId>spring-jdbc</artifactId>
+          <scope>test</scope>
+        </dependency>
+      </dependencies>
+      <build>
+        <plugins>
+          <plugin>
+            <groupId>org.codehaus.mojo</groupId>
+            <artifactId>exec-maven-plugin</artifactId>
+          </plugin>
+          <!-- test-support can't be a module: it needs jdbc, whose tests need it. -->
+          <plugin>
+            <groupId>org.codehaus.mojo</groupId>
+            <artifactId>build-helper-maven-plugin</artifactId>
+            <version>3.6.1</version>
+            <executions>
+              <execution>
+                <goals>
+                  <goal>add-test-source</goal>
+                </goals>
+                <configuration>
+                  <sources>
+                    <source>../test-support</source>
+                  </sources>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+          <plugin>
+            <artifactId>maven-compiler-plugin</artifactId>
+            <executions>
+              <execution>
+                <id>default-testCompile</id>
+                <configuration>
+                  <proc>none</proc>
+                  <compilerArgs combine.self="override">
+                    <arg>-Xlint:all,-try,-classfile</arg>
+                    <arg>-Werror</arg>
+                  </compilerArgs>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+
     <!-- make bench-peers -->
     <profile>
       <id>benchmark</id>
@@ -117,7 +278,11 @@
             <configuration>
               <configLocation>${maven.multiModuleProjectDirectory}/checkstyle.xml</configLocation>
               <includeTestSourceDirectory>true</includeTestSourceDirectory>
-              <excludes>**/module-info.java</excludes>
+              <testSourceDirectories>
+                <directory>${project.basedir}/src/test/java</directory>
+                <directory>${project.basedir}/test-support</directory>
+              </testSourceDirectories>
+              <excludes>**/module-info.java,features/*</excludes>
               <consoleOutput>true</consoleOutput>
             </configuration>
             <executions>

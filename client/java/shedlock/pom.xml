@@ -22,7 +22,7 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-core</artifactId>
-      <version>7.9.0</version>
+      <version>${shedlock.version}</version>
     </dependency>
   </dependencies>
 </project>

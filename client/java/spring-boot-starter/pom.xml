@@ -16,7 +16,6 @@
   <properties>
     <!-- The starter is compiled against the oldest Boot that it supports. -->
     <boot.version>3.5.16</boot.version>
-    <boot4.version>4.2.0</boot4.version>
   </properties>
 
   <dependencyManagement>
@@ -100,6 +99,55 @@
           </compilerArgs>
         </configuration>
       </plugin>
+      <!-- Here the tests run on Boot 3 alone. The module spring-boot4-test runs them on Boot 4. -->
+      <plugin>
+        <artifactId>maven-surefire-plugin</artifactId>
+        <configuration>
+          <classpathDependencyExcludes>
+            <exclude>org.springframework.boot:spring-boot-health</exclude>
+          </classpathDependencyExcludes>
+        </configuration>
+      </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <profile>
+      <id>tests</id>
+      <activation>
+        <property>
+          <name>!maven.test.skip</name>
+        </property>
+      </activation>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-data-jpa</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-actuator</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework</groupId>
+          <artifactId>spring-jms</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>net.javacrumbs.shedlock</groupId>
+          <artifactId>shedlock-spring</artifactId>
+          <version>${shedlock.version}</version>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>net.javacrumbs.shedlock</groupId>
+          <artifactId>shedlock-provider-jdbc-template</artifactId>
+          <version>${shedlock.version}</version>
+          <scope>test</scope>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
 </project>

@@ -1,0 +1,245 @@
+package features;
+
+import static features.Databases.insert;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.assertj.core.api.Assertions.catchThrowable;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
+
+import com.zaxxer.hikari.HikariDataSource;
+import fencepost.client.Lease;
+import fencepost.jdbc.Fence;
+import fencepost.jdbc.FencedDataSource;
+import fencepost.jdbc.Refusal;
+import fencepost.junit.FencepostExtension;
+import fencepost.testsupport.DatabaseServer;
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.SQLNonTransientException;
+import java.sql.Statement;
+import java.util.concurrent.CompletableFuture;
+import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.params.ParameterizedClass;
+import org.junit.jupiter.params.provider.EnumSource;
+import org.springframework.dao.NonTransientDataAccessException;
+import org.springframework.jdbc.core.JdbcTemplate;
+
+/** The corners of JDBC that the table of scenarios does not reach. */
+@ParameterizedClass
+@EnumSource(DatabaseServer.class)
+class JdbcTest {
+    @RegisterExtension
+    static final FencepostExtension FENCEPOST = new FencepostExtension();
+
+    private final String url;
+    private final HikariDataSource pool;
+    private final FencedDataSource dataSource;
+    private Lease lease;
+    private Fence fence;
+    private Connection connection;
+    private Statement statement;
+
+    JdbcTest(DatabaseServer server) {
+        this.url = server.urlOrSkip();
+        this.pool = Databases.pool(url);
+        this.dataSource = new FencedDataSource(pool);
+    }
+
+    @BeforeEach
+    void enter() throws SQLException {
+        Databases.empty(url);
+        lease = FENCEPOST.client().lease("payroll").ttl(Databases.LONG).waitUpTo(Databases.LONG).acquire();
+        fence = dataSource.fence(lease);
+        connection = dataSource.getConnection();
+        statement = connection.createStatement();
+    }
+
+    @AfterEach
+    void leave() throws SQLException {
+        fence.close();
+        lease.close();
+        connection.close();
+        dataSource.close();
+        assertThat(pool.isClosed()).isTrue();
+    }
+
+    private boolean postgres() {
+        return Databases.isPostgres(url);
+    }
+
+    private void replace() {
+        Databases.replace(FENCEPOST, url, "payroll");
+    }
+
+    private void assertStale(ThrowingCallable call) {
+        Throwable error = catchThrowable(call);
+        assertThat(error).isInstanceOf(SQLNonTransientException.class);
+        assertThat(Refusal.of(error)).contains(Refusal.STALE_TOKEN);
+        assertThat(lease.isHeld()).isFalse();
+    }
+
+    @Test
+    void springDoesNotTakeARefusalForTransient() {
+        replace();
+        assertThatThrownBy(() -> new JdbcTemplate(dataSource).update(insert("late"))).isInstanceOf(NonTransientDataAccessException.class);
+    }
+
+    @Test
+    void aStatementPreparedBeforeTheFenceIsFenced() throws SQLException {
+        fence.close();
+        try (Connection early = dataSource.getConnection(); PreparedStatement prepared = early.prepareStatement(insert("a"))) {
+            fence = dataSource.fence(lease);
+            prepared.addBatch();
+            prepared.addBatch();
+            prepared.executeBatch();
+            replace();
+            prepared.addBatch();
+            assertStale(prepared::executeLargeBatch);
+        }
+        assertThat(Databases.labels(url)).containsExactly("a", "a");
+    }
+
+    @Test
+    void aCommitInABatchIsRefusedEachTime() throws SQLException {
+        statement.addBatch("COMMIT");
+        statement.addBatch(insert("never"));
+        assertThatThrownBy(statement::executeBatch).hasMessageContaining("can't be fenced");
+        assertThatThrownBy(statement::executeBatch).hasMessageContaining("can't be fenced");
+        assertThat(Databases.labels(url)).isEmpty();
+    }
+
+    @Test
+    void anUpdatableResultSetIsFenced() throws SQLException {
+        statement.execute(insert("a"));
+        ResultSet rows = connection.createStatement(ResultSet.TYPE_FORWARD_ONLY, ResultSet.CONCUR_UPDATABLE)
+                .executeQuery("SELECT * FROM entries");
+        rows.next();
+        rows.updateString("label", "b");
+        rows.updateRow();
+        replace();
+        rows.updateString("label", "late");
+        assertStale(rows::updateRow);
+        assertThat(Databases.labels(url)).containsExactly("b");
+    }
+
+    @Test
+    void everyWayBackLeadsToTheFencedConnection() throws SQLException {
+        assertThat(statement.executeQuery("SELECT 1").getStatement()).isSameAs(statement);
+        assertThat(statement.getConnection()).isSameAs(connection);
+        assertThat(connection.getMetaData().getConnection()).isSameAs(connection);
+        assertThat(connection.unwrap(Connection.class)).isSameAs(connection);
+        assertThat(dataSource.unwrap(HikariDataSource.class)).isSameAs(pool);
+        if (postgres()) {
+            assertThat(connection.unwrap(org.postgresql.PGConnection.class).getBackendPID()).isPositive();
+        }
+    }
+
+    @Test
+    void aFetchSizeInAutoCommitStillGivesAllRows() throws SQLException {
+        statement.setFetchSize(1);
+        ResultSet rows = statement.executeQuery("SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3");
+        int sum = 0;
+        while (rows.next()) {
+            sum += rows.getInt(1);
+        }
+        assertThat(sum).isEqualTo(6);
+        assertThat(statement.getFetchSize()).isEqualTo(1);
+        assertThat(connection.getAutoCommit()).isTrue();
+    }
+
+    @Test
+    void setTransactionPrecedesTheGuard() throws SQLException {
+        connection.setAutoCommit(false);
+        statement.execute("SET TRANSACTION READ ONLY");
+        statement.execute("SELECT * FROM entries");
+        assertThatThrownBy(() -> statement.execute(insert("never"))).isInstanceOf(SQLException.class);
+        assertThatThrownBy(() -> statement.execute(insert("never"))).isInstanceOf(SQLException.class);
+        connection.rollback();
+        statement.execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE");
+        statement.execute(insert("a"));
+        connection.commit();
+        replace();
+        statement.execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE");
+        assertStale(() -> statement.execute(insert("late")));
+        assertThat(Databases.labels(url)).containsExactly("a");
+    }
+
+    @Test
+    void turningAutoCommitOnDoesNotCommitAfterTheFence() throws SQLException {
+        connection.setAutoCommit(false);
+        statement.execute(insert("late"));
+        fence.close();
+        assertThatThrownBy(() -> connection.setAutoCommit(true)).hasMessageContaining("is closed");
+        assertThatThrownBy(() -> statement.execute(insert("late"))).hasMessageContaining("is closed");
+        connection.close();
+        assertThat(Databases.labels(url)).isEmpty();
+    }
+
+    @Test
+    void aFenceThatAnotherThreadHasClosedKeepsRefusing() {
+        CompletableFuture.runAsync(fence::close).join();
+        assertThatThrownBy(dataSource::getConnection).hasMessageContaining("is closed");
+    }
+
+    @Test
+    void aTransactionFromOutsideCannotGoOnInside() throws Exception {
+        Connection outside = Databases.elsewhere(() -> {
+            Connection other = dataSource.getConnection();
+            other.setAutoCommit(false);
+            other.createStatement().execute(insert("never"));
+            return other;
+        });
+        try (outside) {
+            assertThatThrownBy(() -> outside.createStatement().execute(insert("never"))).hasMessageContaining("began outside");
+            assertThatThrownBy(outside::commit).hasMessageContaining("began outside");
+        }
+        assertThat(Databases.labels(url)).isEmpty();
+    }
+
+    @Test
+    void checkingTheGuardLeavesNoWatermark() throws SQLException {
+        dataSource.checkGuard();
+        String query = "SELECT resource FROM " + (postgres() ? "fencepost.watermarks" : "fencepost_watermarks");
+        assertThat(Databases.admin(url).queryForList(query, String.class)).containsExactly("lease:payroll");
+    }
+
+    @Test
+    void whatFollowsTheCommitOfAProcedureIsGuardedAgain() throws SQLException {
+        assumeTrue(!postgres(), "PostgreSQL's procedures can't commit inside a transaction");
+        Databases.admin(url).execute("DROP PROCEDURE IF EXISTS commits");
+        Databases.admin(url).execute("CREATE PROCEDURE commits() BEGIN " + insert("a") + "; COMMIT; " + insert("late") + "; END");
+        connection.setAutoCommit(false);
+        connection.prepareCall("{call commits()}").execute();
+        replace();
+        assertStale(connection::commit);
+        assertThat(Databases.labels(url)).containsExactly("a");
+    }
+
+    @Test
+    void whatFollowsADeadlockIsGuardedAgain() throws SQLException {
+        assumeTrue(!postgres(), "PostgreSQL refuses all statements after an error");
+        JdbcTemplate admin = Databases.admin(url);
+        admin.update("INSERT INTO entries VALUES (1, 'one', 0), (2, 'two', 0)");
+        connection.setAutoCommit(false);
+        statement.execute("UPDATE entries SET token = 1 WHERE id = 1");
+        try (Connection rival = admin.getDataSource().getConnection()) {
+            rival.setAutoCommit(false);
+            for (int i = 0; i < 200; i++) { // the smaller transaction is rolled back
+                rival.createStatement().execute("UPDATE entries SET token = token + 1 WHERE id = 2");
+            }
+            CompletableFuture<Throwable> rivalsUpdate = CompletableFuture.supplyAsync(
+                    () -> catchThrowable(() -> rival.createStatement().execute("UPDATE entries SET token = 2 WHERE id = 1")));
+            assertThatThrownBy(() -> statement.execute("UPDATE entries SET token = 1 WHERE id = 2")).hasMessageContaining("Deadlock");
+            assertThat(rivalsUpdate.join()).isNull();
+            rival.rollback();
+        }
+        replace();
+        assertStale(() -> statement.execute(insert("late")));
+    }
+}
