@@ -1,12 +1,15 @@
 import js from "@eslint/js";
 import { defineConfig } from "eslint/config";
+import globals from "globals";
 import ts from "typescript-eslint";
 
 export default defineConfig(
   { ignores: ["dist", "src/openapi.ts", "eslint.config.mjs"] },
   js.configs.recommended,
-  ts.configs.recommendedTypeChecked,
+  { files: ["**/*.mjs"], languageOptions: { globals: globals.nodeBuiltin } },
   {
+    files: ["**/*.ts"],
+    extends: [ts.configs.recommendedTypeChecked],
     languageOptions: { parserOptions: { projectService: true } },
     rules: {
       "@typescript-eslint/no-floating-promises": [

@@ -1,10 +1,13 @@
-// What the conformance suite can't see. These tests need a cluster: that of `make run`, or FENCEPOST_ENDPOINTS.
+// What the conformance suite can't see.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Client, type Lease, LeaseLostError } from "../src/index.js";
+import { shareNode } from "./realnode.js";
+
+shareNode();
 
 const HOUR_MS = 3_600_000;
 const client = new Client({ patienceMs: 300_000 });

@@ -5,6 +5,7 @@ import type { AddressInfo } from "node:net";
 import { json } from "node:stream/consumers";
 import type { TestContext } from "node:test";
 import { sleep } from "../src/time.js";
+import "./environment.js";
 
 export const HOUR_MS = 3_600_000;
 

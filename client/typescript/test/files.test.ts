@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { test, type TestContext } from "node:test";
 import { settings } from "../src/settings.js";
+import "./environment.js";
 
 function directoryWithToken(t: TestContext): string {
   const dir = mkdtempSync(`${tmpdir()}/fencepost`);

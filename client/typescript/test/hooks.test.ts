@@ -5,6 +5,9 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { Client, type Hooks, LeaseLostError, withLease } from "../src/index.js";
 import { FakeNode, HOUR_MS, recorder, refuse, until } from "./fakenode.js";
+import { shareNode } from "./realnode.js";
+
+shareNode();
 
 const long = { ttlMs: HOUR_MS };
 const forever = { ...long, waitMs: Infinity };

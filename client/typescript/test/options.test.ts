@@ -1,9 +1,12 @@
-// Mistakes that a JavaScript program can make in options. These tests need a cluster.
+// Mistakes that a JavaScript program can make in options.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { Client } from "../src/index.js";
 import { FakeNode, HOUR_MS, recorder, refuse } from "./fakenode.js";
+import { shareNode } from "./realnode.js";
+
+shareNode();
 
 const client = new Client({ patienceMs: 300_000 });
 const long = { ttlMs: HOUR_MS };

@@ -1,9 +1,12 @@
-// Reading leases, listing keys, and transactions under several leases. These tests need a cluster.
+// Reading leases, listing keys, and transactions under several leases.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { Client, LeaseLostError } from "../src/index.js";
 import { HOUR_MS, recorder } from "./fakenode.js";
+import { shareNode } from "./realnode.js";
+
+shareNode();
 
 const client = new Client({ patienceMs: 300_000, logger: recorder() });
 const long = { ttlMs: HOUR_MS };
@@ -63,8 +66,7 @@ test("a transaction writes under several leases, or not at all", async () => {
       await assert.rejects(client.txn([{ op: "delete", key: to }] as never), /needs a lease/);
       await assert.rejects(a.txn([{ op: "delete", key: to, lease: b }] as never), /client\.txn/);
 
-      const [endpoint = "http://127.0.0.1:7001"] = process.env.FENCEPOST_ENDPOINTS?.split(",") ?? [];
-      const released = await fetch(`${endpoint}/v1/leases/${to}/release`, {
+      const released = await fetch(`${process.env.FENCEPOST_ENDPOINTS}/v1/leases/${to}/release`, {
         method: "POST",
         headers: { "content-type": "application/json" },
         body: JSON.stringify({ token: b.token }),

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { inspect } from "node:util";
 import { Client } from "../src/index.js";
 import { settings } from "../src/settings.js";
+import "./environment.js";
 
 test("endpoints are read as people type them", () => {
   const { endpoints } = settings({ endpoints: [" a:7001, HTTP://A:7001/,", "http://[::1]:7001/sub/path/\r\n"] });

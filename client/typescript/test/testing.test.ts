@@ -1,4 +1,4 @@
-// The fixture, on the real program: that at FENCEPOST_BIN, or on the PATH.
+// The fixture, on the real program.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
@@ -10,8 +10,8 @@ import { test, type TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Client, LeaseLostError, withLease } from "../src/index.js";
 import { start } from "../src/testing.js";
+import { program } from "./realnode.js";
 
-const program = process.env.FENCEPOST_BIN || "fencepost";
 const long = { ttlMs: 3_600_000 };
 
 function setVariables(t: TestContext, variables: Record<string, string>): void {

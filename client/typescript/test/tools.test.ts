@@ -1,4 +1,4 @@
-// The client under bundlers and test runners. These tests need a cluster, and what `npm run prepare` builds.
+// The client under bundlers and test runners. These tests need what `npm run prepare` builds.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
@@ -9,6 +9,9 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { build } from "esbuild";
 import { FakeNode, HOUR_MS, refuse } from "./fakenode.js";
+import { shareNode } from "./realnode.js";
+
+shareNode();
 
 const root = resolve(__dirname, "../..");
 

@@ -1,0 +1,429 @@
+// Tests of fencepost/pg that the table of scenarios can't express.
+import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { Readable } from "node:stream";
+import { text } from "node:stream/consumers";
+import { pipeline } from "node:stream/promises";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { sql } from "drizzle-orm";
+import { drizzle } from "drizzle-orm/node-postgres";
+import { Client, FencepostError, GuardSetupError, StaleTokenError } from "fencepost";
+import { fenced, unfenced } from "fencepost/pg";
+import knex from "knex";
+import pg from "pg";
+import copy from "pg-copy-streams";
+import Cursor from "pg-cursor";
+import QueryStream from "pg-query-stream";
+import { startPostgres } from "../../dist/test/postgres/server.js";
+import { shareNode } from "../../dist/test/realnode.js";
+
+const { connection, skip, stop } = await startPostgres();
+const admin = new pg.Pool(connection);
+after(() => admin.end());
+shareNode();
+after(stop);
+
+const cluster = new Client({ logger: { warn() {} } });
+/** Runs a function as a request that has nothing to do with the job. */
+const elsewhere = AsyncResource.bind((work) => work());
+const ENDED = /the fenced work of lease .* has ended/;
+/** Selects whether its own transaction has called the guard, which shows the token in advisory locks. */
+const IS_GUARDED = "SELECT count(*) > 0 AS guarded FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'advisory'";
+const guarded = async (db) => (await db.query(IS_GUARDED)).rows[0].guarded;
+
+/** A test with a lease, a pool, and a table of its own. */
+function job(name, options, body) {
+  test(name, { skip }, async () => {
+    const table = `t${randomUUID().replaceAll("-", "")}`;
+    await admin.query(`CREATE TABLE ${table} (id serial, label text UNIQUE DEFERRABLE INITIALLY DEFERRED)`);
+    const pool = new pg.Pool({ ...connection, max: 1, idleTimeoutMillis: 0, ...options.pool });
+    let failure;
+    const outcome = cluster.withLease(table, { ttlMs: 3_600_000 }, async (lease) => {
+      const fixture = {
+        lease,
+        pool,
+        table,
+        scope: (work, db = pool) => fenced(lease, db, table, work),
+        insert: (label) => `INSERT INTO ${table} (label) VALUES ('${label}')`,
+        rows: async () => (await admin.query(`SELECT label FROM ${table} ORDER BY id`)).rows.map((row) => row.label).join(" "),
+        replace: () => admin.query("SELECT fencepost_guard($1, $1, $2)", [table, lease.token + 1]),
+      };
+      await body(fixture).catch((error) => (failure = error));
+    });
+    const loss = await outcome.catch((error) => error);
+    if (failure) throw failure;
+    assert.equal(loss?.name, options.stale ? "StaleTokenError" : undefined);
+    await until("the lease is released", async () => !(await cluster.getLease(table))?.held);
+    await pool.end(); // hangs if a client was not released
+  });
+}
+
+async function checkedOut(pool, work) {
+  const client = await pool.connect();
+  try {
+    return await work(client);
+  } finally {
+    client.release();
+  }
+}
+
+function withKnex(config, work) {
+  const db = knex({ client: "pg", ...config });
+  return work(db).finally(() => db.destroy());
+}
+
+async function until(what, reached) {
+  for (let polls = 0; !(await reached()); polls++) {
+    assert.ok(polls < 12_000, `timed out waiting until ${what}`);
+    await sleep(10);
+  }
+}
+
+job("Promise.all on one connection fences each statement", { stale: true }, async ({ scope, pool, insert, rows, replace }) => {
+  const work = async () => {
+    assert.deepEqual(await Promise.all([1, 2, 3].map(() => guarded(pool))), [true, true, true]);
+    await checkedOut(pool, (client) => Promise.all(["BEGIN", insert("a"), "COMMIT", insert("b")].map((text) => client.query(text))));
+    await replace();
+    const late = await Promise.allSettled(["x", "y", "z"].map((label) => pool.query(insert(label))));
+    assert.ok(late.every(({ reason }) => reason instanceof StaleTokenError));
+  };
+  await assert.rejects(scope(work), StaleTokenError);
+  assert.equal(await rows(), "a b");
+});
+
+job("callbacks run in their caller's scope, whoever opened or released the connection", {}, async ({ scope, pool }) => {
+  const viaCallbacks = () =>
+    new Promise((resolve, reject) => {
+      pool.connect((error, client, done) => {
+        if (error) return reject(error);
+        const callback = () => {
+          done();
+          pool.query("SELECT 1", () => pool.query(IS_GUARDED, [], (error, result) => (error ? reject(error) : resolve(result.rows[0].guarded))));
+        };
+        client.query({ text: "SELECT 1", callback });
+      });
+    });
+  const seen = await scope(async () => {
+    (await pool.connect()).release(true); // so that the job opens the next connection
+    return Promise.all([viaCallbacks(), elsewhere(viaCallbacks), viaCallbacks(), elsewhere(viaCallbacks)]);
+  });
+  assert.deepEqual(seen, [true, false, true, false]);
+  assert.equal(await viaCallbacks(), false);
+});
+
+job("a pool's own set-up of a connection is not part of the job", {}, async ({ scope, pool }) => {
+  const seen = [];
+  pool.on("connect", (client) => seen.push(guarded(client)));
+  await scope(async () => {
+    (await pool.connect()).release(true);
+    assert.equal(await guarded(pool), true);
+  });
+  assert.deepEqual(await Promise.all(seen), [false, false]);
+});
+
+job("a query builder that the work only returns is fenced", {}, async ({ scope, pool }) => {
+  const db = drizzle(pool);
+  const query = () => db.execute(sql.raw(IS_GUARDED));
+  assert.equal((await scope(query, db)).rows[0].guarded, true);
+  assert.equal((await scope(() => unfenced(query), db)).rows[0].guarded, false);
+});
+
+job("Drizzle releases its client, and fenced unwraps the refusal", { stale: true }, async ({ scope, pool, insert, replace }) => {
+  const db = drizzle(pool);
+  const write = () => db.transaction((tx) => tx.transaction((nested) => nested.execute(sql.raw(insert("late")))));
+  const work = async () => {
+    await replace();
+    await assert.rejects(write(), (error) => error.cause instanceof StaleTokenError);
+    await write();
+  };
+  await assert.rejects(scope(work), StaleTokenError);
+  assert.equal(pool.idleCount, 1);
+});
+
+job("SET TRANSACTION works after BEGIN", {}, async ({ scope, pool }) => {
+  const work = async (tx) => {
+    await tx.setTransaction({ isolationLevel: "repeatable read" });
+    return tx.execute(sql.raw(`${IS_GUARDED} AND current_setting('transaction_isolation') = 'repeatable read'`));
+  };
+  assert.equal((await scope(() => drizzle(pool).transaction(work))).rows[0].guarded, true);
+});
+
+job("a chained transaction is guarded again, and a mixed query is not sent", {}, async ({ scope, pool, insert, rows }) => {
+  const work = async (client) => {
+    await client.query("BEGIN");
+    for (const end of ["COMMIT AND CHAIN", "ROLLBACK AND CHAIN", "COMMIT"]) {
+      assert.equal(await guarded(client), true);
+      await client.query(end);
+    }
+    await assert.rejects(client.query(`COMMIT; ${insert("never")}`), /several statements/);
+    assert.equal((await client.query(`${insert("a")}; ${IS_GUARDED}`))[1].rows[0].guarded, true);
+  };
+  await scope(() => checkedOut(pool, work));
+  assert.equal(await rows(), "a");
+});
+
+job("a transaction that began before the scope refuses the job's statements", { pool: { max: 2 } }, async (fixture) => {
+  const { scope, pool, insert, rows } = fixture;
+  await checkedOut(pool, async (client) => {
+    await client.query("BEGIN");
+    await client.query(insert("a"));
+    await assert.rejects(scope(() => client.query(insert("never"))), /began outside fenced/);
+    await assert.rejects(scope(assert.fail, client), TypeError);
+    await client.query("COMMIT");
+    assert.equal(await scope(() => guarded(client)), true);
+    assert.equal(await guarded(client), false);
+  });
+  assert.equal(await rows(), "a");
+});
+
+job("the start doesn't wait for a pool that the caller has used up", {}, async ({ scope, pool, table }) => {
+  const inOtherSchema = `${table}_schema.${table}`;
+  await admin.query(`CREATE SCHEMA ${table}_schema CREATE TABLE ${table} ()`);
+  await admin.query("INSERT INTO fencepost.tables VALUES ($1::text::regclass, $1)", [inOtherSchema]);
+  const setUp = `SET search_path = ${table}_schema`;
+  const start = async (db) => {
+    await admin.query("DELETE FROM fencepost.watermarks WHERE resource = $1", [inOtherSchema]);
+    await db.transaction(() => scope(() => {}, db));
+    const raised = await admin.query("SELECT resource FROM fencepost.watermarks WHERE resource LIKE $1", [`${table}%`]);
+    assert.deepEqual(raised.rows, [{ resource: inOtherSchema }]);
+  };
+  pool.on("connect", (client) => client.query(setUp));
+  await start(drizzle(pool));
+  await withKnex({ connection, pool: { min: 0, max: 1, afterCreate: (client, done) => client.query(setUp, done) } }, start);
+});
+
+job("the start doesn't wait for the caller's own call of the guard", { pool: { max: 2 } }, async ({ scope, pool, table, lease }) => {
+  await checkedOut(pool, async (client) => {
+    const guardByHand = () => client.query("SELECT fencepost_guard($1, $1, $2)", [table, lease.token]);
+    await client.query("SET idle_in_transaction_session_timeout = '1h'; BEGIN");
+    await guardByHand();
+    await assert.rejects(scope(assert.fail), /inside an open transaction/);
+    await client.query("COMMIT AND CHAIN");
+    await guardByHand();
+    assert.equal(await scope(() => guarded(pool)), true);
+    await client.query("COMMIT");
+  });
+});
+
+job("a client from before the first scope goes back clean", { pool: { max: 2 } }, async ({ scope, pool, insert, rows }) => {
+  const client = await pool.connect();
+  await scope(async () => {
+    await client.query("BEGIN");
+    await client.query(insert("never"));
+    client.release();
+    await elsewhere(() => pool.query(insert("unrelated")));
+  });
+  assert.equal(await rows(), "unrelated");
+});
+
+job("a resource's name reaches the guard unchanged", {}, async ({ pool, lease, table }) => {
+  const resources = [`${table}/it's`, `${table}/a\\b\\x27`, `${table}/$1; -- ü`];
+  assert.equal(await fenced(lease, pool, resources, () => guarded(pool)), true);
+  const { rows } = await admin.query("SELECT resource FROM fencepost.watermarks WHERE lease = $1", [lease.name]);
+  assert.deepEqual(rows.map((row) => row.resource).sort(), resources.sort());
+});
+
+job("a transaction without statements ends as usual", {}, async ({ scope, pool }) => {
+  const work = async (client) => {
+    for (const text of ["BEGIN", "COMMIT", "BEGIN", "ROLLBACK"]) assert.equal((await client.query(text)).command, text);
+    assert.equal(client.getTransactionStatus(), "I");
+  };
+  await scope(() => checkedOut(pool, work));
+});
+
+job("a driver that lacks what the adapter needs is refused", {}, async ({ lease }) => {
+  const native = new pg.Pool({ ...connection, Client: class {} });
+  await assert.rejects(fenced(lease, native, assert.fail), /doesn't support this driver.*client\.connection/);
+  const changed = Object.defineProperty(new pg.Pool(connection), "totalCount", { value: 0 });
+  delete changed._clients;
+  await assert.rejects(fenced(lease, changed, assert.fail), /doesn't support this driver.*pool\._clients/);
+});
+
+job("a client that is released in a transaction goes back clean", {}, async ({ scope, pool, insert, rows }) => {
+  await scope(async () => {
+    const client = await pool.connect();
+    const request = elsewhere(() => pool.query(insert("unrelated")));
+    await client.query("BEGIN");
+    await client.query(insert("never"));
+    client.release();
+    await request;
+  });
+  assert.equal(await rows(), "unrelated");
+});
+
+job("a client of the job is refused after the scope, and its transaction is rolled back", {}, async (fixture) => {
+  const { scope, pool, insert, rows } = fixture;
+  const client = await scope(async () => {
+    const client = await pool.connect();
+    await client.query("BEGIN");
+    await client.query(insert("never"));
+    return client;
+  });
+  assert.equal(client.getTransactionStatus(), "I");
+  await assert.rejects(client.query("COMMIT"), ENDED);
+  await assert.rejects(client.query(insert("late")), ENDED);
+  client.release();
+  assert.equal(await rows(), "");
+});
+
+job("a task of an ended scope can start the job's next run, but not another job", {}, async ({ scope, pool }) => {
+  const inEndedScope = await scope(() => AsyncResource.bind((work) => work()));
+  assert.equal(await inEndedScope(() => scope(() => guarded(pool))), true);
+  const other = () => cluster.withLease(randomUUID(), { ttlMs: 3_600_000 }, (lease) => fenced(lease, pool, () => guarded(pool)));
+  await assert.rejects(inEndedScope(other), ENDED);
+  assert.equal(await inEndedScope(() => unfenced(other)), true);
+});
+
+job("a scope leaves other pools alone", {}, async ({ scope, lease }) => {
+  const other = new pg.Pool(connection);
+  await fenced(lease, other, () => {});
+  assert.equal(await scope(() => guarded(other)), false);
+  await other.end();
+});
+
+job("a refusal of the job's own guard call fails the transaction, but not for this lease", {}, async (fixture) => {
+  const { scope, pool, table, insert, rows } = fixture;
+  await admin.query("SELECT fencepost_guard($1, 'other', 1 << 30)", [`${table}-other`]);
+  for (const [lease, expected] of [["other", { code: "LF001" }], ["third", GuardSetupError]]) {
+    const work = async (client) => {
+      for (const text of ["BEGIN", insert("never"), "SAVEPOINT a"]) await client.query(text);
+      await assert.rejects(client.query("SELECT fencepost_guard($1, $2, 1 << 29)", [`${table}-other`, lease]), expected);
+      await client.query("ROLLBACK TO a");
+      await client.query("COMMIT");
+    };
+    await assert.rejects(scope(() => checkedOut(pool, work)), expected);
+  }
+  assert.equal(await rows(), "");
+});
+
+job("a statement that times out is not committed later", { pool: { max: 2 } }, async ({ scope, pool, table, insert, rows }) => {
+  const work = (blocker) =>
+    checkedOut(pool, async (client) => {
+      await assert.rejects(client.query({ text: insert("never"), query_timeout: 1 }), /timeout/);
+      await blocker.query("COMMIT");
+      await client.query(insert("a"));
+    });
+  await scope(() =>
+    checkedOut(admin, async (blocker) => {
+      await blocker.query(`BEGIN; LOCK ${table}`);
+      await work(blocker);
+    }),
+  );
+  assert.equal(await rows(), "a");
+});
+
+job("pool.query reports the stale token when a successor ends its session", { stale: true }, async (fixture) => {
+  const { scope, pool, table, replace } = fixture;
+  const slow = `SELECT pg_sleep(600) AS ${table}`;
+  const work = async () => {
+    const refused = assert.rejects(pool.query(slow), StaleTokenError);
+    await until("the statement runs", async () => (await admin.query("SELECT FROM pg_stat_activity WHERE query = $1", [slow])).rowCount);
+    await replace();
+    await refused;
+  };
+  await assert.rejects(scope(work), StaleTokenError);
+  assert.equal(await guarded(pool), false);
+});
+
+job("a session that ends for another reason is no loss of the lease", {}, async ({ scope, pool, insert, rows }) => {
+  const db = drizzle(pool);
+  const work = async (tx) => {
+    const [{ pid }] = (await tx.execute(sql`SELECT pg_backend_pid() AS pid`)).rows;
+    await admin.query("SELECT pg_terminate_backend($1, 120000)", [pid]);
+    await tx.execute(sql.raw(insert("never")));
+  };
+  await scope(async () => {
+    await assert.rejects(db.transaction(work), (error) => !(error.cause instanceof FencepostError));
+    await pool.query(insert("a"));
+  });
+  assert.equal(await rows(), "a");
+});
+
+job("cursors and streams are fenced, and so are the queries in their callbacks", { pool: { max: 2 } }, async ({ scope, pool }) => {
+  const work = async (client) => {
+    const cursor = client.query(new Cursor(IS_GUARDED));
+    const inCallback = new Promise((resolve) => cursor.read(5, (_, rows) => resolve(Promise.all([rows[0].guarded, guarded(pool)]))));
+    assert.deepEqual(await inCallback, [true, true]);
+
+    const seen = [];
+    const stream = client.query(new QueryStream(IS_GUARDED)).on("data", (row) => seen.push(row.guarded, guarded(pool)));
+    await once(stream, "end");
+    await once(client.query(new pg.Query(IS_GUARDED)).on("row", (row) => seen.push(row.guarded, guarded(pool))), "end");
+    assert.deepEqual(await Promise.all(seen), [true, true, true, true]);
+    assert.equal(await text(client.query(copy.to(`COPY (${IS_GUARDED}) TO STDOUT`))), "t\n");
+  };
+  await scope(() => checkedOut(pool, work));
+});
+
+job("a cursor can be closed early, or fail", {}, async ({ scope, pool, insert, rows }) => {
+  const work = async (client) => {
+    await client.query(new Cursor("SELECT 1")).close();
+    await assert.rejects(client.query(new Cursor("SELECT 1 / 0")).read(1), { code: "22012" });
+    const cursor = client.query(new Cursor(`${insert("a")}, ('b') RETURNING id`));
+    await cursor.read(1);
+    await cursor.close();
+  };
+  await scope(() => checkedOut(pool, work));
+  assert.equal(await rows(), "a b");
+});
+
+job("COPY finishes only when it has committed", { stale: true }, async ({ scope, pool, table, rows, replace }) => {
+  const work = async (client) => {
+    const load = (lines) => pipeline(Readable.from([lines]), client.query(copy.from(`COPY ${table} (label) FROM STDIN`)));
+    await load("a\nb\n");
+    assert.equal(client.getTransactionStatus(), "I");
+    await assert.rejects(load("a\n"), { code: "23505" }); // the constraint is checked at the commit
+    await replace();
+    await assert.rejects(load("late\n"), StaleTokenError);
+    await assert.rejects(client.query(new Cursor("SELECT 1")).read(1), StaleTokenError);
+  };
+  await assert.rejects(scope(() => checkedOut(pool, work)), StaleTokenError);
+  assert.equal(await rows(), "a b");
+});
+
+job("the scope reports the failed commit of a cursor", {}, async ({ scope, pool, insert }) => {
+  const work = (client) => client.query(new Cursor(`${insert("a")}, ('a') RETURNING id`)).read(5);
+  await assert.rejects(scope(() => checkedOut(pool, work)), { code: "23505" });
+});
+
+job("knex streams, also if the reader stops early", {}, ({ scope }) =>
+  withKnex({ connection, pool: { min: 0, max: 1 } }, async (db) => {
+    const work = async () => {
+      for await (const row of db.raw(`SELECT * FROM (${IS_GUARDED}) a, generate_series(1, 1000)`).stream()) {
+        assert.equal(row.guarded, true);
+        break;
+      }
+      return (await db.withUserParams({}).raw(IS_GUARDED)).rows;
+    };
+    assert.deepEqual(await scope(work, db), [{ guarded: true }]);
+    assert.deepEqual((await db.raw(IS_GUARDED)).rows, [{ guarded: false }]);
+  }),
+);
+
+job("knex and other code on one pg.Pool are fenced by either name", {}, ({ scope, pool }) =>
+  withKnex({ connectionPool: pool }, async (db) => {
+    const both = async () => [await guarded(pool), (await db.transaction((tx) => tx.raw(IS_GUARDED))).rows[0].guarded];
+    assert.deepEqual([await scope(both, db), await scope(both, pool), await both()].flat(), [true, true, true, true, false, false]);
+  }),
+);
+
+job("a pool in pipeline mode is fenced", { pool: { pipeline: true } }, async ({ scope, pool }) => {
+  const work = (client) => Promise.all([guarded(client), guarded(client), unfenced(() => guarded(client))]);
+  assert.deepEqual(await scope(() => checkedOut(pool, work)), [true, true, false]);
+});
+
+job("bad arguments fail before the work", {}, async ({ lease, pool }) => {
+  const calls = [
+    [{ name: "a", token: 1 }, pool, assert.fail],
+    [lease, pool, "orders"],
+    [lease, undefined, assert.fail],
+    [lease, drizzle(new pg.Client(connection)), assert.fail],
+    [lease, pool, "", assert.fail],
+    [lease, pool, undefined, assert.fail],
+  ];
+  for (const call of calls) await assert.rejects(fenced(...call), TypeError);
+  assert.equal(pool.totalCount, 0);
+});

@@ -1,0 +1,26 @@
+#!/usr/bin/env bash
+# Tests the TypeScript client and its pg adapter on the machine's Node, and again on the newest.
+# It needs npm, PostgreSQL and micromamba, which installs the newest Node into a temporary directory.
+#
+# Environment: FENCEPOST_BIN (built from the checkout).
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+FENCEPOST_BIN=$(scripts/test-program.sh)
+export FENCEPOST_BIN
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+# Work in a copy, because other targets may read or lint client/typescript at the same time.
+tar -c --exclude=node_modules --exclude=dist client/typescript | tar -x --no-same-owner -C "$work"
+ln -s "$PWD/scripts" "$PWD/testdata" "$work"
+cd "$work/client/typescript"
+
+npm ci --prefer-offline --ignore-scripts
+node --version
+npm test
+
+micromamba create -q -y -p "$work/node" -c conda-forge nodejs >/dev/null
+PATH=$work/node/bin:$PATH
+node --version
+npm test --ignore-scripts # skips pretest, which compiles
