@@ -10,9 +10,9 @@ import sys
 import threading
 import unittest
 
-import fencepost
 import pytest
 
+import fencepost
 from fencepost import Client, Lease, LeaseLost
 
 from .servers import ask, be_patient, eventually, real_node, run_program
