@@ -2,8 +2,12 @@ package fencing
 
 import (
 	"iter"
-	"slices"
 	"strings"
+)
+
+const (
+	wordsKept = 5 // of a statement, which is enough to tell its effect
+	quotes    = "'\"`"
 )
 
 // An effect is what a text of SQL does to the transaction in which it runs.
@@ -32,10 +36,15 @@ func effectOf(text string, postgres bool) effect {
 			result = mysqlEffect(words)
 		}
 	}
-	if !postgres && strings.Contains(text, `\`) && strings.Contains(text, ";") {
-		return max(result, mayEndTransaction) // where its strings end depends on sql_mode
+	if !postgres && isAmbiguous(text) {
+		return max(result, mayEndTransaction)
 	}
 	return result
+}
+
+// isAmbiguous reports whether MySQL's sql_mode may decide where the strings end, and so where the statements do.
+func isAmbiguous(text string) bool {
+	return strings.Contains(text, ";") && (strings.Contains(text, `\'`) || strings.Contains(text, `\"`))
 }
 
 // isPlainStatement recognizes most of what ORMs send, without the cost of splitting it into words.
@@ -56,7 +65,9 @@ func postgresEffect(words []string) effect {
 	case "ROLLBACK":
 		return rollbackEffect(words)
 	case "PREPARE":
-		if wordAt(words, 1) == "TRANSACTION" {
+		// A transaction's name is a string, such as 'a' or U&'a'. Other words make it a statement named "transaction".
+		third := wordAt(words, 2)
+		if wordAt(words, 1) == "TRANSACTION" && (third == "" || third == "U") {
 			return endsTransaction
 		}
 	}
@@ -64,17 +75,22 @@ func postgresEffect(words []string) effect {
 }
 
 // mysqlEffect knows the statements that keep a transaction, since most others commit implicitly.
+// It leaves out USE, after which the connection would call the guard of another database.
 func mysqlEffect(words []string) effect {
 	second := wordAt(words, 1)
 	switch words[0] {
 	case "SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "VALUES", "TABLE", "DO",
-		"SHOW", "EXPLAIN", "DESCRIBE", "DESC", "SAVEPOINT", "RELEASE", "PREPARE", "DEALLOCATE":
+		"SHOW", "EXPLAIN", "DESCRIBE", "DESC", "SAVEPOINT", "RELEASE", "PREPARE", "DEALLOCATE", "CHECKSUM":
 		return keepsTransaction
 	case "ROLLBACK":
 		return rollbackEffect(words)
 	case "CALL", "EXECUTE":
 		return mayEndTransaction
-	case "CREATE", "DROP":
+	case "CREATE":
+		if createsTemporaryTable(words) {
+			return keepsTransaction
+		}
+	case "DROP":
 		if second == "TEMPORARY" {
 			return keepsTransaction
 		}
@@ -83,7 +99,7 @@ func mysqlEffect(words []string) effect {
 			return keepsTransaction
 		}
 	case "SET":
-		if slices.Contains(words, "AUTOCOMMIT") || second == "PASSWORD" || second == "DEFAULT" {
+		if maySetAutocommit(words) || second == "PASSWORD" || second == "DEFAULT" {
 			return endsTransaction
 		}
 		if second == "STATEMENT" { // MariaDB's SET STATEMENT ... FOR any other
@@ -92,6 +108,25 @@ func mysqlEffect(words []string) effect {
 		return keepsTransaction
 	}
 	return endsTransaction
+}
+
+// createsTemporaryTable is false for a temporary sequence, whose creation commits.
+func createsTemporaryTable(words []string) bool {
+	at := 1
+	if wordAt(words, 1) == "OR" { // OR REPLACE
+		at = 3
+	}
+	return wordAt(words, at) == "TEMPORARY" && wordAt(words, at+1) == "TABLE"
+}
+
+// maySetAutocommit looks for the variable's name. In quotes, it counts only on the left of an assignment.
+func maySetAutocommit(words []string) bool {
+	for i, word := range words {
+		if word == "AUTOCOMMIT" || strings.Trim(word, quotes) == "AUTOCOMMIT" && wordAt(words, i+1) == "=" {
+			return true
+		}
+	}
+	return false
 }
 
 func rollbackEffect(words []string) effect {
@@ -108,8 +143,8 @@ func wordAt(words []string, i int) string {
 	return ""
 }
 
-// statements yields the first three words of each statement, in upper case, and all words of a SET.
-// It skips comments and whatever is quoted.
+// statements yields the first words of each statement, in upper case. It skips comments and whatever is quoted.
+// A SET has all its words, and also its quoted texts and the signs @ and =.
 func statements(text string, postgres bool) iter.Seq[[]string] {
 	return func(yield func([]string) bool) {
 		var words []string
@@ -117,13 +152,14 @@ func statements(text string, postgres bool) iter.Seq[[]string] {
 			length, isWord := nextToken(rest, postgres)
 			token := rest[:length]
 			rest = rest[length:]
+			inSet := wordAt(words, 0) == "SET"
 			switch {
 			case token == ";" && len(words) > 0:
 				if !yield(words) {
 					return
 				}
 				words = nil
-			case isWord && (len(words) < 3 || words[0] == "SET"):
+			case isWord && len(words) < wordsKept, inSet && (isWord || strings.Contains(quotes+"@=", token[:1])):
 				words = append(words, strings.ToUpper(token))
 			}
 		}
@@ -179,7 +215,7 @@ func mysqlToken(text string) int {
 		return through(text, 0, "\n")
 	case strings.HasPrefix(text, "/*!") || strings.HasPrefix(text, "/*M!"): // the server runs what is in these
 		return through(text, 0, "!")
-	case strings.HasPrefix(text, "/*"):
+	case strings.HasPrefix(text, "/*") && strings.Contains(text[2:], "*/"):
 		return through(text, 2, "*/")
 	}
 	return 0

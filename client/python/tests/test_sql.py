@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import pathlib
 import pickle
 import sqlite3
@@ -13,7 +14,21 @@ import unittest
 from fencepost import GuardSetupError, Lease, LeaseLost, StaleToken, fenced, refusal
 from fencepost._sql.statements import Kind, classify
 
-SCHEMA = pathlib.Path(__file__).resolve().parents[3] / "guard" / "schema" / "sqlite.sql"
+from .servers import ROOT
+
+SCHEMA = ROOT / "guard" / "schema" / "sqlite.sql"
+STATEMENTS = ROOT / "testdata" / "sql" / "statements.json"
+VERDICTS = {  # see testdata/sql/README.md
+    Kind.PLAIN: ["plain"],
+    Kind.SETTING: ["setting", "set_transaction", "set_read_only"],
+    Kind.OPAQUE: ["may_end", "several"],
+    Kind.AMBIGUOUS: ["ambiguous"],
+    Kind.SAVEPOINT_END: ["release_savepoint", "rollback_to_savepoint"],
+    Kind.BEGIN: ["begin"],
+    Kind.COMMIT: ["commit"],
+    Kind.ROLLBACK: ["rollback"],
+    Kind.UNFENCEABLE: ["may_end_midway", "begin_with_settings", "commit_and_chain", "rollback_and_chain", "unfenceable"],
+}
 
 
 class RefusalTest(unittest.TestCase):
@@ -77,50 +92,16 @@ class ArgumentsTest(unittest.TestCase):
 
 
 class StatementsTest(unittest.TestCase):
-    def check(self, mysql: bool, texts: dict[Kind, list[str]]) -> None:
-        for want, of_kind in texts.items():
-            for sql in of_kind:
-                with self.subTest(sql=sql[:80], mysql=mysql):
-                    self.assertIs(classify(sql, mysql), want)
+    def test_statements_get_the_verdicts_that_all_languages_share(self) -> None:
+        cases = json.loads(STATEMENTS.read_bytes())["cases"]
+        self.assertTrue(cases)
+        for case in cases:
+            for mysql in {"postgres": [False], "mysql": [True], "both": [False, True]}[case["dialect"]]:
+                kind = classify(case["text"], mysql)
+                self.assertIn(case["verdict"], VERDICTS[kind], f"{case['text']!r} with mysql={mysql}")
 
-    def test_both_dialects(self) -> None:
+    def test_a_long_text_is_read_to_its_end(self) -> None:
         long_insert = "INSERT INTO t VALUES " + "('a;b'), " * 5000 + "('c')"
-        texts = {
-            Kind.PLAIN: ["SELECT 1;", "(SELECT 1)", "SELECT 'it''s; COMMIT'", 'SELECT "; COMMIT"', "SELECT 1 -- ; COMMIT", "SELECT 1 /* ; END */", long_insert],
-            Kind.SETTING: ["SET TRANSACTION READ ONLY", "set a = 1; set b = 2"],
-            Kind.SAVEPOINT_END: ["ROLLBACK TO SAVEPOINT s", "rollback work to s", "RELEASE SAVEPOINT s"],
-            Kind.BEGIN: ["begin", "START TRANSACTION READ ONLY"],
-            Kind.COMMIT: ["COMMIT", " commit work ;", "/* a */ -- b\nCOMMIT", ";COMMIT", "COMMIT AND NO CHAIN"],
-            Kind.ROLLBACK: ["ROLLBACK", "rollback/**/work"],
-            Kind.UNFENCEABLE: ["COMMIT AND CHAIN", "ROLLBACK AND CHAIN", "SELECT 1; COMMIT; SELECT 2", "BEGIN; SELECT 1", long_insert + "; COMMIT"],
-        }
-        self.check(False, texts)
-        self.check(True, texts)
-
-    def test_postgresql(self) -> None:
-        texts = {
-            Kind.PLAIN: ["DO $x$ BEGIN PERFORM 1; END $x$", r"SELECT E'\'; COMMIT'", "/* /* */ ; COMMIT */ SELECT 1", "SET a = 1; DELETE FROM t", "TRUNCATE t"],
-            Kind.COMMIT: ["END"],
-            Kind.ROLLBACK: ["ABORT"],
-            Kind.UNFENCEABLE: [r"SELECT '\'; COMMIT", "SELECT a$b$; COMMIT; SELECT a$b$", "SELECT $1; END", "PREPARE TRANSACTION 'x'", "SELECT 1 # 2; END"],
-        }
-        self.check(False, texts)
-
-    def test_mysql(self) -> None:
-        texts = {
-            Kind.PLAIN: [r"SELECT '\'; COMMIT'", "SELECT `;COMMIT`", "# ; COMMIT\nSELECT 1", "SET @a = f()", "CREATE TEMPORARY TABLE t (a int)"],
-            Kind.OPAQUE: ["CALL p()", "EXECUTE s", "SELECT 1; SELECT 2"],
-            Kind.COMMIT: ["/*!50000 COMMIT */"],
-            Kind.UNFENCEABLE: [
-                "TRUNCATE t",
-                "CREATE TABLE t (a int)",
-                "LOCK TABLES t WRITE",
-                "SET a = 1, b = 2, c = 3, @@session.autocommit = 1",
-                "XA BEGIN 'x'",
-                "BEGIN NOT ATOMIC SELECT 1; END",
-                "CALL p(); DELETE FROM t",
-                "SELECT 1--1; COMMIT",
-                "SELECT 2*/* ' */3; COMMIT",
-            ],
-        }
-        self.check(True, texts)
+        for mysql in False, True:
+            self.assertIs(classify(long_insert, mysql), Kind.PLAIN)
+            self.assertIs(classify(long_insert + "; COMMIT", mysql), Kind.UNFENCEABLE)

@@ -79,7 +79,7 @@ class FencedCursor:
             return name, Kind.OPAQUE if mysql else Kind.PLAIN
         sql = self._text(arguments[0] if arguments else next((options[key] for key in ("query", "operation") if key in options), ""))
         kind = classify(sql, mysql)
-        if kind is Kind.PLAIN and mysql and self._is_unbuffered():
+        if kind in (Kind.PLAIN, Kind.AMBIGUOUS) and mysql and self._is_unbuffered():
             return sql, Kind.OPAQUE  # a deadlock may come with any row
         return sql, kind
 

@@ -110,8 +110,9 @@ class Fence(abc.ABC):
         """Surrounds a statement. It yields True if the statement gets a transaction of its own."""
         if kind is Kind.UNFENCEABLE:
             raise RuntimeError(
-                f"can't fence {sql[:60]!r}, because it ends the transaction or runs outside it. "
-                "Send COMMIT and ROLLBACK on their own; run anything else between transactions, in 'with fencepost.unfenced():'"
+                f"can't fence {sql[:60]!r}, because it ends the transaction, runs outside it, or switches the database. "
+                "Send COMMIT and ROLLBACK on their own, and write database.table instead of USE. "
+                "Run anything else between transactions, in 'with fencepost.unfenced():'"
             )
         transaction = self._join_or_begin()
         try:
@@ -120,7 +121,7 @@ class Fence(abc.ABC):
             alone = needs_guard and self._autocommits(transaction)
             if alone or needs_guard and not self._is_guarded(transaction):
                 self._guard(transaction, begin=alone or transaction.explicit and self.link.in_transaction() is False)
-            if kind is Kind.OPAQUE:
+            if kind in (Kind.OPAQUE, Kind.AMBIGUOUS):
                 transaction.guarded = False  # guarding again is harmless if the transaction goes on
             try:
                 yield alone

@@ -14,6 +14,7 @@ class Kind(enum.Enum):
     PLAIN = enum.auto()  # stays inside the transaction
     SETTING = enum.auto()  # changes no table, and may have to precede the guard, as SET TRANSACTION does
     OPAQUE = enum.auto()  # may have ended the transaction, as a MySQL procedure can
+    AMBIGUOUS = enum.auto()  # seems to stay inside, but MySQL's sql_mode decides where its strings end
     SAVEPOINT_END = enum.auto()
     BEGIN = enum.auto()
     COMMIT = enum.auto()
@@ -21,10 +22,12 @@ class Kind(enum.Enum):
     UNFENCEABLE = enum.auto()  # would run outside the guarded transaction, or leave what follows it there
 
 
+_STAY_INSIDE = Kind.PLAIN, Kind.SETTING, Kind.SAVEPOINT_END
+
 _POSTGRES_TOKEN = re.compile(
     r"""(?P<skip> \s+ | --[^\n\r]* ) | (?P<comment> /\* )
-    | [eE]'(?:[^'\\]+|\\.|'')*'? | '[^']*'? | "[^"]*"? | (?P<tag>\$(?:[^\W\d]\w*)?\$).*?(?P=tag)
-    | \w[\w$]* | .""",
+    | [eE]'(?:[^'\\]+|\\.|'')*'? | '[^']*'? | "[^"]*"? | (?P<tag>\$(?![0-9])(?:\w|[^\0-\x7f])*\$).*?(?:(?P=tag)|\Z)
+    | (?:\w|[^\0-\x7f])(?:[\w$]+|[^\0-\x7f])* | .""",
     re.VERBOSE | re.DOTALL,
 )
 # MySQL runs the text of a comment that begins with /*! or /*M!.
@@ -41,22 +44,23 @@ _COMMON_RULES = (
     (r"ROLLBACK ((WORK|TRANSACTION) )?TO |RELEASE ", Kind.SAVEPOINT_END),
     (r"(COMMIT|END) ((WORK|TRANSACTION) )?(AND NO CHAIN )?$", Kind.COMMIT),
     (r"(ROLLBACK|ABORT) ((WORK|TRANSACTION) )?(AND NO CHAIN )?$", Kind.ROLLBACK),
-    (r"BEGIN (?!NOT )|START TRANSACTION ", Kind.BEGIN),
+    (r"BEGIN (?!NOT ATOMIC )|START TRANSACTION ", Kind.BEGIN),
 )
 _POSTGRES_RULES = (
     *_COMMON_RULES,
-    (r"(COMMIT|END|ROLLBACK|ABORT|PREPARE TRANSACTION) ", Kind.UNFENCEABLE),
+    (r"(COMMIT|END|ROLLBACK|ABORT) |PREPARE TRANSACTION (?!AS |\( )", Kind.UNFENCEABLE),
     (r"(SET|RESET|SHOW) ", Kind.SETTING),
     (r"", Kind.PLAIN),
 )
 # Most other statements of MySQL commit implicitly, so it lists those that don't.
+# It leaves out USE, after which the connection would call the guard of another database.
 _MYSQL_RULES = (
     *_COMMON_RULES,
-    (r"SET (PASSWORD |DEFAULT ROLE |.*\bAUTOCOMMIT\b)", Kind.UNFENCEABLE),
-    (r"(CALL|EXECUTE|SET STATEMENT) ", Kind.OPAQUE),
+    (r"SET (PASSWORD |DEFAULT ROLE |(.* )?(AUTOCOMMIT|'AUTOCOMMIT' (: )?=) )", Kind.UNFENCEABLE),
+    (r"(CALL|\{ (\? = )?CALL|EXECUTE|SET STATEMENT) ", Kind.OPAQUE),
     (r"SET [^(]*$", Kind.SETTING),
     (r"(\(|SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|VALUES|TABLE|DO|SET|SAVEPOINT|LOAD (DATA|XML)) ", Kind.PLAIN),
-    (r"(SHOW|EXPLAIN|DESCRIBE|DESC|USE|PREPARE|DEALLOCATE|CHECKSUM|(CREATE|CREATE OR REPLACE|DROP) TEMPORARY TABLE) ", Kind.PLAIN),
+    (r"(SHOW|EXPLAIN|DESCRIBE|DESC|PREPARE|DEALLOCATE|CHECKSUM|CREATE (OR REPLACE )?TEMPORARY TABLE|DROP TEMPORARY) ", Kind.PLAIN),
     (r"", Kind.UNFENCEABLE),
 )
 
@@ -71,11 +75,18 @@ def classify(sql: str, mysql: bool) -> Kind:
 def _classify(sql: str, mysql: bool) -> Kind:
     rules = _MYSQL_RULES if mysql else _POSTGRES_RULES
     kinds = [next(kind for pattern, kind in rules if re.match(pattern, start)) for start in _starts(sql, mysql)]
+    kind = _combine(kinds, mysql)
+    if mysql and kind in _STAY_INSIDE and ";" in sql and ("\\'" in sql or '\\"' in sql):
+        return Kind.AMBIGUOUS
+    return kind
+
+
+def _combine(kinds: list[Kind], mysql: bool) -> Kind:
     if len(kinds) == 1:
         return kinds[0]
     if all(kind is Kind.SETTING for kind in kinds):
         return Kind.SETTING
-    if all(kind in (Kind.PLAIN, Kind.SETTING, Kind.SAVEPOINT_END) for kind in kinds):
+    if all(kind in _STAY_INSIDE for kind in kinds[:-1]) and kinds[-1] in (*_STAY_INSIDE, Kind.OPAQUE):
         return Kind.OPAQUE if mysql else Kind.PLAIN  # MySQL reports a later statement's deadlock only with its result
     return Kind.UNFENCEABLE
 
@@ -99,10 +110,17 @@ def _starts(sql: str, mysql: bool) -> list[str]:
         elif token.group() == ";":
             statements.append([])
         elif len(words) < _MAX_WORDS or words[0] == "SET":
-            words.append("'" if token.group().endswith("'") else token.group().upper())
+            words.append(_word(token.group()))
         elif position > last_semicolon:
             break
     return [" ".join(words) + " " for words in statements if words]
+
+
+def _word(token: str) -> str:
+    """Hides quoted text from the rules, unless it may name the variable autocommit."""
+    if not token.endswith(("'", '"', "`")):
+        return token.upper()
+    return "'AUTOCOMMIT'" if token[1:-1].upper() == "AUTOCOMMIT" else "'"
 
 
 def _end_of_nested_comment(sql: str, position: int) -> int:

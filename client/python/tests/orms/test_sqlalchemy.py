@@ -14,6 +14,8 @@ from fencepost import Hooks, Lease, StaleToken, fenced, refusal
 from .case import INSERT, TTL, DatabaseTest, Entry, add
 from .databases import on_each_database, only, only_mysql, only_postgres
 
+MULTI_STATEMENTS = 1 << 16  # a flag of MySQL's protocol
+
 
 @on_each_database
 class SQLAlchemyTest(DatabaseTest):
@@ -266,6 +268,22 @@ class SQLAlchemyTest(DatabaseTest):
             self.take_over(lease)
             add(db, "late")
         self.assert_rows("a")
+
+    @only_mysql
+    def test_the_guard_is_called_again_after_a_commit_that_looks_quoted(self):
+        engine = self.new_engine(connect_args={"sql_mode": "NO_BACKSLASH_ESCAPES", "client_flag": MULTI_STATEMENTS})
+        with self.refused_job(engine) as lease, engine.begin() as db:
+            add(db, "a")
+            db.exec_driver_sql(r"DO '\'; COMMIT AND CHAIN")
+            self.take_over(lease)
+            add(db, "late")
+        self.assert_rows("a")
+
+    @only_mysql
+    def test_a_query_with_an_escaped_quote_returns_its_rows_in_autocommit(self):
+        engine = self.new_engine(isolation_level="AUTOCOMMIT")
+        with self.job(engine), engine.connect() as db:
+            self.assertEqual(db.scalar(text(r"SELECT 'it\'s; fine'")), "it's; fine")
 
     @only_mysql
     def test_the_guard_is_called_again_after_a_deadlock(self):

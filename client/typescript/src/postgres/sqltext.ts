@@ -2,17 +2,19 @@
 
 /**
  * - `setting` reads no data, and may have to precede the guard, as SET TRANSACTION does.
- * - `unfenceable` prepares the transaction, or begins or ends it among other statements. The guard can't get between those.
+ * - `unfenceable` is part of a two-phase commit, or begins or ends a transaction among other statements.
+ *   The guard can't get between those.
  */
 export type Kind = "begin" | "commit" | "rollback" | "rollbackToSavepoint" | "setting" | "unfenceable" | "other";
 
 /** The first pattern that matches the start of a statement decides. Each word is followed by one space. */
 const RULES: [RegExp, Kind][] = [
   [/^(begin|start) /, "begin"],
-  [/^(commit|end) (?!prepared )/, "commit"],
+  [/^(commit|rollback) prepared /, "unfenceable"],
+  [/^(commit|end) /, "commit"],
   [/^(rollback|abort) (\w+ )?to /, "rollbackToSavepoint"],
-  [/^(rollback|abort) (?!prepared )/, "rollback"],
-  [/^prepare transaction $/, "unfenceable"],
+  [/^(rollback|abort) /, "rollback"],
+  [/^prepare transaction (u )?$/, "unfenceable"], // its name is a string, such as 'a' or U&'a'
   [/^(set|reset|show) /, "setting"],
 ];
 const WORDS_THAT_DECIDE = 3;

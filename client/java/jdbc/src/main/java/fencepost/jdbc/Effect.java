@@ -2,6 +2,7 @@ package fencepost.jdbc;
 
 import java.util.Collections;
 import java.util.List;
+import java.util.stream.Stream;
 
 /**
  * What SQL does to the transaction in which it runs, judged by the first words of its statements.
@@ -31,16 +32,19 @@ enum Effect {
         }
         List<List<String>> statements = SqlTokens.statements(text, dialect);
         boolean postgres = dialect == Dialect.POSTGRES;
-        Effect result = KEEPS;
-        if (!postgres && text.contains("\\") && text.contains(";")) {
-            result = MAY_END; // where its strings end depends on sql_mode
-        } else if (statements.size() == 1 && isSetTransaction(statements.get(0))) {
+        boolean ambiguous = !postgres && isAmbiguous(text);
+        if (!ambiguous && statements.size() == 1 && isSetTransaction(statements.get(0))) {
             return Collections.indexOfSubList(statements.get(0), List.of("READ", "ONLY")) < 0 ? CONFIGURES : MAKES_READ_ONLY;
         }
+        Effect result = KEEPS;
         for (List<String> words : statements) {
-            result = result.stronger(postgres ? inPostgres(words) : inMySql(words));
+            Effect next = postgres ? inPostgres(words) : inMySql(words);
+            if (result == MAY_END && next == MAY_END) {
+                return ENDS; // the second could commit before the guard has run again
+            }
+            result = result.stronger(next);
         }
-        return result;
+        return ambiguous ? result.stronger(MAY_END) : result;
     }
 
     boolean precedesGuard() {
@@ -60,6 +64,11 @@ enum Effect {
         };
     }
 
+    /** Tells whether MySQL's sql_mode may decide where the strings end, and so where the statements do. */
+    private static boolean isAmbiguous(String text) {
+        return text.contains(";") && (text.contains("\\'") || text.contains("\\\""));
+    }
+
     private static boolean isSetTransaction(List<String> words) {
         return words.get(0).equals("SET") && word(words, 1).equals("TRANSACTION");
     }
@@ -69,20 +78,30 @@ enum Effect {
         return switch (words.get(0)) {
             case "BEGIN", "START", "COMMIT", "END", "ABORT" -> ENDS;
             case "ROLLBACK" -> ofRollback(words);
-            case "PREPARE" -> word(words, 1).equals("TRANSACTION") ? ENDS : KEEPS;
+            case "PREPARE" -> preparesTransaction(words) ? ENDS : KEEPS;
             default -> KEEPS;
         };
     }
 
-    /** Knows the statements that keep a transaction, since most others commit implicitly. */
+    /** A transaction's name is a string, which may have the prefix U. Other words make it a statement named "transaction". */
+    private static boolean preparesTransaction(List<String> words) {
+        String third = word(words, 2);
+        return word(words, 1).equals("TRANSACTION") && (third.isEmpty() || third.equals("U"));
+    }
+
+    /**
+     * Knows the statements that keep a transaction, since most others commit implicitly.
+     * It leaves out USE, after which the connection would call the guard of another database.
+     */
     private static Effect inMySql(List<String> words) {
         String second = word(words, 1);
         return switch (words.get(0)) {
             case "SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "VALUES", "TABLE", "DO",
-                    "SHOW", "EXPLAIN", "DESCRIBE", "DESC", "SAVEPOINT", "RELEASE", "PREPARE", "DEALLOCATE" -> KEEPS;
+                    "SHOW", "EXPLAIN", "DESCRIBE", "DESC", "SAVEPOINT", "RELEASE", "PREPARE", "DEALLOCATE", "CHECKSUM" -> KEEPS;
             case "ROLLBACK" -> ofRollback(words);
             case "CALL", "EXECUTE" -> MAY_END;
-            case "CREATE", "DROP" -> second.equals("TEMPORARY") ? KEEPS : ENDS;
+            case "CREATE" -> createsTemporaryTable(words) ? KEEPS : ENDS;
+            case "DROP" -> second.equals("TEMPORARY") ? KEEPS : ENDS;
             case "LOAD" -> second.equals("DATA") || second.equals("XML") ? KEEPS : ENDS;
             case "SET" -> ofMySqlSet(words);
             default -> ENDS;
@@ -91,10 +110,22 @@ enum Effect {
 
     private static Effect ofMySqlSet(List<String> words) {
         String second = word(words, 1);
-        if (words.contains("AUTOCOMMIT") || second.equals("PASSWORD") || second.equals("DEFAULT")) {
+        if (maySetAutocommit(words) || second.equals("PASSWORD") || second.equals("DEFAULT")) {
             return ENDS;
         }
         return second.equals("STATEMENT") ? MAY_END : KEEPS; // MariaDB's SET STATEMENT ... FOR any other
+    }
+
+    /** Is false for a temporary sequence, whose creation commits. */
+    private static boolean createsTemporaryTable(List<String> words) {
+        int at = word(words, 1).equals("OR") ? 3 : 1; // OR REPLACE
+        return word(words, at).equals("TEMPORARY") && word(words, at + 1).equals("TABLE");
+    }
+
+    /** Looks for the variable's name. In quotes, it counts only on the left of an assignment. */
+    private static boolean maySetAutocommit(List<String> words) {
+        return words.contains("AUTOCOMMIT") || Stream.of("`AUTOCOMMIT`", "'AUTOCOMMIT'", "\"AUTOCOMMIT\"")
+                .anyMatch(name -> Collections.indexOfSubList(words, List.of(name, "=")) >= 0);
     }
 
     private static Effect ofRollback(List<String> words) {

@@ -7,7 +7,7 @@ import java.util.function.IntPredicate;
 
 /** Splits a text of SQL into statements and words. It skips comments and whatever is quoted. */
 final class SqlTokens {
-    private static final int WORDS_KEPT = 3;
+    private static final int WORDS_KEPT = 5;
 
     private final String text;
     private final boolean postgres;
@@ -17,7 +17,7 @@ final class SqlTokens {
         this.postgres = dialect == Dialect.POSTGRES;
     }
 
-    /** Returns the first three words of each statement, in upper case, and all words of a SET. */
+    /** Returns the first words of each statement, in upper case. A SET has all, and also its quoted texts and the signs @ and =. */
     static List<List<String>> statements(String text, Dialect dialect) {
         return new SqlTokens(text, dialect).split();
     }
@@ -28,11 +28,15 @@ final class SqlTokens {
         int at = 0;
         while (at < text.length()) {
             int end = postgres ? skipPostgres(at) : skipMySql(at);
+            boolean inSet = !words.isEmpty() && words.get(0).equals("SET");
             if (end == at && isLetter(text.charAt(at))) {
                 end = span(at, c -> isLetter(c) || isDigit(c) || c == '$');
-                if (words.size() < WORDS_KEPT || words.get(0).equals("SET")) {
+                if (words.size() < WORDS_KEPT || inSet) {
                     words.add(text.substring(at, end).toUpperCase(Locale.ROOT));
                 }
+            } else if (inSet && "'\"`@=".indexOf(text.charAt(at)) >= 0) {
+                end = Math.max(end, at + 1);
+                words.add(text.substring(at, end).toUpperCase(Locale.ROOT));
             } else if (text.charAt(at) == ';' && !words.isEmpty()) {
                 statements.add(words);
                 words = new ArrayList<>();
@@ -76,7 +80,7 @@ final class SqlTokens {
         if (text.startsWith("/*!", start) || text.startsWith("/*M!", start)) {
             return through(start, "!"); // the server runs what is in these
         }
-        return text.startsWith("/*", start) ? through(start + 2, "*/") : start;
+        return text.startsWith("/*", start) && text.indexOf("*/", start + 2) >= 0 ? through(start + 2, "*/") : start;
     }
 
     private int quoted(int start, boolean backslashEscapes) {
