@@ -66,9 +66,13 @@ func TestP12_AWaitWithoutALimitKeepsItsPlace(t *testing.T) {
 		}
 		first, net := standby(Forever)
 		second, _ := standby(7 * time.Hour)
-		sleep(5 * time.Hour)
+		waited := 5 * time.Hour
+		if testing.Short() {
+			waited = 20 * time.Minute
+		}
+		sleep(waited)
 		if _, waiters := cluster.Held(); waiters != 2 {
-			t.Fatalf("%d wait after five hours", waiters)
+			t.Fatalf("%d wait after %s", waiters, waited)
 		}
 		asked := net.requests("/acquire")
 		for _, r := range asked {

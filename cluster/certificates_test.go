@@ -306,7 +306,7 @@ func TestP8_ALeaderWhoseCertificateRunsOutGivesWay(t *testing.T) {
 		if told := c.told(old.cfg.Name); !strings.Contains(told, "gives leadership away") {
 			t.Errorf("its log does not say that it gives way: %s", told)
 		}
-		for range 120 {
+		for range sized(25, 120) {
 			time.Sleep(time.Second)
 			if old.lead.ready.term() != 0 {
 				t.Fatal("a node whose certificate has run out leads")
@@ -327,7 +327,7 @@ func TestP8_ALeaderWhoseCertificateRunsOutGivesWay(t *testing.T) {
 		if err := old.Ready(); err != nil {
 			t.Errorf("with a new certificate: %v", err)
 		}
-		if renewed := stop(); renewed < 180 {
+		if renewed := stop(); renewed < sized(95, 180) {
 			t.Errorf("%d renewals", renewed)
 		}
 	})
@@ -350,7 +350,7 @@ func TestALeaderWhoseAPICertificateRunsOutGivesWay(t *testing.T) {
 			t.Errorf("the leader is at %s", next.Status().LeaderURL)
 		}
 		// The others are cut off, and it could lead only alone: it does not come back.
-		time.Sleep(10 * time.Minute)
+		time.Sleep(sized(30*time.Second, 10*time.Minute))
 		if old.lead.ready.term() != 0 {
 			t.Error("it leads again, without a certificate")
 		}
@@ -407,10 +407,11 @@ func TestAClockTwoHoursAhead(t *testing.T) {
 			}
 		}
 		name := ahead.cfg.Name
+		settle := sized(10*time.Second, time.Minute)
 		reboot := func() {
 			ahead.stop()
 			ahead.restart()
-			time.Sleep(time.Minute)
+			time.Sleep(settle)
 			if now := s.leader(); now != l {
 				t.Errorf("%s leads instead of %s", now.cfg.Name, l.cfg.Name)
 			}
@@ -423,10 +424,10 @@ func TestAClockTwoHoursAhead(t *testing.T) {
 		c.issue(name, time.Hour)
 		reboot() // with one that begins in two hours
 		if told := c.told(l.cfg.Name); !strings.Contains(told, `check="not yet valid"`) ||
-			!strings.Contains(told, "valid from "+time.Now().UTC().Add(2*time.Hour-2*time.Minute).Format("2006-01-02T15:")) {
+			!strings.Contains(told, "valid from "+time.Now().UTC().Add(2*time.Hour-time.Minute-settle).Format("2006-01-02T15:")) {
 			t.Errorf("the leader's log: %s", told)
 		}
-		if renewed := stop(); renewed < 100 {
+		if renewed := stop(); renewed < sized(16, 100) {
 			t.Errorf("%d renewals", renewed)
 		}
 		c.skew[name] = 0

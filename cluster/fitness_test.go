@@ -88,7 +88,7 @@ func TestWithoutAnyCertificateLeadershipStays(t *testing.T) {
 				}
 				time.Sleep(2 * time.Minute)
 				term := s.leader().Status().Term
-				time.Sleep(5 * time.Minute)
+				time.Sleep(sized(30*time.Second, 5*time.Minute))
 				if now := s.leader().Status().Term; now != term {
 					t.Errorf("from term %d to %d, though nobody may lead", term, now)
 				}

@@ -169,6 +169,9 @@ func TestP15_EveryLimitIsNamedShownAndHasAWayOut(t *testing.T) {
 			if ratio := gauge(t, l.Node, "fencepost_limit_used_ratio", limit); ratio != 1 || !l.showsFull(limit) {
 				t.Errorf("%s: ratio %v, full %v", limit, ratio, l.showsFull(limit))
 			}
+			if testing.Short() && (flag == limitLeases || principal != "") {
+				return // the way out takes ten minutes, so only the limit of requests tries it
+			}
 			wayOut()
 			if full, err := l.showsFull(limit), try("again"); full || err != nil {
 				t.Errorf("%s afterwards: full %v, %v", limit, full, err)

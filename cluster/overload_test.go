@@ -110,7 +110,8 @@ func TestP7_OverloadCostsNoLiveHolderItsLease(t *testing.T) {
 func TestP7_TenThousandDueInOneInstant(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
-		const leases, living, ttl = 10_000, 200, 10 * time.Second
+		const living, ttl = 200, 10 * time.Second
+		leases := sized[int64](2000, 10_000)
 		tokens := make([]uint64, leases)
 		acquireAll(t, l, tokens, ttl)
 		began := time.Now()

@@ -185,6 +185,9 @@ func TestP15_APrincipalGetsHalf(t *testing.T) {
 		if err := acquire("other", "o2"); err != nil {
 			t.Errorf("another principal: %v", err)
 		}
+		if testing.Short() {
+			return
+		}
 		time.Sleep(12 * time.Minute) // all of it has gone
 		l.machine.View(func(st *fsm.State) {
 			if use := st.UseOf("greedy"); use != (fsm.Use{}) {

@@ -547,6 +547,9 @@ func TestP11_RepeatedRestores(t *testing.T) {
 		if l.contents() != served {
 			t.Error("a repetition restored once more")
 		}
+		if testing.Short() {
+			return // the rest waits for twenty minutes
+		}
 		l.setLimits(func(c *Config) { c.MaxRequests = 1 << 20 })
 		time.Sleep(2 * fsm.KeepRequestMS * time.Millisecond)
 		l = s.leader()

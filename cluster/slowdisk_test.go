@@ -157,7 +157,7 @@ func TestLeadershipStaysUnlessAMajorityIsMuchFaster(t *testing.T) {
 		"both followers":          {0, 1, 1},
 		"leader and follower":     {1, 1, 0},
 	} {
-		for _, flush := range slowFlushes {
+		for _, flush := range sized(slowFlushes[2:3], slowFlushes) {
 			t.Run(fmt.Sprint(name, ", ", flush), func(t *testing.T) {
 				inSimOn(t, heartbeatsAsOverTCP, func(t *testing.T, s *sim) {
 					l := s.leader()

@@ -114,6 +114,9 @@ func TestP14_DamagedSnapshots(t *testing.T) {
 	damaged := bytes.Clone(whole)
 	for i := range damaged {
 		for bit := range 8 {
+			if testing.Short() && bit != i%8 {
+				continue
+			}
 			damaged[i] ^= 1 << bit
 			if err := read(damaged); !errors.Is(err, ErrBadSnapshot) {
 				t.Fatalf("bit %d of byte %d of %d flipped: %v, want ErrBadSnapshot", bit, i, len(whole), err)
@@ -303,6 +306,9 @@ func TestSnapshotIsConstant(t *testing.T) {
 // P9, P15: the largest that the limits allow goes through a snapshot; and one
 // that could not be read is not written, since the log is cut off behind it.
 func TestP9_SnapshotOfTheLargestLease(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: builds a lease with two million metadata pairs")
+	}
 	s := New()
 	var pairs []*fsmpb.Pair // 4 KiB as the API counts it, and three times that here
 	for i := range 2048 {

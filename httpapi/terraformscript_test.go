@@ -27,6 +27,9 @@ func TestALockWithoutATimeCanBeTakenAgain(t *testing.T) {
 	}
 	for how, end := range ends {
 		for _, body := range bodies {
+			if testing.Short() && how != "unlock" && body != fixedLock {
+				continue
+			}
 			t.Run(how+" "+body, func(t *testing.T) {
 				a := newAPIOf(t, spec)
 				var last uint64

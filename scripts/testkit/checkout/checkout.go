@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"testing"
 
 	"fencepost/scripts/testkit/testtools"
@@ -48,6 +49,9 @@ func Version(t *testing.T) string {
 	return m[1]
 }
 
+// builtByClients are the directories that the tools of the other languages fill, perhaps at this moment.
+var builtByClients = []string{"node_modules", "dist", "target", "__pycache__", ".pytest_cache"}
+
 // Copy copies what a clone would have into a temporary directory, and returns that.
 func Copy(t *testing.T) string {
 	t.Helper()
@@ -58,7 +62,7 @@ func Copy(t *testing.T) string {
 			return err
 		}
 		name, _ := filepath.Rel(root, path)
-		if name == ".git" || name == "bin" || name == "dist" || name == ".cluster" || d.Name() == "node_modules" {
+		if name == ".git" || name == "bin" || name == ".cluster" || slices.Contains(builtByClients, d.Name()) {
 			if d.IsDir() {
 				return fs.SkipDir
 			}

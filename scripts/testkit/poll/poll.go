@@ -14,7 +14,7 @@ const (
 
 	// The pause between checks grows, which leaves the processors to tests that run in parallel.
 	firstPause   = time.Millisecond
-	longestPause = 50 * time.Millisecond
+	longestPause = 150 * time.Millisecond
 )
 
 var errNotYet = errors.New("the condition is still false")

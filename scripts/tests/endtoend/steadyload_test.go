@@ -45,7 +45,7 @@ func startSteadyLoad(t *testing.T, c *nodes.TestCluster, workers int) *steadyLoa
 			for i := 0; ctx.Err() == nil && !t.Failed(); i++ {
 				l.round(cl, w, i)
 				l.rounds[w].Add(1)
-				time.Sleep(10 * time.Millisecond) // the pace of a client
+				time.Sleep(50 * time.Millisecond) // the pace of a client
 			}
 		})
 	}

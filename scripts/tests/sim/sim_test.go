@@ -30,7 +30,11 @@ const manyWorlds = 50
 // seed, otherwise it is of the time. The evidence of a failure goes to SIM_DIR.
 // Without SIM_NODES, odd seeds have three nodes and even ones five. SIM_LOG=1 prints the nodes' logs.
 func TestWorlds(t *testing.T) {
-	want := number(t, "SIM_FAILOVERS", 40)
+	want := 40
+	if testing.Short() {
+		want = 1 // so one world
+	}
+	want = number(t, "SIM_FAILOVERS", want)
 	seed := uint64(number(t, "SIM_SEED", int(time.Now().UnixNano()>>10&0xffffff)))
 	nodes := number(t, "SIM_NODES", 0)
 	if nodes != 0 && nodes != 3 && nodes != 5 {
@@ -58,7 +62,7 @@ func TestWorlds(t *testing.T) {
 		}
 		seed++
 	}
-	if len(sum.landed) < len(faults)/2 {
+	if len(sum.landed) < min(len(faults)/2, sum.worlds*faultsPerWorld/4) {
 		t.Errorf("only these faults have landed: %v", sum.landed)
 	}
 	for _, f := range slices.Concat(faultsFor(nodes), loneFaults, commands) {
