@@ -407,7 +407,7 @@ func TestAClockTwoHoursAhead(t *testing.T) {
 			}
 		}
 		name := ahead.cfg.Name
-		settle := sized(10*time.Second, time.Minute)
+		settle := sized(20*time.Second, time.Minute)
 		reboot := func() {
 			ahead.stop()
 			ahead.restart()
@@ -424,10 +424,10 @@ func TestAClockTwoHoursAhead(t *testing.T) {
 		c.issue(name, time.Hour)
 		reboot() // with one that begins in two hours
 		if told := c.told(l.cfg.Name); !strings.Contains(told, `check="not yet valid"`) ||
-			!strings.Contains(told, "valid from "+time.Now().UTC().Add(2*time.Hour-time.Minute-settle).Format("2006-01-02T15:")) {
+			!strings.Contains(told, "valid from "+time.Now().UTC().Add(2*time.Hour-settle).Format("2006-01-02T15:")) {
 			t.Errorf("the leader's log: %s", told)
 		}
-		if renewed := stop(); renewed < sized(16, 100) {
+		if renewed := stop(); renewed < sized(33, 100) {
 			t.Errorf("%d renewals", renewed)
 		}
 		c.skew[name] = 0
