@@ -11,11 +11,8 @@ import (
 	"testing"
 )
 
-// The versions of Spring Boot that the starter is tested with.
-const (
-	Boot3 = "3.5.16"
-	Boot4 = "4.2.0"
-)
+// Boot4 is the version of Spring Boot that the Java project is built with. The starter's own tests also use Boot 3.
+const Boot4 = "4.2.0"
 
 // briefJVM are the flags for a JVM that runs too briefly to gain from the optimizing compiler.
 var briefJVM = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"}
@@ -44,21 +41,17 @@ func (tools *Tools) installJars(t testing.TB) string {
 	return project.Version
 }
 
-// Java returns a command that runs a class of the Java project among the runners, with that version of Spring Boot.
-// The project is compiled only once, against Boot 4.
-func (tools *Tools) Java(t testing.TB, boot string, args ...string) *exec.Cmd {
+// Java returns a command that runs a class of the Java project among the runners.
+func (tools *Tools) Java(t testing.TB, args ...string) *exec.Cmd {
 	t.Helper()
 	version := tools.installJars(t)
 	tools.mavenMu.Lock()
 	defer tools.mavenMu.Unlock()
-	build := func(boot, goals string) string {
-		return tools.fill(t, filepath.Join(tools.dir, "boot-"+boot), fmt.Sprintf(`
-			cp -R "$ROOT/%sjava"/. .
-			%s -Dboot.version=%s -Dfencepost.version=%s -Dmdep.outputFile=classpath %s dependency:build-classpath`,
-			runners, tools.maven(), boot, version, goals))
-	}
-	compiled := build(Boot4, "compile")
-	jars, err := os.ReadFile(filepath.Join(build(boot, ""), "classpath"))
+	compiled := tools.fill(t, filepath.Join(tools.dir, "boot"), fmt.Sprintf(`
+		cp -R "$ROOT/%sjava"/. .
+		%s -Dboot.version=%s -Dfencepost.version=%s -Dmdep.outputFile=classpath compile dependency:build-classpath`,
+		runners, tools.maven(), Boot4, version))
+	jars, err := os.ReadFile(filepath.Join(compiled, "classpath"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +60,7 @@ func (tools *Tools) Java(t testing.TB, boot string, args ...string) *exec.Cmd {
 }
 
 func javaRunner(t testing.TB, tools *Tools) *exec.Cmd {
-	cmd := tools.Java(t, Boot4, "runner.Runner")
+	cmd := tools.Java(t, "runner.Runner")
 	if _, isBenchmark := t.(*testing.B); isBenchmark {
 		cmd.Args = append(cmd.Args[:1], cmd.Args[1+len(briefJVM):]...)
 	}

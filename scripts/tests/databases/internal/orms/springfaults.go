@@ -115,7 +115,7 @@ func BootFaultsWithoutTheFence(t *testing.T, tools *Tools, server *Server) {
 }
 
 func newFleet(t *testing.T, tools *Tools, server *Server, copies int, flags ...string) *fleet {
-	java := tools.Java(t, Boot4, "payroll.Application")
+	java := tools.Java(t, "payroll.Application")
 	f := &fleet{
 		t:       t,
 		cluster: nodes.Start(t, nodes.Config{Program: tools.Program(t), Flags: nodes.StableFlags()}),
