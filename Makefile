@@ -14,7 +14,11 @@ SOURCE_COMMIT ?= $(shell test -e .git && commit=$$(git rev-parse -q --verify HEA
 # All targets compile alike, and so do the builds that tests start. So each package is compiled once,
 # also if a test builds a copy of it in another directory. Nothing here needs debug information.
 export CGO_ENABLED := 0
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -ldflags=-w -vet=off
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -ldflags=-w -vet=off
+# The compiler needs a fifth less processor time with one thread for each package, and less garbage collection.
+GOFLAGS += '-gcflags=all=-dwarf=false -c=1' '-toolexec=env GOGC=800 GOMEMLIMIT=1500MiB'
+# Kubernetes' packages are huge, and only tests use them.
+integrations deployments lint-all: GOFLAGS += '-gcflags=k8s.io/...=-dwarf=false -c=1 -N -l'
 
 # The profile is not named default.pgo: Go would then use it for tests too, and compile every package twice.
 PGO_PROFILE ?= cmd/fencepost/cpu.pgo
@@ -81,6 +85,10 @@ clean: ## remove what the targets above made
 test-long: ## what 'make test' skips or shrinks
 	GO=$(GO) scripts/test.sh long $(TESTFLAGS)
 
+test-tools: ## the tests of the test kit, the chaos tools and the benchmarks
+	GO=$(GO) scripts/test.sh tools $(TESTFLAGS)
+	$(GO) test -C scripts/peers $(TESTFLAGS) ./...
+
 race: ## the tests with the race detector (TESTFLAGS=-short=false: at full size)
 	GO=$(GO) scripts/test.sh race $(TESTFLAGS)
 
@@ -111,7 +119,7 @@ compat: ## check upgrades, stored data, clients and names against the released c
 	$(call suite,scripts/tests/compat) -v -parallel 4
 	$(call suite,$(DATABASES)/compat)
 
-cross: ## compile and vet the product for macOS and Windows
+cross: ## compile and vet the product for macOS and Windows (QUICK=1: only check the types)
 	GO=$(GO) scripts/cross.sh
 
 lint-all: lint ## also shellcheck, ruff, mypy and eslint, which have to be installed
@@ -187,9 +195,6 @@ bench-peers: build ## all four clients beside ZooKeeper and etcd, as Markdown ta
 
 java-bench: ## the Java rows of bench-peers: the client beside Curator on ZooKeeper (four minutes)
 	$(MAKE) bench-peers BENCHFLAGS="-rows Java -ranges -warm-up $${WARM_UP:-30}s -rounds $${ROUNDS:-9}"
-
-test-peers: ## the tests of bench-peers itself
-	$(GO) test -C scripts/peers $(TESTFLAGS) ./...
 
 ### Release
 

@@ -395,6 +395,9 @@ func TestNobodysCertificateIsValid(t *testing.T) {
 // everybody's for expired, and one that it issued itself is not yet valid for the others.
 // Each log says so with both times, and the others go on.
 func TestAClockTwoHoursAhead(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: hundreds of TLS handshakes fail")
+	}
 	c := &tlsSim{t: t}
 	inSimOn(t, func(s *sim) { c.setUp(s, time.Hour) }, func(t *testing.T, s *sim) {
 		l := s.leader()
@@ -407,11 +410,10 @@ func TestAClockTwoHoursAhead(t *testing.T) {
 			}
 		}
 		name := ahead.cfg.Name
-		settle := sized(20*time.Second, time.Minute)
 		reboot := func() {
 			ahead.stop()
 			ahead.restart()
-			time.Sleep(settle)
+			time.Sleep(time.Minute)
 			if now := s.leader(); now != l {
 				t.Errorf("%s leads instead of %s", now.cfg.Name, l.cfg.Name)
 			}
@@ -424,10 +426,10 @@ func TestAClockTwoHoursAhead(t *testing.T) {
 		c.issue(name, time.Hour)
 		reboot() // with one that begins in two hours
 		if told := c.told(l.cfg.Name); !strings.Contains(told, `check="not yet valid"`) ||
-			!strings.Contains(told, "valid from "+time.Now().UTC().Add(2*time.Hour-settle).Format("2006-01-02T15:")) {
+			!strings.Contains(told, "valid from "+time.Now().UTC().Add(2*time.Hour-2*time.Minute).Format("2006-01-02T15:")) {
 			t.Errorf("the leader's log: %s", told)
 		}
-		if renewed := stop(); renewed < sized(33, 100) {
+		if renewed := stop(); renewed < 100 {
 			t.Errorf("%d renewals", renewed)
 		}
 		c.skew[name] = 0

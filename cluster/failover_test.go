@@ -101,7 +101,7 @@ func TestP3_P4_P9_ANewLeaderKnowsEverything(t *testing.T) {
 		for i := range 200 {
 			told.load(t.Context(), old, fmt.Sprint("w", i), &wg)
 		}
-		for told.count() < 5000 {
+		for told.count() < sized(1000, 5000) {
 			time.Sleep(time.Millisecond)
 		}
 		s.cut(old) // dead to the others, at full rate

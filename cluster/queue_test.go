@@ -235,7 +235,7 @@ func TestP7_AnAnsweredWaiterIsNotCancelledByALateDecision(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		time.Sleep(waits.NewLeaderGrace)
-		const rounds = 20
+		rounds := sized(5, 20)
 		lost := 0
 		for round := range rounds {
 			name := "db" + string(rune('a'+round))
@@ -292,7 +292,7 @@ func TestAnInheritedWaiterThatWasTurnedAwayIsGivenUp(t *testing.T) {
 			t.Fatalf("got %v", err)
 		}
 		empty()
-		time.Sleep(10 * time.Minute)
+		time.Sleep(sized(2*time.Minute, 10*time.Minute))
 		if n := s.leader().queued("db"); n != 0 {
 			t.Errorf("ten minutes later %d still stands in the queue, without a client", n)
 		}

@@ -74,7 +74,8 @@ func (n *simNode) leave(name, key string, ttl, wait time.Duration) (goAway func(
 
 // P12: waiters are granted in ticket order, each once, whoever leads meanwhile.
 func TestP12_WaitersOverFailovers(t *testing.T) {
-	const waiters, failovers = 200, 20
+	failovers := sized(5, 20)
+	waiters := 10 * failovers
 	inSim(t, func(t *testing.T, s *sim) {
 		l := s.leader()
 		holder := l.mustAcquire("db", time.Hour).Token

@@ -2,11 +2,20 @@
 # Compiles and vets the product for the systems that no test runs on. It runs nothing.
 #
 #   cross.sh [OS/ARCH...]   by default darwin/arm64 and windows/amd64
+#
+# With QUICK=1 it only checks the types, which takes seconds.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 go=${GO:-go}
 product=(./client/... ./cluster/... ./cmd/... ./fsm/... ./guard/... ./httpapi/...)
 (($#)) || set -- darwin/arm64 windows/amd64
+if [[ ${QUICK:-} == 1 ]]; then
+  for platform in "$@" linux/arm64; do
+    "$go" run ./scripts/cmd/typecheck "$platform" "${product[@]}"
+    echo "ok  $platform"
+  done
+  exit 0
+fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 

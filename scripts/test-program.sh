@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Prints the path of the fencepost program for the tests of the clients: $FENCEPOST_BIN if that is set,
+# Prints the absolute path of the fencepost program for the tests of the clients: $FENCEPOST_BIN if that is set,
 # or else bin/test/fencepost, which it builds from this checkout first.
 set -euo pipefail
 if [[ -n ${FENCEPOST_BIN:-} ]]; then
-  echo "$FENCEPOST_BIN"
+  realpath "$(command -v "$FENCEPOST_BIN" || echo "$FENCEPOST_BIN")"
   exit 0
 fi
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Runs the tests of the main Go module, for 'make test', 'make test-long' and 'make race'.
+# Runs the tests of the main Go module, for 'make test', 'make test-tools', 'make test-long' and 'make race'.
 #
-#   test.sh short [FLAG...]   all packages with -short
+#   test.sh short [FLAG...]   the product, with -short
+#   test.sh tools [FLAG...]   the tools and libraries in scripts/, with -short
 #   test.sh long [FLAG...]    what -short skips or shrinks
 #   test.sh race [FLAG...]    the concurrent packages with -short and the race detector, also in the servers that they start
 #
@@ -12,7 +13,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 go=${GO:-go}
 # Most parallel tests wait for other processes, so more of them run than there are cores.
 flags=(-timeout 30m -parallel 8 "${@:2}")
-# The compiler and the clusters in fake time make much garbage, and keep little.
+# The clusters in fake time make much garbage, and keep little.
 export GOGC=${GOGC:-400}
 
 # The packages by what the race detector costs. Sequential ones don't need it.
@@ -22,7 +23,7 @@ packages=$("$go" list ./...)
 for package in $packages; do
   dir=.${package#"$module"}
   case $dir in
-  ./fsm* | ./scripts/testkit/check* | ./docs | ./scripts/cmd/longtests) sequential+=("$dir") ;;
+  ./fsm* | ./scripts/testkit/check* | ./docs | ./scripts/cmd/longtests | ./scripts/cmd/typecheck) sequential+=("$dir") ;;
   ./scripts/tests/manual | ./scripts/tests/deployfiles | ./scripts/tests/repository | ./httpapi/internal/apidocs*) sequential+=("$dir") ;;
   ./cmd/fencepost | ./cluster | ./cluster/storage | ./scripts/tests/sim | ./scripts/cmd/killleaders | ./scripts/testkit/nodes) costly+=("$dir") ;;
   ./cmd/fencepost/internal/server | ./cmd/fencepost/internal/bench | ./httpapi | ./httpapi/internal/terraform) costly+=("$dir") ;;
@@ -33,6 +34,13 @@ for package in $packages; do
   esac
 done
 all=("${costly[@]}" "${sequential[@]}" "${cheap[@]}")
+product=() tools=()
+for dir in "${all[@]}"; do
+  case $dir in
+  ./scripts/cmd/* | ./scripts/testkit/*) tools+=("$dir") ;;
+  *) product+=("$dir") ;;
+  esac
+done
 
 # sample DIR... leaves out those tests of the packages that SAMPLE_SEED does not choose.
 sample() {
@@ -45,7 +53,10 @@ sample() {
 
 case ${1:-} in
 short)
-  "$go" test -short -p "$(($(nproc) + 2))" "${flags[@]}" "${all[@]}"
+  "$go" test -short -p "$(($(nproc) + 2))" "${flags[@]}" "${product[@]}"
+  ;;
+tools)
+  "$go" test -short "${flags[@]}" "${tools[@]}"
   ;;
 long)
   sample "${all[@]}"
@@ -62,7 +73,7 @@ race)
   CGO_ENABLED=1 "$go" test -count 1 -race -short "${flags[@]}" "${costly[@]}" "${cheap[@]}"
   ;;
 *)
-  echo "usage: scripts/test.sh short|long|race [FLAG...]" >&2
+  echo "usage: scripts/test.sh short|tools|long|race [FLAG...]" >&2
   exit 2
   ;;
 esac

@@ -12,15 +12,14 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 # Work in a copy, because other targets may read or lint client/typescript at the same time.
-tar -c --exclude=node_modules --exclude=dist client/typescript | tar -x --no-same-owner -C "$work"
+scripts/test-typescript.sh . "$work/client/typescript"
 ln -s "$PWD/scripts" "$PWD/testdata" "$work"
 cd "$work/client/typescript"
 
-npm ci --prefer-offline --ignore-scripts
 node --version
-npm test
+npm test --ignore-scripts # skips pretest, which would compile again
 
 micromamba create -q -y -p "$work/node" -c conda-forge nodejs >/dev/null
 PATH=$work/node/bin:$PATH
 node --version
-npm test --ignore-scripts # skips pretest, which compiles
+npm test --ignore-scripts

@@ -161,6 +161,9 @@ func TestP9_EveryFlippedBitInTheStructureOfRaftDB(t *testing.T) {
 			refused := 0
 			for flip := range 8 * len(places) {
 				at, bit := places[flip/8], flip%8
+				if testing.Short() && bit != at%8 {
+					continue
+				}
 				spoiled := slices.Clone(whole)
 				spoiled[at] ^= 1 << bit
 				if _, err := file.WriteAt(spoiled, 0); err != nil {

@@ -80,6 +80,9 @@ func valuePlaces(t *testing.T, path, bucket string) (places []int) {
 // and in places all over the files. Either the node refuses to start, or it has all
 // that it had: never less, never something else, never a panic.
 func TestP9_AnyFlippedBit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: opens a large data directory for each flip")
+	}
 	dir := killedDir(t)
 	want, err := stored(dir)
 	if err != nil {

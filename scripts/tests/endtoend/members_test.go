@@ -324,6 +324,9 @@ func TestP9_WipedVoterDoesNotVote(t *testing.T) {
 // From three to five members and back to three, with every first node replaced, under
 // load: no call fails, tokens rise, and all that was acknowledged is there.
 func TestP1_P9_EveryNodeReplacedUnderLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: starts six nodes, one after the other")
+	}
 	t.Parallel()
 	c := testtools.StartStable(t)
 	first := append([]*nodes.Node(nil), c.Nodes...)

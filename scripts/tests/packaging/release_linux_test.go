@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -19,6 +20,11 @@ import (
 // need no library of the system.
 func TestReleaseIsReproducible(t *testing.T) {
 	testtools.Need(t, "dpkg-deb")
+	machines := map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}
+	if testing.Short() { // another architecture needs everything compiled again
+		machines = map[string]elf.Machine{runtime.GOARCH: machines[runtime.GOARCH]}
+		t.Setenv("ARCHITECTURES", runtime.GOARCH)
+	}
 	var sums []string
 	var dir string
 	for _, env := range [][]string{{"TZ=UTC", "LC_ALL=C"}, {"TZ=Asia/Tokyo", "LC_ALL=C.UTF-8"}} {
@@ -39,13 +45,16 @@ func TestReleaseIsReproducible(t *testing.T) {
 	for _, line := range strings.Split(strings.TrimSpace(sums[0]), "\n") {
 		names = append(names, strings.Fields(line)[1])
 	}
-	want := []string{"fencepost_" + deb + "_amd64.deb", "fencepost_" + deb + "_arm64.deb", "fencepost_" + v + "_linux_amd64.tar.gz", "fencepost_" + v + "_linux_arm64.tar.gz"}
+	var want []string
+	for arch := range machines {
+		want = append(want, "fencepost_"+deb+"_"+arch+".deb", "fencepost_"+v+"_linux_"+arch+".tar.gz")
+	}
 	slices.Sort(names)
 	slices.Sort(want)
 	if !slices.Equal(names, want) {
 		t.Errorf("a release has %q, want %q", names, want)
 	}
-	for arch, machine := range map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64} {
+	for arch, machine := range machines {
 		name := "fencepost_" + v + "_linux_" + arch
 		if out, err := exec.Command("tar", "-C", dir, "-xf", filepath.Join(dir, "dist", name+".tar.gz")).CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)

@@ -30,11 +30,10 @@ const manyWorlds = 50
 // seed, otherwise it is of the time. The evidence of a failure goes to SIM_DIR.
 // Without SIM_NODES, odd seeds have three nodes and even ones five. SIM_LOG=1 prints the nodes' logs.
 func TestWorlds(t *testing.T) {
-	want := 40
 	if testing.Short() {
-		want = 1 // so one world
+		t.Skip("long: 'make sim' runs it")
 	}
-	want = number(t, "SIM_FAILOVERS", want)
+	want := number(t, "SIM_FAILOVERS", 40)
 	seed := uint64(number(t, "SIM_SEED", int(time.Now().UnixNano()>>10&0xffffff)))
 	nodes := number(t, "SIM_NODES", 0)
 	if nodes != 0 && nodes != 3 && nodes != 5 {
@@ -62,7 +61,7 @@ func TestWorlds(t *testing.T) {
 		}
 		seed++
 	}
-	if len(sum.landed) < min(len(faults)/2, sum.worlds*faultsPerWorld/4) {
+	if len(sum.landed) < len(faults)/2 {
 		t.Errorf("only these faults have landed: %v", sum.landed)
 	}
 	for _, f := range slices.Concat(faultsFor(nodes), loneFaults, commands) {

@@ -11,21 +11,16 @@ import (
 	"path/filepath"
 	"testing"
 
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/testtools"
 )
 
-// Build compiles a copy of the client, and returns its directory. root is the repository's.
-// The checkout stays as it is, so that several tests can build at once.
+// Build returns a directory with a compiled copy of the client. root is the repository's.
 func Build(t *testing.T, root string) (dir string) {
 	t.Helper()
 	testtools.Need(t, "node", "npm", "tar")
 	dir = t.TempDir()
-	build := exec.CommandContext(t.Context(), "sh", "-ec", `
-		tar -c --exclude=node_modules --exclude=dist . | tar -x --no-same-owner -C "$0"
-		cd "$0"
-		npm ci --prefer-offline --ignore-scripts
-		npm run prepare`, dir)
-	build.Dir = filepath.Join(root, "client/typescript")
+	build := exec.CommandContext(t.Context(), filepath.Join(checkout.Root(t), "scripts/test-typescript.sh"), root, dir)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building the TypeScript client: %v\n%s", err, out)
 	}

@@ -49,6 +49,9 @@ func TestPushReturnsWhenTheNodeUsesItsFiles(t *testing.T) {
 
 // A flag on the node's command line hides one of the pushed files, so that only the node can tell.
 func TestANodeThatUsesAnotherFileIsNamed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: waits for a node that never loads the file")
+	}
 	for flag, tt := range map[string]struct{ file, says string }{
 		"--raft-tls-ca": {"raft-ca.crt", "n1: uses another raft.crt or raft-ca.crt"},
 		"--tls-ca":      {"api-ca.crt", "n1: uses another api.crt or api-ca.crt"},

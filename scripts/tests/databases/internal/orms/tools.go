@@ -68,11 +68,7 @@ func (tools *Tools) NodeProject(t testing.TB) string {
 	t.Helper()
 	const install = `cp "$ROOT/%[1]s"/package*.json "$ROOT/%[1]s/.npmrc" . && npm ci --prefer-offline --ignore-scripts`
 	orms := tools.cached(t, fmt.Sprintf(install, runners+"node"), runners+"node/package-lock.json")
-	compiler := tools.cached(t, fmt.Sprintf(install, "client/typescript"), "client/typescript/package-lock.json")
-	client := tools.cached(t, fmt.Sprintf(`
-		tar -C "$ROOT/client/typescript" -c --exclude=node_modules --exclude=dist . | tar -x --no-same-owner
-		ln -s %q/node_modules .
-		npm run prepare`, compiler), "client/typescript/src", "client/typescript/package.json")
+	client := tools.fill(t, filepath.Join(tools.dir, "typescript"), `"$ROOT/scripts/test-typescript.sh" "$ROOT" .`)
 	return tools.fill(t, filepath.Join(tools.dir, "node"), fmt.Sprintf(`
 		cp "$ROOT/%snode"/*.mjs .
 		cp -R %q/node_modules .
