@@ -21,7 +21,7 @@ GOFLAGS += '-gcflags=all=-dwarf=false -c=1' '-toolexec=env GOGC=800 GOMEMLIMIT=1
 integrations deployments lint-all: GOFLAGS += '-gcflags=k8s.io/...=-dwarf=false -c=1 -N -l'
 
 # The profile is not named default.pgo: Go would then use it for tests too, and compile every package twice.
-PGO_PROFILE ?= cmd/fencepost/cpu.pgo
+PGO_PROFILE := cmd/fencepost/cpu.pgo
 # A first trial should not wait for the optimizer.
 run cluster kill-leaders docs: PGO_PROFILE := off
 
@@ -204,8 +204,9 @@ pgo: build ## record a new CPU profile, by which the compiler optimizes 'make bu
 deb: build ## a Debian package of bin/fencepost, in dist/
 	scripts/deb.sh $(BIN)
 
+ARCHITECTURES := amd64 arm64
 release: ## Debian packages and static programs for Linux on amd64 and arm64, in dist/
-	scripts/release.sh
+	scripts/release.sh $(ARCHITECTURES)
 
 module: ## rename the Go module everywhere (NAME=github.com/you/fencepost)
 	@scripts/module.sh "$(NAME)"

@@ -5,7 +5,10 @@ go 1.26.0
 toolchain go1.26.12
 
 // One of the npm packages in client/typescript contains Go files.
-ignore node_modules
+ignore (
+	./bin
+	node_modules
+)
 
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2

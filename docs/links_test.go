@@ -66,7 +66,7 @@ func sources(t *testing.T) (files []string) {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && slices.Contains([]string{".git", ".cluster", ".venv", "bin", "dist", "node_modules"}, d.Name()):
+		case isBuildOutput(d):
 			return fs.SkipDir
 		case d.Type().IsRegular():
 			files = append(files, path)
@@ -91,4 +91,10 @@ func anchors(page string) map[string]bool {
 		found[anchor] = true
 	}
 	return found
+}
+
+// isBuildOutput recognizes the directories that tools fill, perhaps at this moment.
+func isBuildOutput(d fs.DirEntry) bool {
+	names := []string{".git", ".cluster", ".venv", ".pytest_cache", "__pycache__", "bin", "dist", "node_modules", "target"}
+	return d.IsDir() && slices.Contains(names, d.Name())
 }

@@ -89,6 +89,9 @@ func functions(t *testing.T, path, suffix string) map[string]bool {
 	t.Helper()
 	names := map[string]bool{}
 	err := filepath.WalkDir(path, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && isBuildOutput(d) {
+			return fs.SkipDir
+		}
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, suffix) {
 			return err
 		}

@@ -2,14 +2,15 @@
 # Makes what a release consists of, in dist/: for each architecture a Debian package and an
 # archive with the program, and their checksums. The same sources and the same Go make the same bytes.
 #
-# Environment: ARCHITECTURES (amd64 arm64).
+#   release.sh [ARCH...]   by default amd64 and arm64
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 umask 022
 version=$(scripts/version.sh program)
 date=$(scripts/version.sh date)
 rm -rf dist
-for arch in ${ARCHITECTURES:-amd64 arm64}; do
+(($#)) || set -- amd64 arm64
+for arch; do
   name=fencepost_${version}_linux_$arch
   mkdir -p "dist/$name"
   GOOS=linux GOARCH=$arch make -s build BIN="dist/$name/fencepost"

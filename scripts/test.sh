@@ -53,7 +53,7 @@ sample() {
 
 case ${1:-} in
 short)
-  "$go" test -short -p "$(($(nproc) + 2))" "${flags[@]}" "${product[@]}"
+  "$go" test -short -p "$(($(getconf _NPROCESSORS_ONLN) + 2))" "${flags[@]}" "${product[@]}"
   ;;
 tools)
   "$go" test -short "${flags[@]}" "${tools[@]}"

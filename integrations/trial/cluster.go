@@ -3,11 +3,11 @@
 package trial
 
 import (
-	"cmp"
 	"os"
 	"testing"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
 )
@@ -20,12 +20,12 @@ type Cluster struct {
 	Client *client.Client
 }
 
-// Start starts the nodes of FENCEPOST_BIN, or else of bin/fencepost.
+// Start starts the nodes of FENCEPOST_BIN, or else of this checkout.
 func Start(t testing.TB) *Cluster {
 	t.Helper()
-	program := cmp.Or(os.Getenv("FENCEPOST_BIN"), "../../bin/fencepost") // tests run in the directory of their package
-	if _, err := os.Stat(program); err != nil {
-		t.Fatalf("%v: run 'make build' first", err)
+	program := os.Getenv("FENCEPOST_BIN")
+	if program == "" {
+		program = checkout.Program(t)
 	}
 	c := &Cluster{t: t, nodes: nodes.Start(t, nodes.Config{Program: program})}
 	c.env = c.nodes.ClientEnv()

@@ -105,3 +105,6 @@ class StatementsTest(unittest.TestCase):
         for mysql in False, True:
             self.assertIs(classify(long_insert, mysql), Kind.PLAIN)
             self.assertIs(classify(long_insert + "; COMMIT", mysql), Kind.UNFENCEABLE)
+
+    def test_a_final_semicolon_hides_no_statement(self):
+        self.assertIs(classify(r"SET @a = 'O\'B';", True), Kind.SETTING)

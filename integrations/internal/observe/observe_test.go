@@ -1,7 +1,6 @@
 package observe
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/clienttest"
 	"fencepost/scripts/testkit/poll"
 )
@@ -90,7 +90,7 @@ func TestOpenTelemetry(t *testing.T) {
 
 // check waits for a lease, releases one and loses one, until the metrics show all hooks.
 func check(t *testing.T, hooks client.Hooks, read func() clienttest.HookCounts) {
-	program := cmp.Or(os.Getenv("FENCEPOST_BIN"), "../../../bin/fencepost")
+	program := checkout.Program(t)
 	c, err := client.New([]string{clienttest.NodeThatNeverRenews(t, program)}, client.WithHooks(hooks))
 	must(t, err)
 	defer c.Close()

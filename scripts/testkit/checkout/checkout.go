@@ -5,16 +5,18 @@ package checkout
 import (
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"fencepost/scripts/testkit/testtools"
 )
 
 // Root returns the repository's top directory.
-func Root(t *testing.T) string {
+func Root(t testing.TB) string {
 	t.Helper()
 	dir, err := os.Getwd()
 	if err != nil {
@@ -96,4 +98,17 @@ func Built(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return dir
+}
+
+// Program returns the path of FENCEPOST_BIN, or else of a fencepost that it builds from the checkout.
+// Unlike testtools.Program, it needs no TestMain.
+func Program(t testing.TB) string {
+	t.Helper()
+	build := exec.Command(filepath.Join(Root(t), "scripts/test-program.sh"))
+	build.Stderr = t.Output()
+	path, err := build.Output()
+	if err != nil {
+		t.Fatalf("building fencepost: %v", err)
+	}
+	return strings.TrimSpace(string(path))
 }

@@ -58,7 +58,7 @@ func TestANewProjectRunsTheGuidesExamples(t *testing.T) {
 	s := clienttest.NewShell(t)
 	s.Env = append(s.Env, "MAVEN_OPTS="+quickJVM, "FENCEPOST_BIN="+testtools.Program(t))
 	repository := "-Dmaven.repo.local=" + privateRepository(t)
-	s.Run("mvn", "-B", "-q", repository, "-f", filepath.Join(checkout.Root(t), "client/java"), "-pl", ".,client,junit", "-DskipTests", "install")
+	s.Run("mvn", "-B", "-q", repository, "-f", filepath.Join(checkout.Root(t), "client/java"), "-pl", ".,client,junit", "-Dmaven.test.skip", "install")
 
 	const guide = "../../../docs/guide/java.md"
 	s.Run("mkdir", "-p", "src/main/java", "src/test/java")

@@ -20,16 +20,17 @@ import (
 // need no library of the system.
 func TestReleaseIsReproducible(t *testing.T) {
 	testtools.Need(t, "dpkg-deb")
+	script := "umask 077; make -s release"
 	machines := map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}
 	if testing.Short() { // another architecture needs everything compiled again
 		machines = map[string]elf.Machine{runtime.GOARCH: machines[runtime.GOARCH]}
-		t.Setenv("ARCHITECTURES", runtime.GOARCH)
+		script += " ARCHITECTURES=" + runtime.GOARCH
 	}
 	var sums []string
 	var dir string
 	for _, env := range [][]string{{"TZ=UTC", "LC_ALL=C"}, {"TZ=Asia/Tokyo", "LC_ALL=C.UTF-8"}} {
 		dir = checkout.Copy(t)
-		cmd := exec.Command("sh", "-c", "umask 077; make -s release")
+		cmd := exec.Command("sh", "-c", script)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)

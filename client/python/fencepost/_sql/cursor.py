@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from .fence import Fence, caller
-from .statements import Kind, classify
+from .statements import Kind, classify, classify_batch
 
 
 class FencedCursor:
@@ -78,7 +78,7 @@ class FencedCursor:
         if name not in ("execute", "executemany"):
             return name, Kind.OPAQUE if mysql else Kind.PLAIN
         sql = self._text(arguments[0] if arguments else next((options[key] for key in ("query", "operation") if key in options), ""))
-        kind = classify(sql, mysql)
+        kind = classify_batch(sql, mysql) if name == "executemany" else classify(sql, mysql)
         if kind in (Kind.PLAIN, Kind.AMBIGUOUS) and mysql and self._is_unbuffered():
             return sql, Kind.OPAQUE  # a deadlock may come with any row
         return sql, kind

@@ -26,8 +26,8 @@ _STAY_INSIDE = Kind.PLAIN, Kind.SETTING, Kind.SAVEPOINT_END
 
 _POSTGRES_TOKEN = re.compile(
     r"""(?P<skip> \s+ | --[^\n\r]* ) | (?P<comment> /\* )
-    | [eE]'(?:[^'\\]+|\\.|'')*'? | '[^']*'? | "[^"]*"? | (?P<tag>\$(?![0-9])(?:\w|[^\0-\x7f])*\$).*?(?:(?P=tag)|\Z)
-    | (?:\w|[^\0-\x7f])(?:[\w$]+|[^\0-\x7f])* | .""",
+    | [eE]'(?:[^'\\]+|\\.|'')*'? | '[^']*'? | "[^"]*"? | (?P<tag>\$(?![0-9])[\w\x80-\U0010ffff]*\$).*?(?:(?P=tag)|\Z)
+    | [\w\x80-\U0010ffff][\w$\x80-\U0010ffff]* | .""",
     re.VERBOSE | re.DOTALL,
 )
 # MySQL runs the text of a comment that begins with /*! or /*M!.
@@ -72,11 +72,19 @@ def classify(sql: str, mysql: bool) -> Kind:
     return _classify(sql, mysql)
 
 
+def classify_batch(sql: str, mysql: bool) -> Kind:
+    """The kind of a text that the driver repeats, so that its first statement also follows its last."""
+    kind = classify(sql, mysql)
+    if kind is Kind.OPAQUE and len(_starts(sql, mysql)) > 1:
+        return classify(f"{sql}\n;{sql}", mysql)
+    return kind
+
+
 def _classify(sql: str, mysql: bool) -> Kind:
     rules = _MYSQL_RULES if mysql else _POSTGRES_RULES
     kinds = [next(kind for pattern, kind in rules if re.match(pattern, start)) for start in _starts(sql, mysql)]
     kind = _combine(kinds, mysql)
-    if mysql and kind in _STAY_INSIDE and ";" in sql and ("\\'" in sql or '\\"' in sql):
+    if mysql and kind in _STAY_INSIDE and ";" in sql.rstrip("; \t\r\n") and ("\\'" in sql or '\\"' in sql):
         return Kind.AMBIGUOUS
     return kind
 

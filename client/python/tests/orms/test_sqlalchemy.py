@@ -270,6 +270,14 @@ class SQLAlchemyTest(DatabaseTest):
         self.assert_rows("a")
 
     @only_mysql
+    def test_a_batch_sends_no_write_after_a_call(self):
+        engine = self.new_engine(connect_args={"client_flag": MULTI_STATEMENTS})
+        with self.job(engine), engine.begin() as db:
+            db.exec_driver_sql("DO %s; DO 1", [(1,), (2,)])
+            with self.assertRaisesRegex(RuntimeError, "can't fence"):
+                db.exec_driver_sql("UPDATE entries SET token = %s; CALL finish()", [(1,), (2,)])
+
+    @only_mysql
     def test_the_guard_is_called_again_after_a_commit_that_looks_quoted(self):
         engine = self.new_engine(connect_args={"sql_mode": "NO_BACKSLASH_ESCAPES", "client_flag": MULTI_STATEMENTS})
         with self.refused_job(engine) as lease, engine.begin() as db:

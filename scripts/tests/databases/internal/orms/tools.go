@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"fencepost/client/fenceposttest"
+	"fencepost/scripts/testkit/checkout"
 )
 
 // Tools installs and builds what the tests run, when it is first needed, and outside the checkout.
@@ -42,10 +43,7 @@ func (tools *Tools) StartNode(t testing.TB) *fenceposttest.Server {
 // Program returns the path of fencepost.
 func (tools *Tools) Program(t testing.TB) string {
 	t.Helper()
-	if path := os.Getenv("FENCEPOST_BIN"); path != "" {
-		return path
-	}
-	return tools.goProgram(t, "cmd/fencepost")
+	return checkout.Program(t)
 }
 
 func (tools *Tools) goProgram(t testing.TB, source string) string {

@@ -37,9 +37,13 @@ enum Effect {
             return Collections.indexOfSubList(statements.get(0), List.of("READ", "ONLY")) < 0 ? CONFIGURES : MAKES_READ_ONLY;
         }
         Effect result = KEEPS;
+        int mayCommit = 0;
         for (List<String> words : statements) {
             Effect next = postgres ? inPostgres(words) : inMySql(words);
-            if (result == MAY_END && next == MAY_END) {
+            if (next == MAY_END && !wrapsPlainStatement(words)) {
+                mayCommit++;
+            }
+            if (mayCommit > 1) {
                 return ENDS; // the second could commit before the guard has run again
             }
             result = result.stronger(next);
@@ -114,6 +118,12 @@ enum Effect {
             return ENDS;
         }
         return second.equals("STATEMENT") ? MAY_END : KEEPS; // MariaDB's SET STATEMENT ... FOR any other
+    }
+
+    /** Recognizes SET STATEMENT ... FOR a statement that keeps the transaction. */
+    private static boolean wrapsPlainStatement(List<String> words) {
+        int start = words.indexOf("FOR") + 1;
+        return words.get(0).equals("SET") && start > 0 && start < words.size() && inMySql(words.subList(start, words.size())) == KEEPS;
     }
 
     /** Is false for a temporary sequence, whose creation commits. */
