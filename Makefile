@@ -18,7 +18,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -ldflags=-w -vet=off
 # The compiler needs a fifth less processor time with one thread for each package, and less garbage collection.
 GOFLAGS += '-gcflags=all=-dwarf=false -c=1' '-toolexec=env GOGC=800 GOMEMLIMIT=1500MiB'
 # Kubernetes' packages are huge, and only tests use them.
-integrations deployments lint-all: GOFLAGS += '-gcflags=k8s.io/...=-dwarf=false -c=1 -N -l'
+compat deployments integrations lint-all: GOFLAGS += '-gcflags=k8s.io/...=-dwarf=false -c=1 -N -l'
 
 # The profile is not named default.pgo: Go would then use it for tests too, and compile every package twice.
 PGO_PROFILE := cmd/fencepost/cpu.pgo

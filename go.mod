@@ -4,7 +4,7 @@ go 1.26.0
 
 toolchain go1.26.12
 
-// One of the npm packages in client/typescript contains Go files.
+// One of the npm packages in client/typescript contains Go files. Tests fill bin while others list the packages.
 ignore (
 	./bin
 	node_modules

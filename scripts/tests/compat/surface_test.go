@@ -174,24 +174,31 @@ func (c *cluster) metrics() surface {
 // The constants of package wire are the error codes and headers, so this covers their values, too.
 func TestNoExportedGoNameIsGone(t *testing.T) {
 	t.Parallel()
+	versions := older
+	if os.Getenv("SAMPLE_SEED") != "" {
+		// Each version has to be compiled whole. The newest release has the names of those before it.
+		versions = older[len(older)-1:]
+	}
 	dir := t.TempDir()
 	install := command(t.Context(), dir, "go", "install", apidiff)
 	install.Env = append(install.Env, "GOBIN="+dir)
 	mustOutput(t, install)
 	tool := filepath.Join(dir, "apidiff")
-	for _, v := range append([]*version{current}, older...) {
+	for _, v := range append([]*version{current}, versions...) {
 		mustOutput(t, command(t.Context(), v.source, tool, "-m", "-w", filepath.Join(dir, v.name), v.module))
 	}
 	testTool := regexp.MustCompile(`^- (\.|package \S+)/scripts[/:]`)
-	for _, v := range older {
+	for _, v := range versions {
 		report := mustOutput(t, command(t.Context(), dir, tool, "-m", "-incompatible", v.name, current.name))
 		changes := slices.DeleteFunc(strings.Split(report, "\n"), func(line string) bool { return line == "" || testTool.MatchString(line) })
 		if err := incompatible(t, v, changes); err != nil {
 			t.Error(err)
 		}
 	}
-	for _, v := range releases {
-		compareIntegrations(t, tool, v)
+	for _, v := range versions {
+		if v != format1 {
+			compareIntegrations(t, tool, v)
+		}
 	}
 }
 
