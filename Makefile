@@ -16,7 +16,7 @@ SOURCE_COMMIT ?= $(shell test -e .git && commit=$$(git rev-parse -q --verify HEA
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -ldflags=-w -vet=off
 # The compiler needs a fifth less processor time with one thread for each package, and less garbage collection.
-GOFLAGS += '-gcflags=all=-dwarf=false -c=1' '-toolexec=env GOGC=800 GOMEMLIMIT=1500MiB'
+GOFLAGS += '-gcflags=all=-dwarf=false -c=1' '-toolexec=env GOGC=300'
 # Kubernetes' packages are huge, and only tests use them.
 compat deployments integrations lint-all: GOFLAGS += '-gcflags=k8s.io/...=-dwarf=false -c=1 -N -l'
 
@@ -82,11 +82,11 @@ clean: ## remove what the targets above made
 
 ### Test the server and the Go client
 
-test-long: ## what 'make test' skips or shrinks
+test-long: ## what -short skips or shrinks
 	GO=$(GO) scripts/test.sh long $(TESTFLAGS)
 
-test-tools: ## the tests of the test kit, the chaos tools and the benchmarks
-	GO=$(GO) scripts/test.sh tools $(TESTFLAGS)
+test-rest: ## the packages that 'make test' leaves out: the simulator, the manual's commands, deployment, and our own tools
+	GO=$(GO) scripts/test.sh rest $(TESTFLAGS)
 	$(GO) test -C scripts/peers $(TESTFLAGS) ./...
 
 race: ## the tests with the race detector (TESTFLAGS=-short=false: at full size)

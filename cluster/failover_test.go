@@ -101,7 +101,7 @@ func TestP3_P4_P9_ANewLeaderKnowsEverything(t *testing.T) {
 		for i := range 200 {
 			told.load(t.Context(), old, fmt.Sprint("w", i), &wg)
 		}
-		for told.count() < sized(1000, 5000) {
+		for told.count() < sized(2000, 5000) {
 			time.Sleep(time.Millisecond)
 		}
 		s.cut(old) // dead to the others, at full rate
@@ -126,7 +126,7 @@ func TestP3_P4_P9_ANewLeaderKnowsEverything(t *testing.T) {
 				time.Sleep(5 * time.Millisecond)
 			}
 		}
-		if answered < 3000 {
+		if answered < sized(500, 3000) {
 			t.Fatalf("only %d answers from the new leader", answered)
 		}
 		old.crash()

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs the tests of the main Go module, for 'make test', 'make test-tools', 'make test-long' and 'make race'.
+# Runs the tests of the main Go module, for 'make test', 'make test-rest', 'make test-long' and 'make race'.
 #
-#   test.sh short [FLAG...]   the product, with -short
-#   test.sh tools [FLAG...]   the tools and libraries in scripts/, with -short
+#   test.sh short [FLAG...]   the server, the command line, the Go client and the guards, with -short
+#   test.sh rest [FLAG...]    the other packages, with -short
 #   test.sh long [FLAG...]    what -short skips or shrinks
 #   test.sh race [FLAG...]    the concurrent packages with -short and the race detector, also in the servers that they start
 #
@@ -34,11 +34,12 @@ for package in $packages; do
   esac
 done
 all=("${costly[@]}" "${sequential[@]}" "${cheap[@]}")
-product=() tools=()
+core=() rest=()
 for dir in "${all[@]}"; do
   case $dir in
-  ./scripts/cmd/* | ./scripts/testkit/*) tools+=("$dir") ;;
-  *) product+=("$dir") ;;
+  ./scripts/cmd/* | ./scripts/testkit/* | ./scripts/tests/sim) rest+=("$dir") ;;
+  ./scripts/tests/manual | ./scripts/tests/deployfiles | ./cmd/fencepost/internal/push) rest+=("$dir") ;;
+  *) core+=("$dir") ;;
   esac
 done
 
@@ -53,10 +54,10 @@ sample() {
 
 case ${1:-} in
 short)
-  "$go" test -short -p "$(($(getconf _NPROCESSORS_ONLN) + 2))" "${flags[@]}" "${product[@]}"
+  "$go" test -short -p "$(($(getconf _NPROCESSORS_ONLN) + 2))" "${flags[@]}" "${core[@]}"
   ;;
-tools)
-  "$go" test -short "${flags[@]}" "${tools[@]}"
+rest)
+  "$go" test -short "${flags[@]}" "${rest[@]}"
   ;;
 long)
   sample "${all[@]}"
@@ -73,7 +74,7 @@ race)
   CGO_ENABLED=1 "$go" test -count 1 -race -short "${flags[@]}" "${costly[@]}" "${cheap[@]}"
   ;;
 *)
-  echo "usage: scripts/test.sh short|tools|long|race [FLAG...]" >&2
+  echo "usage: scripts/test.sh short|rest|long|race [FLAG...]" >&2
   exit 2
   ;;
 esac
