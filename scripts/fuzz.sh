@@ -23,7 +23,7 @@ fuzz() {
 
 grep -rE '^func Fuzz' --include='*_test.go' --exclude-dir={bin,node_modules,target} . | sed -E 's|(.*)/[^/]*:func (Fuzz[A-Za-z0-9]+).*|\1 \2|' | sort | while read -r package target; do
   echo "$target in $package"
-  fuzz "$package" "$target" </dev/null | tee "$out"
+  fuzz "$package" "$target" </dev/null 2>&1 | tee "$out"
   inputs=$(sed -nE 's/.*execs: ([0-9]+) .*/\1/p' "$out" | tail -1)
   [[ ${inputs:-0} -gt 0 ]] || { echo "fuzz.sh: $target has tried nothing" >&2; exit 1; }
 done

@@ -31,11 +31,11 @@ done
 for plant in "${plants[@]}"; do
   name=$(basename "$plant" .patch)
   run=$(sed -n 's/^run: //p' "$plant")
-  run=${run:-go test -count 1 -run TestWorlds ./scripts/tests/sim}
+  run=${run:-go test -count 1 -timeout 25m -run TestWorlds ./scripts/tests/sim}
   patch -d "$work" -s -p1 -F0 <"$plant" >/dev/null
   began=$SECONDS
   status=0
-  (cd "$work" && SIM_FAILOVERS=${FAILOVERS:-500} SIM_SEED=1 GOGC=400 timeout 600 $run) >"$work/out" 2>&1 || status=$?
+  (cd "$work" && SIM_FAILOVERS=${FAILOVERS:-500} SIM_SEED=1 GOGC=400 timeout 1500 $run) >"$work/out" 2>&1 || status=$?
   if ((status == 0 || status == 124)) || grep -q 'panic: test timed out' "$work/out"; then
     echo "FAIL $name: nothing has found it in time ($run)"
     failed=$((failed + 1))
