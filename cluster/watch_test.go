@@ -293,6 +293,8 @@ func TestP13_ResumedAtAnyNode(t *testing.T) {
 		defer far.Close()
 		var got []uint64
 		said, waited := 0, 0
+		// A node that is connected again may hear the leader before it has the entries.
+		refused := func(err error) bool { return errors.Is(err, ErrNoLeader) || errors.Is(err, ErrCatchingUp) }
 		for round := range 60 {
 			g := l.mustAcquire(fmt.Sprint("l", round), time.Hour)
 			last = g.Token
@@ -304,7 +306,7 @@ func TestP13_ResumedAtAnyNode(t *testing.T) {
 			}
 			n := s.nodes[round%3]
 			w, err := n.Watch(next, false)
-			if errors.Is(err, ErrNoLeader) {
+			if refused(err) {
 				said++
 				time.Sleep(250 * time.Millisecond)
 				continue
@@ -317,7 +319,7 @@ func TestP13_ResumedAtAnyNode(t *testing.T) {
 			}
 			entries, err := w.Next(t.Context(), 500*time.Millisecond)
 			w.Close()
-			if err != nil && !errors.Is(err, ErrNoLeader) {
+			if err != nil && !refused(err) {
 				t.Fatal(err)
 			}
 			for _, e := range entries {
@@ -332,7 +334,7 @@ func TestP13_ResumedAtAnyNode(t *testing.T) {
 			time.Sleep(250 * time.Millisecond)
 		}
 		if said == 0 || waited == 0 {
-			t.Fatalf("the fault did not land: %d times no leader, %d times behind", said, waited)
+			t.Fatalf("the fault did not land: %d times refused, %d times behind", said, waited)
 		}
 		for _, e := range eventsOf(t, l, next, last) {
 			got = append(got, e.Index)
