@@ -40,7 +40,7 @@ help:
 run: build ## run a three-node cluster in one process, on 127.0.0.1:7001 to 7003
 	$(BIN) dev
 
-test: ## the Go tests that your change can affect, except the long ones (TESTFLAGS=-count=1: all)
+test: ## the short tests of the server, the command line, the Go client and the guards (TESTFLAGS=-count=1: uncached)
 	GO=$(GO) scripts/test.sh short $(TESTFLAGS)
 
 lint: ## gofmt, go vet, staticcheck

@@ -1,5 +1,5 @@
 // Testsample chooses a part of the tests of some packages, for 'make test-long SAMPLE_SEED=N'
-// and for .ci/run.
+// and 'make race SAMPLE_SEED=N'.
 //
 //	go run ./scripts/cmd/testsample [-parts 4] SEED DIR...
 //
