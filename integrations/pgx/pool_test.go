@@ -174,6 +174,8 @@ func TestEveryCallIsFenced(t *testing.T) {
 			b.wantRows(1)
 		})
 	}
+	t.Run("a first LOCK is refused only above READ COMMITTED", func(t *testing.T) { testLocks(t, url) })
+	t.Run("a transaction with only a raw COPY can't commit late", func(t *testing.T) { testRawCopy(t, url) })
 	t.Run("a batch can't end its transaction", func(t *testing.T) {
 		b := newBench(t, url)
 		var begins pgx.Batch

@@ -106,7 +106,7 @@ func (t *transaction) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.Batch
 }
 
 func (t *transaction) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
-	if err := t.before(ctx); err != nil {
+	if err := t.before(ctx, "COPY"); err != nil {
 		return 0, err
 	}
 	copied, err := t.inner.CopyFrom(ctx, table, columns, source)

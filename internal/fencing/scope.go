@@ -180,9 +180,9 @@ func (s *Scope) Begin(ctx context.Context, begin BeginFunc, readOnly bool) (*Tx,
 		if err != nil {
 			return nil, s.errOr(err)
 		}
-		tx := &Tx{scope: s, driver: driverTx}
+		tx := &Tx{scope: s, driver: driverTx, fenceQueried: !readOnly}
 		if readOnly {
-			err = s.keepReadOnly(ctx, driverTx)
+			err = s.setReadOnly(ctx, driverTx)
 		} else {
 			err = s.guard(ctx, driverTx)
 		}
@@ -197,12 +197,12 @@ func (s *Scope) Begin(ctx context.Context, begin BeginFunc, readOnly bool) (*Tx,
 	}
 }
 
-// keepReadOnly keeps a transaction from becoming writable, which PostgreSQL allows until its first query.
-func (s *Scope) keepReadOnly(ctx context.Context, tx DriverTx) error {
+// setReadOnly makes sure that PostgreSQL enforces the option, whatever the driver has sent. It takes no snapshot.
+func (s *Scope) setReadOnly(ctx context.Context, tx DriverTx) error {
 	if !s.isPostgres() {
 		return nil
 	}
-	return tx.Exec(ctx, "SELECT pg_catalog.set_config('transaction_read_only', 'on', true)")
+	return tx.Exec(ctx, "SET TRANSACTION READ ONLY")
 }
 
 func (s *Scope) guard(ctx context.Context, tx DriverTx) error {

@@ -24,6 +24,10 @@ type Tx struct {
 	failure  error // why it was rolled back; every later statement and the commit fail with this
 	marked   bool  // the marker is set for the running statement
 	lastUsed time.Time
+
+	// These matter only in PostgreSQL.
+	fenceQueried bool // the fence has sent a query of its own, which takes the snapshot
+	mayLock      bool // a LOCK now works as it does without the fence
 }
 
 // Before returns an error if the statements must not be sent. The transaction is then rolled back.
@@ -45,6 +49,12 @@ func (t *Tx) Before(ctx context.Context, queries ...string) error {
 			}
 			t.marked = true
 		}
+	}
+	if !t.scope.isPostgres() {
+		return nil
+	}
+	if err := t.checkSnapshot(ctx, queries); err != nil {
+		return t.abort(ctx, t.scope.errOr(err))
 	}
 	return nil
 }

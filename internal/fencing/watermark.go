@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-const noSuchTable = "42S02"
+// NoSuchTable is the SQLSTATE of a missing table in MariaDB and MySQL.
+const NoSuchTable = "42S02"
 
 // InnoDBWatermark reads a resource's watermark in MariaDB or MySQL, also by a second name.
 // The error is sql.ErrNoRows if it has none.
@@ -21,7 +22,7 @@ func InnoDBWatermark(ctx context.Context, db *sql.DB, resource string) (lease st
 		WHERE a.name = IF(@@lower_case_table_names, LOWER(?), ?)`
 	name, _, _ := strings.Cut(resource, "/")
 	err = db.QueryRowContext(ctx, bySecondName, resource[len(name):], name, name).Scan(&lease, &token)
-	if SQLState(err) == noSuchTable { // the schemas of 0.1.0 and 0.2.0 have no second names
+	if SQLState(err) == NoSuchTable { // the schemas of 0.1.0 and 0.2.0 have no second names
 		err = sql.ErrNoRows
 	}
 	return lease, token, err
