@@ -30,7 +30,7 @@ from ._keys import Check, Delete, Entry, Put
 from ._limits import *
 from ._once import Run
 from ._reads import Holder, KeyInfo, LeaseInfo
-from ._sql.fenced import fenced
+from ._sql.fenced import fenced, reset_fence
 from ._sql.refusal import refusal
 from ._sql.scope import unfenced
 from ._sync import Client, Lease, Watch
@@ -65,6 +65,7 @@ __all__ = [
     "Watch",
     "fenced",
     "refusal",
+    "reset_fence",
     "unfenced",
 ]
 

@@ -41,6 +41,7 @@ class Grant:
         self._hooks: HookQueue | None = None  # once the work may start
         self._end: First[str] = First()
         self._loss_type = LeaseLost
+        self._loss_reported = False  # also one that only the release has found
         self._reported: First[bool] = First()
         self._count_from(sent, lasts)
 
@@ -95,6 +96,12 @@ class Grant:
         self.report()
         return self._error()
 
+    def was_lost(self) -> bool:
+        """Whether it has ended other than by its release. A forked child knows only of a loss before the fork."""
+        if os.getpid() == self.pid and not self.ended:
+            self.expire(clock.clocks())
+        return self._loss_reported or self._end.value not in (None, _RELEASED)
+
     def _error(self) -> LeaseLost:
         return self._loss_type(f"lease {self.name} (token {self.token}) is not held: {self._end.value}")
 
@@ -125,6 +132,7 @@ class Grant:
             self.report_loss(why, self._error())
 
     def report_loss(self, why: str, error: LeaseLost) -> None:
+        self._loss_reported = True
         if self._hooks and self._reported.offer(True):
             self._hooks.call("lost", self.lease, error)
             log.warning("lease lost: %s (token %d): %s", self.name, self.token, why, extra={"lease": self.name, "token": self.token})

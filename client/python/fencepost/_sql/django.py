@@ -14,6 +14,7 @@ from django.db import connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.utils import CursorWrapper
 
+from .._errors import Error
 from .cursor import FencedCursor, NoCursor
 from .fence import Fence, already_in_transaction, caller
 from .link import Link
@@ -95,6 +96,8 @@ def _fence_of(db: Any) -> Fence | None:
     fence: Fence | None = getattr(db, "_fencepost", None)
     if fence is None:
         fence = db._fencepost = _ConnectionFence(db.alias, db, _link(db))
+        if db.in_atomic_block or fence.link.in_transaction():  # since before the alias's first block
+            fence.note_unfenced_use(caller())
     return fence
 
 
@@ -108,7 +111,12 @@ _original_exit_atomic = transaction.Atomic.__exit__
 
 def _connect(db: Any) -> None:
     db._fencepost = None
-    _original_connect(db)
+    try:
+        _original_connect(db)
+    except (Error, RuntimeError):
+        if _fence_of(db):
+            db.close()  # the fence has refused a statement that sets the connection up, and Django would keep it as it is
+        raise
 
 
 def _cursor(db: Any, *arguments: Any, **options: Any) -> Any:

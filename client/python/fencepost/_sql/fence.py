@@ -45,6 +45,9 @@ class _Transaction:
     isolation: str = ""  # MySQL's last SET TRANSACTION
     failure: Exception | None = None  # it was rolled back, and this is what further statements and the commit raise
 
+    def is_callers(self) -> bool:
+        return self.owner is not None and self.owner() is caller()
+
 
 class Fence(abc.ABC):
     """An adapter tells it about each statement, commit and rollback. handle is the ORM's object for the connection."""
@@ -82,6 +85,11 @@ class Fence(abc.ABC):
         """Remembers a transaction that begins outside the scopes. It is too late to guard that."""
         if self._transaction is None and not self.link.autocommits():
             self._transaction = _Transaction((), weakref.ref(owner) if owner else None, os.getpid())
+
+    def forget_unfenced_use(self) -> None:
+        """Lets the next statement adopt a transaction in which only the ORM's listeners have run."""
+        if self._transaction and not self._transaction.scopes:
+            self._transaction = None
 
     def note_earlier_begin(self, scopes: tuple[Scope, ...]) -> None:
         """Takes on a transaction that the ORM began in some scopes, before it had a connection. It fails if one of them has ended."""
@@ -178,8 +186,11 @@ class Fence(abc.ABC):
         scopes = self.scopes()
         if self._transaction:
             if any(scope not in self._transaction.scopes for scope in scopes):
+                self._check(self._transaction)  # rolls back one that a former block has left open
                 raise _began_outside()
             return self._transaction
+        if not scopes:
+            raise RuntimeError("the fenced block has ended in another thread as this statement began: finish the work inside the block")
         is_open = bool(self.link.in_transaction())  # as after a pool's listener has sent a statement
         if is_open and self.link.autocommits():
             raise _began_outside()
@@ -278,20 +289,35 @@ class Fence(abc.ABC):
 
 
 def _open_transactions(key: Hashable) -> Iterator[tuple[Fence, _Transaction]]:
-    """Those that the caller has begun on a database."""
-    owner = caller()
     for reference in _fences.valuerefs():
         fence = reference()
         if fence is None or fence._key != key:
             continue
         transaction = fence._transaction
         handle = fence._handle()
-        if transaction and transaction.owner and transaction.owner() is owner and handle is not None and fence._is_attached(handle):
+        if transaction and handle is not None and fence._is_attached(handle):
             yield fence, transaction
 
 
 def has_open_transaction(key: Hashable) -> bool:
-    return any(transaction.pid == os.getpid() for _, transaction in _open_transactions(key))
+    """Whether the caller is in a transaction on a database."""
+    own = (transaction for _, transaction in _open_transactions(key) if transaction.is_callers())
+    return any(transaction.pid == os.getpid() and not _is_of_another_job(transaction) for transaction in own)
+
+
+def _is_of_another_job(transaction: _Transaction) -> bool:
+    """A worker thread can begin a transaction in one request's session, and then serve another request.
+
+    Such a transaction still counts under the exclusive guard, where the worker could wait for it."""
+    if not transaction.scopes:
+        return False
+    entered = _scope.entered()
+    return all(scope.carried and scope.guard.concurrent and not scope.ended and scope not in entered for scope in transaction.scopes)
+
+
+def is_in_use_by_others(scope: Scope) -> bool:
+    """Whether another task or thread has an open transaction in the scope."""
+    return any(scope in transaction.scopes and not transaction.is_callers() for _, transaction in _open_transactions(scope.database.key))
 
 
 def is_in_use(scope: Scope) -> bool:
@@ -304,7 +330,7 @@ def is_in_use(scope: Scope) -> bool:
 def abort_open_transactions(scope: Scope) -> None:
     """Frees the locks that the caller has left behind in an ended scope. Other tasks roll back when they next use their connection."""
     for fence, transaction in _open_transactions(scope.database.key):
-        if scope in transaction.scopes:
+        if scope in transaction.scopes and transaction.is_callers():
             with contextlib.suppress(Error, RuntimeError):
                 fence._check(transaction)
 

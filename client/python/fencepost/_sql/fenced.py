@@ -13,10 +13,11 @@ from typing import Any
 
 from .._client.lease import BaseLease
 from .._lease.grant import Grant
+from . import blocks as _blocks
 from . import fence as _fence
 from . import scope as _scope
 from .guard import fence_out_former_holders
-from .scope import Database, Scope
+from .scope import AllThreadsScope, Database, Scope
 
 # The oldest and the newest release whose private methods the adapters are known to fit.
 _KNOWN_RELEASES = {"django": ((3, 2), (6, 1)), "sqlalchemy": ((2, 0), (2, 1))}
@@ -31,10 +32,14 @@ class fenced:
     database is SQLAlchemy's Engine or AsyncEngine, or Django's connection or its alias. In a coroutine, use async with.
     The resources are those of the SQL guard, usually tables. Without any, it guards "lease:" and the lease's name.
 
-    Tasks that start in the block are fenced too, and are refused after it. Threads are fenced only if they
-    run in a copy of the context. Make a new fenced for each block."""
+    Tasks that start in the block are fenced too, and are refused after it. Threads are fenced only if they run in a copy
+    of the context, or use a SQLAlchemy session or connection that was made in the block. Make a new fenced for each block.
 
-    def __init__(self, lease: BaseLease, database: object, *resources: str) -> None:
+    all_threads=True fences every thread and greenlet, and is for a process that runs one job at a time. No other block on
+    the database may overlap it. Wait for the job's threads inside the block. If the lease is lost, the block raises, or another
+    thread is in a transaction at its end, then statements and new blocks are refused until you call reset_fence."""
+
+    def __init__(self, lease: BaseLease, database: object, *resources: str, all_threads: bool = False) -> None:
         if not isinstance(lease, BaseLease):
             raise TypeError(f"fenced needs a Lease or an AsyncLease, not {type(lease).__name__}")
         if lease._terms.slots != 1:
@@ -47,34 +52,46 @@ class fenced:
         self._lease = lease
         self._target = database
         self._resources = sorted(set(resources))
+        self._all_threads = all_threads
         self._scope: Scope | None = None
 
     def __enter__(self) -> None:
         database = _adapt(self._target)
         if database.asyncio_only:
             raise TypeError("an AsyncEngine needs 'async with fenced(...)'")
-        grant = self._check_entry(database)
-        self._enter(self._start(database, grant))
+        with self._entering(database) as grant:
+            self._enter(self._start(database, grant))
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        scope = self._leave()
+        scope = self._leave(error)
         _fence.abort_open_transactions(scope)
         _report_swallowed(scope, error)
+        _warn_if_unreachable(scope, error)
 
     async def __aenter__(self) -> None:
         database = _adapt(self._target)
-        grant = self._check_entry(database)
-        self._enter(await database.run_blocking(functools.partial(self._start, database, grant)))
+        with self._entering(database) as grant:
+            self._enter(await database.run_blocking(functools.partial(self._start, database, grant)))
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        scope = self._leave()
+        scope = self._leave(error)
         if _fence.is_in_use(scope) and not isinstance(error, GeneratorExit):
             await scope.database.run_blocking(functools.partial(_fence.abort_open_transactions, scope))
         _report_swallowed(scope, error)
+        _warn_if_unreachable(scope, error)
 
-    def _check_entry(self, database: Database) -> Grant:
+    @contextlib.contextmanager
+    def _entering(self, database: Database) -> Iterator[Grant]:
         if self._scope:
             raise RuntimeError("this fenced is in use: make a new one for each block")
+        try:
+            _blocks.admit(self, _blocks.Claim(database.key, self._lease.name, self._all_threads))
+            yield self._check_entry(database)
+        except BaseException:
+            _blocks.remove(self)
+            raise
+
+    def _check_entry(self, database: Database) -> Grant:
         self._lease.check()
         for enclosing in _scope.current(database.key):
             enclosing.check()
@@ -92,18 +109,52 @@ class fenced:
             if refused := _scope.refusal_of(grant, error):
                 raise refused from error
             raise
+        if self._all_threads:
+            return AllThreadsScope(database, grant, guard)
         return Scope(database, grant, guard)
 
     def _enter(self, scope: Scope) -> None:
         self._scope = scope
         _scope.enter(scope)
 
-    def _leave(self) -> Scope:
+    def _leave(self, error: BaseException | None) -> Scope:
         scope = self._scope
         assert scope
         self._scope = None
         _scope.leave(scope)
+        _blocks.remove(self)
+        if isinstance(scope, AllThreadsScope):
+            scope.unfinished = _why_unfinished(scope, error)
         return scope
+
+
+def reset_fence(database: object) -> None:
+    """Allows statements and fenced blocks again, after a block with all_threads=True has left the fence closed.
+
+    Call it only once that job's work has ended in all threads: what still runs would write unfenced, or with the next job's token.
+    database is the same as for fenced. If the fence is not closed, this does nothing. Inside such a block, it raises RuntimeError."""
+    _blocks.reset(_adapt(database).key)
+
+
+def _why_unfinished(scope: Scope, error: BaseException | None) -> str:
+    """Why the job may not have waited for its threads. It is empty if nothing suggests that."""
+    if error is not None:
+        return f"has raised {type(error).__name__}"
+    if scope.grant.loss():
+        return "has outlasted its lease"
+    if _fence.is_in_use_by_others(scope):
+        return "has left a transaction open in another thread or task"
+    return ""
+
+
+def _warn_if_unreachable(scope: Scope, error: BaseException | None) -> None:
+    """Only the block's end shows that a framework runs its steps in separate contexts."""
+    if error is None and scope.left_elsewhere and not scope.carried and not isinstance(scope, AllThreadsScope):
+        text = (
+            f"the fenced block of lease {scope.grant.name} began and ended in different contexts, so the code in between was not fenced. "
+            "In a dependency of FastAPI, use 'async def' and 'async with fenced(...)', or make a SQLAlchemy Session inside the block"
+        )
+        warnings.warn(text, RuntimeWarning, stacklevel=3)
 
 
 def _report_swallowed(scope: Scope, error: BaseException | None) -> None:

@@ -33,7 +33,7 @@ class Database(Protocol):
 
 
 class Scope:
-    """One fenced block. It outlives the block in the tasks and connections that began inside it, and refuses them."""
+    """One fenced block. It outlives the block in the tasks, sessions and connections that began inside it, and refuses them."""
 
     def __init__(self, database: Database, grant: Grant, guard: Guard) -> None:
         self.database = database
@@ -41,13 +41,16 @@ class Scope:
         self.guard = guard
         self.ended = False
         self.stale = False  # the guard has refused the token
+        self.carried = False  # a session or a connection can take it to other contexts
+        self.left_elsewhere = False  # the block has ended in a context that was not in it
 
     def check(self) -> None:
         if lost := self.grant.loss():
             raise lost
         if self.ended:
             raise RuntimeError(
-                f"this task, connection or transaction began in a fenced block of lease {self.grant.name}, which has ended: finish the work inside the block"
+                f"this task, session, connection or transaction began in a fenced block of lease {self.grant.name}, which has ended: "
+                "finish the work inside the block"
             )
 
     def refused(self, error: BaseException) -> StaleToken | GuardSetupError | None:
@@ -56,6 +59,33 @@ class Scope:
         if isinstance(refused, StaleToken):
             self.stale = True
         return refused
+
+
+class AllThreadsScope(Scope):
+    """A block with all_threads. Nothing tells the job's threads from others, so if some may be left over, it refuses them all."""
+
+    def __init__(self, database: Database, grant: Grant, guard: Guard) -> None:
+        super().__init__(database, grant, guard)
+        self.unfinished = "has not finished"  # why the job's threads may be running; empty after a clean end
+
+    def applies(self) -> bool:
+        """A loss counts until the lease is released, because the client may learn of it only then."""
+        return self in _shared and (bool(self.unfinished) or self.grant.was_lost())
+
+    def check(self) -> None:
+        if not self.ended or not self.applies():
+            super().check()
+            return
+        if lost := self.grant.loss():
+            raise type(lost)(f"{lost}; {self.why_closed()}")
+        raise RuntimeError(self.why_closed())
+
+    def why_closed(self) -> str:
+        cause = "has lost its lease" if self.grant.was_lost() else self.unfinished
+        return (
+            f"the fence is closed, because the job of lease {self.grant.name} with all_threads=True {cause}, and its threads may still be running. "
+            "Wait for them, and then call fencepost.reset_fence(database)"
+        )
 
 
 def refusal_of(grant: Grant, error: BaseException) -> StaleToken | GuardSetupError | None:
@@ -70,26 +100,59 @@ def refusal_of(grant: Grant, error: BaseException) -> StaleToken | GuardSetupErr
 _entered: contextvars.ContextVar[tuple[Scope, ...]] = contextvars.ContextVar("fencepost.scopes", default=())
 _in_unfenced: contextvars.ContextVar[bool] = contextvars.ContextVar("fencepost.unfenced", default=False)
 
+# The blocks with all_threads that apply, or still may after a loss. A forked child inherits them, and they refuse it.
+_shared: dict[AllThreadsScope, None] = {}
+
 
 def enter(scope: Scope) -> None:
     _entered.set((*_entered.get(), scope))
+    if isinstance(scope, AllThreadsScope):
+        _shared[scope] = None
+        for other in _shared.copy():
+            if not other.applies() and (other.grant.ended or other.database.key == scope.database.key):
+                forget(other)
+
+
+def forget(scope: AllThreadsScope) -> None:
+    """Keeps a scope from applying to all threads. What began in it is still refused."""
+    _shared.pop(scope, None)
 
 
 def leave(scope: Scope) -> None:
+    scope.left_elsewhere = scope not in _entered.get()
     scope.ended = True
     _entered.set(tuple(other for other in _entered.get() if other is not scope))
 
 
 def entered() -> tuple[Scope, ...]:
     """The scopes that the running code is in, on any database."""
-    return _entered.get()
+    if not _shared or _in_unfenced.get():
+        return _entered.get()
+    shared = tuple(scope for scope in _shared.copy() if scope.applies())
+    return tuple(dict.fromkeys(_entered.get() + shared))
+
+
+def in_context(key: Hashable) -> tuple[Scope, ...]:
+    """The scopes on a database that the running code has entered itself, or has got with its context."""
+    scopes = _entered.get()
+    if len(scopes) > 1 or scopes and scopes[0].database.key != key:  # this runs for every statement
+        return tuple(scope for scope in scopes if scope.database.key == key)
+    return scopes
+
+
+def of_all_threads(key: Hashable) -> AllThreadsScope | None:
+    """The scope that fences or refuses all use of a database in this process."""
+    for scope in _shared.copy():
+        if scope.database.key == key and scope.applies():
+            return scope
+    return None
 
 
 def current(key: Hashable, inherited: tuple[Scope, ...] = ()) -> tuple[Scope, ...]:
-    """The scopes that apply to a database here. A connection inherits those in which it was checked out."""
-    scopes = _entered.get()
-    if len(scopes) > 1 or scopes and scopes[0].database.key != key:  # this runs for every statement
-        scopes = tuple(scope for scope in scopes if scope.database.key == key)
+    """The scopes that apply to a database here. A connection inherits those of its checkout and of its session."""
+    scopes = in_context(key)
+    if shared := of_all_threads(key):
+        inherited = (*inherited, shared)
     if not inherited or inherited == scopes or _in_unfenced.get():
         return scopes
     return tuple(dict.fromkeys(inherited + scopes))

@@ -17,12 +17,14 @@ from collections.abc import Callable, Hashable, Iterator
 from typing import Any, TypeVar
 
 import sqlalchemy
-from sqlalchemy.orm import Session
+from sqlalchemy.orm import Session, scoped_session
 
 from . import scope as _scope
 from .cursor import FencedCursor, NoCursor
 from .fence import Fence, caller
 from .link import Link
+from .scope import Scope
+from .sessions import Origin
 
 T = TypeVar("T")
 
@@ -96,6 +98,15 @@ def _link(proxy: Any) -> Link:
 
 
 class _ProxyFence(Fence):
+    session: weakref.ref[Any] | None = None  # the last one that was made in a scope, and has begun a transaction here
+
+    def scopes(self) -> tuple[Scope, ...]:
+        session = self.session() if self.session else None
+        origin = _origin_of(session)
+        if session is None or origin is None or origin.scopes == self._inherited or not session.in_transaction():
+            return super().scopes()
+        return _scope.current(self._key, self._inherited + origin.scopes_on(self._key))
+
     def _is_attached(self, handle: Any) -> bool:
         return handle.dbapi_connection is self.link.dbapi
 
@@ -104,10 +115,10 @@ class _ProxyFence(Fence):
             handle.invalidate(soft=True)  # the Connection goes on using its proxy, and the pool reconnects afterwards
 
 
-def _fence_of(proxy: Any) -> Fence | None:
+def _fence_of(proxy: Any) -> _ProxyFence | None:
     if proxy.dbapi_connection is None or proxy._pool._dialect not in _fenced_dialects:
         return None
-    fence: Fence | None = vars(proxy).get("_fencepost")
+    fence: _ProxyFence | None = vars(proxy).get("_fencepost")
     if fence is None or fence.link.dbapi is not proxy.dbapi_connection:  # a checkout replaces a connection that fails its ping
         inherited = vars(proxy).get("_fencepost_scopes", ())
         fence = proxy._fencepost = _ProxyFence(proxy._pool._dialect, proxy, _link(proxy), inherited)
@@ -152,6 +163,32 @@ def _is_alone(is_async: bool) -> bool:
     return sum(not name.startswith("fencepost ") for name in names) <= 1
 
 
+def _origin_of(session: Any) -> Origin | None:
+    return getattr(session, "_fencepost_origin", None)
+
+
+def _note_origin(session: Any) -> None:
+    """Makes a session carry the caller's scopes, beside those of its own that are still running."""
+    origin = _origin_of(session)
+    earlier = origin.scopes if origin else ()
+    scopes = tuple(scope for scope in dict.fromkeys(earlier + _scope.entered()) if not scope.ended)
+    if scopes == earlier:
+        return
+    session._fencepost_origin = Origin(scopes)
+    for scope in scopes:
+        scope.carried = True
+
+
+def _pass_on_origin(session: Any, _: object, connection: Any) -> None:
+    fence = _fence_of(connection.connection) if _origin_of(session) else None
+    if fence is None:
+        return
+    is_new_checkout = fence.session is None and session.bind is not connection
+    fence.session = weakref.ref(session)
+    if is_new_checkout and fence.scopes():
+        fence.forget_unfenced_use()
+
+
 def _note_session_scopes(session: Any, _: object) -> None:
     """A session keeps its changes until it flushes, which may be after the block. So its transaction remembers the scopes."""
     scopes = _scope.entered()
@@ -169,12 +206,31 @@ def _pass_on_session_scopes(session: Any, transaction: Any, connection: Any) -> 
 _original_init = _Proxy.__init__
 _original_cursor = _Proxy.cursor
 _original_getattr = _Proxy.__getattr__
+_original_init_session = Session.__init__
+_original_get_session = scoped_session.__call__
+
+
+@functools.wraps(_original_init_session)
+def _init_session(session: Any, /, *arguments: Any, **options: Any) -> None:
+    """SQLAlchemy has no event for a new session. An AsyncSession makes a Session, too."""
+    _original_init_session(session, *arguments, **options)
+    _note_origin(session)
+
+
+@functools.wraps(_original_get_session)
+def _get_session(registry: Any, /, **options: Any) -> Any:
+    """The caller can't tell whether a scoped_session makes a session or reuses one, so both count as new."""
+    session = _original_get_session(registry, **options)
+    _note_origin(session)
+    return session
 
 
 def _init(proxy: Any, pool: Any, *arguments: Any, **options: Any) -> None:
     _original_init(proxy, pool, *arguments, **options)
     if scopes := _scope.current(pool._dialect):
         proxy._fencepost_scopes = scopes
+        for scope in scopes:
+            scope.carried = True
 
 
 def _cursor(proxy: Any, *arguments: Any, **options: Any) -> Any:
@@ -208,6 +264,9 @@ def _getattr(proxy: Any, name: str) -> Any:
 _Proxy.__init__ = _init
 _Proxy.cursor = _cursor
 _Proxy.__getattr__ = _getattr
+Session.__init__ = _init_session
+scoped_session.__call__ = _get_session
 sqlalchemy.event.listen(Session, "after_transaction_create", _note_session_scopes)
 sqlalchemy.event.listen(Session, "after_attach", _note_session_scopes)
 sqlalchemy.event.listen(Session, "after_begin", _pass_on_session_scopes, insert=True)  # the program's listeners may send statements
+sqlalchemy.event.listen(Session, "after_begin", _pass_on_origin, insert=True)

@@ -44,11 +44,20 @@ class DatabaseTest(unittest.TestCase):
         cls.url = cls.database.url(cls.database.driver)
         cls.admin = sqlalchemy.create_engine(cls.url)
         cls.addClassCleanup(cls.admin.dispose)
-        server = testing.start()
-        cls.addClassCleanup(server.stop)
+        cls.server = testing.start()
+        cls.addClassCleanup(cls.server.stop)
 
     def setUp(self):
-        self.administer("DELETE FROM entries", "DELETE FROM fencepost.watermarks" if self.database.postgres else "DELETE FROM fencepost_watermarks")
+        self.administer("DELETE FROM entries")
+        self.forget_watermarks()
+
+    def forget_watermarks(self):
+        self.administer("DELETE FROM fencepost.watermarks" if self.database.postgres else "DELETE FROM fencepost_watermarks")
+
+    def new_engine(self, **options):
+        engine = sqlalchemy.create_engine(self.url, **options)
+        self.addCleanup(engine.dispose)
+        return engine
 
     def guard_call(self, token):
         verb = "SELECT" if self.database.postgres else "CALL"
@@ -76,13 +85,13 @@ class DatabaseTest(unittest.TestCase):
             self.assertEqual(" ".join(db.scalars(select(Entry.label).order_by(Entry.id))), want)
 
     @contextlib.contextmanager
-    def job(self, database):
-        with Lease("payroll", ttl=TTL) as lease, fenced(lease, database, "entries"):
+    def job(self, database, **options):
+        with Lease("payroll", ttl=TTL) as lease, fenced(lease, database, "entries", **options):
             yield lease
 
     @contextlib.contextmanager
-    def refused_job(self, database):
-        with self.assertRaises(StaleToken), self.job(database) as lease:
+    def refused_job(self, database, **options):
+        with self.assertRaises(StaleToken), self.job(database, **options) as lease:
             yield lease
 
     def in_child(self, work):

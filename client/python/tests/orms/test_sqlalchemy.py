@@ -23,11 +23,6 @@ class SQLAlchemyTest(DatabaseTest):
         super().setUp()
         self.engine = self.new_engine()
 
-    def new_engine(self, **options):
-        engine = sqlalchemy.create_engine(self.url, **options)
-        self.addCleanup(engine.dispose)
-        return engine
-
     def test_a_session_is_fenced_after_each_commit(self):
         with self.refused_job(self.engine) as lease, Session(self.engine) as session:
             session.add_all([Entry(label="a", token=0), Entry(label="b", token=0)])

@@ -1,0 +1,133 @@
+"""A SQLAlchemy session carries the scope in which it was made."""
+
+import asyncio
+import contextlib
+import contextvars
+from concurrent.futures import ThreadPoolExecutor
+
+from sqlalchemy import event, text
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
+
+from fencepost import AsyncLease, Lease, LeaseLost, StaleToken, fenced, unfenced
+
+from ..servers import need
+from .case import TTL, DatabaseTest, add
+from .databases import DATABASES
+
+
+def write(session, label):
+    with session.begin():
+        add(session, label)
+
+
+def in_thread(function, *arguments):
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(function, *arguments).result()
+
+
+def in_new_context(function, *arguments):
+    return contextvars.Context().run(function, *arguments)
+
+
+class SessionTest(DatabaseTest):
+    database = DATABASES[0]
+
+    def setUp(self):
+        super().setUp()
+        self.engine = self.new_engine()
+
+    def test_it_is_fenced_in_a_thread_and_refused_there_after_the_block(self):
+        with self.refused_job(self.engine) as lease:
+            session = Session(self.engine)
+            in_thread(write, session, "a")
+            self.take_over(lease)
+            in_thread(write, session, "late")
+        self.assertRaises(StaleToken, in_thread, write, session, "late")
+        write(session, "after")
+        self.assert_rows("a after")
+
+    def test_it_stays_fenced_in_autocommit_and_after_a_commit_as_text(self):
+        engine = self.engine.execution_options(isolation_level="AUTOCOMMIT")
+        with self.refused_job(self.engine) as lease, Session(engine) as session:
+            in_thread(add, session, "a")
+            in_thread(session.execute, text("COMMIT"))
+            self.take_over(lease)
+            in_thread(add, session, "late")
+        self.assert_rows("a")
+
+    def test_a_listener_may_send_the_first_statement(self):
+        event.listen(self.engine, "begin", lambda db: db.exec_driver_sql("SET LOCAL lock_timeout = '1h'"))
+        with self.refused_job(self.engine) as lease, Session(self.engine) as session:
+            in_thread(write, session, "a")
+            self.take_over(lease)
+            in_thread(write, session, "late")
+        self.assert_rows("a")
+
+    def test_a_long_lived_session_works_between_runs_and_in_the_next(self):
+        def next_run(session):
+            with self.job(self.engine):
+                write(session, "next")
+
+        with self.job(self.engine):
+            sessions = Session(self.engine), scoped_session(sessionmaker(self.engine))
+            for session in sessions:
+                write(session, "a")
+        for session in sessions:
+            write(session, "between")
+            next_run(session)
+            in_thread(next_run, session)
+        self.assert_rows("a a between next next between next next")
+
+    def test_its_connection_from_before_the_block_is_free_afterwards(self):
+        with self.engine.connect() as db:
+            with self.refused_job(self.engine) as lease, Session(db) as session:
+                self.take_over(lease)
+                in_thread(write, session, "late")
+            in_thread(write, db, "after")
+        self.assert_rows("after")
+
+    def test_unfenced_and_other_engines_are_left_alone(self):
+        with self.job(self.engine) as lease, Session(self.engine) as session:
+            self.take_over(lease)
+            in_thread(write, Session(self.new_engine()), "a")
+            with unfenced():
+                write(session, "b")
+        self.assert_rows("a b")
+
+    def test_one_worker_serves_the_steps_of_overlapping_requests(self):
+        def dependency(lease):
+            with fenced(lease, self.engine, "entries"), Session(self.engine) as session, session.begin():
+                yield session
+
+        with Lease("payroll", ttl=TTL) as lease:
+            requests = dependency(lease), dependency(lease)
+            for request in requests:
+                session = in_new_context(next, request)
+                in_new_context(add, session, "a")
+            for request in requests:
+                in_new_context(next, request, None)
+            self.assertRaisesRegex(RuntimeError, "has ended", in_new_context, write, session, "late")
+        self.assert_rows("a a")
+
+    def test_an_async_session_is_fenced_in_a_task_without_the_context(self):
+        async def write_late(session):
+            with contextlib.suppress(LeaseLost):
+                async with session.begin():
+                    await add(session, "late")
+
+        async def main():
+            engine = create_async_engine(self.database.url(self.database.async_driver))
+            with self.assertRaises(StaleToken):
+                async with AsyncLease("payroll", ttl=TTL) as lease, fenced(lease, engine, "entries"):
+                    session = async_sessionmaker(engine)()
+                    self.take_over(lease)
+                    task = in_new_context(asyncio.create_task, write_late(session))
+                    await asyncio.shield(task)
+            await task
+            await asyncio.create_task(write_late(session))
+            await engine.dispose()
+
+        need(self.database.async_driver)
+        asyncio.run(main())
+        self.assert_rows("")
