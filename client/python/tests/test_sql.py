@@ -12,12 +12,13 @@ import sys
 import unittest
 
 from fencepost import GuardSetupError, Lease, LeaseLost, StaleToken, fenced, refusal
-from fencepost._sql.statements import Kind, classify
+from fencepost._sql.statements import Kind, classify, lock_or_snapshot
 
 from .servers import ROOT
 
 SCHEMA = ROOT / "guard" / "schema" / "sqlite.sql"
 STATEMENTS = ROOT / "testdata" / "sql" / "statements.json"
+LOCKS = STATEMENTS.with_name("locks.json")
 VERDICTS = {  # see testdata/sql/README.md
     Kind.PLAIN: ["plain"],
     Kind.SETTING: ["setting", "set_transaction", "set_read_only"],
@@ -99,6 +100,12 @@ class StatementsTest(unittest.TestCase):
             for mysql in {"postgres": [False], "mysql": [True], "both": [False, True]}[case["dialect"]]:
                 kind = classify(case["text"], mysql)
                 self.assertIn(case["verdict"], VERDICTS[kind], f"{case['text']!r} with mysql={mysql}")
+
+    def test_a_lock_before_the_snapshot_is_found_as_in_all_languages(self) -> None:
+        cases = json.loads(LOCKS.read_bytes())["cases"]
+        self.assertTrue(cases)
+        for case in cases:
+            self.assertEqual(lock_or_snapshot(case["text"]).name.lower(), case["first"], repr(case["text"]))
 
     def test_a_long_text_is_read_to_its_end(self) -> None:
         long_insert = "INSERT INTO t VALUES " + "('a;b'), " * 5000 + "('c')"

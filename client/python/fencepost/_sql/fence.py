@@ -18,6 +18,7 @@ from . import scope as _scope
 from .link import Link
 from .refusal import causes, message, mysql_number, refusal, sqlstate
 from .scope import Scope
+from .snapshot import Snapshot
 from .statements import Kind
 
 T = TypeVar("T")
@@ -43,6 +44,7 @@ class _Transaction:
     adopted: bool = False  # it was open before the fence saw it, so the guard may be inside a savepoint
     explicit: bool = False  # the job has sent BEGIN in auto-commit mode
     isolation: str = ""  # MySQL's last SET TRANSACTION
+    snapshot: Snapshot = dataclasses.field(default_factory=Snapshot)
     failure: Exception | None = None  # it was rolled back, and this is what further statements and the commit raise
 
     def is_callers(self) -> bool:
@@ -98,9 +100,9 @@ class Fence(abc.ABC):
             self._transaction = _Transaction(ended, weakref.ref(caller()), os.getpid())
 
     def is_guarded(self) -> bool:
-        """Whether the open transaction has been guarded for all scopes that apply here."""
+        """Whether the open transaction has been guarded for all scopes that apply here, and a plain statement needs no other check."""
         transaction = self._transaction
-        return bool(transaction and transaction.scopes == self.scopes() and self._is_guarded(transaction))
+        return bool(transaction and transaction.snapshot.settled and transaction.scopes == self.scopes() and self._is_guarded(transaction))
 
     def run_guarded(self, send: Callable[..., T], arguments: tuple[Any, ...], options: dict[str, Any]) -> T:
         """Sends a plain statement while is_guarded holds. It costs less than the method statement."""
@@ -127,8 +129,13 @@ class Fence(abc.ABC):
             self._check(transaction)
             needs_guard = kind not in (Kind.SETTING, Kind.BEGIN)
             alone = needs_guard and self._autocommits(transaction)
-            if alone or needs_guard and not self._is_guarded(transaction):
-                self._guard(transaction, begin=alone or transaction.explicit and self.link.in_transaction() is False)
+            if transaction.guarded and self.link.has_left_transaction():
+                transaction.guarded = False
+                transaction.snapshot = Snapshot()
+            if alone or needs_guard and not transaction.guarded:
+                self._guard(transaction, sql, kind, begin=alone or transaction.explicit and self.link.in_transaction() is False)
+            if transaction.guarded:
+                self._check_lock(transaction, sql, alone)
             if kind in (Kind.OPAQUE, Kind.AMBIGUOUS):
                 transaction.guarded = False  # guarding again is harmless if the transaction goes on
             try:
@@ -212,11 +219,14 @@ class Fence(abc.ABC):
             self._abort(transaction, error)
             raise
 
-    def _guard(self, transaction: _Transaction, begin: bool) -> None:
+    def _guard(self, transaction: _Transaction, sql: str, kind: Kind, begin: bool) -> None:
         for scope in transaction.scopes:
             try:
-                if begin and scope is transaction.scopes[0]:
-                    self.link.run("BEGIN")
+                if scope is transaction.scopes[0]:
+                    if begin:
+                        self.link.run("BEGIN")
+                    if transaction.snapshot.postpones_guard(self.link, sql, kind):
+                        return
                 if not self._call_guard(transaction, scope):
                     break
             except BaseException as error:
@@ -229,6 +239,16 @@ class Fence(abc.ABC):
                 raise
         transaction.guarded = True
         self.link.watch_transaction()
+
+    def _check_lock(self, transaction: _Transaction, sql: str, alone: bool) -> None:
+        try:
+            transaction.snapshot.check_lock(self.link, sql)
+        except RuntimeError as error:
+            self._abort(transaction, error)  # a job that swallows the error must not go on without its lock
+            raise
+        except BaseException as error:
+            self._handle_error(transaction, error, alone)
+            raise
 
     def _call_guard(self, transaction: _Transaction, scope: Scope) -> bool:
         """False: MySQL has refused the guard because the transaction is read-only, so it needs none."""
@@ -263,6 +283,7 @@ class Fence(abc.ABC):
             raise RuntimeError(f"{message(error)}, so it can't be fenced: run it in 'with fencepost.unfenced():'") from error
 
     def _note(self, transaction: _Transaction, sql: str, kind: Kind) -> None:
+        transaction.snapshot.note_sent(self.link, sql)
         if kind is Kind.BEGIN:
             transaction.explicit = self.link.autocommits()
             transaction.guarded = False  # MySQL has committed the transaction that was open

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from .refusal import causes, mysql_number, sqlstate
@@ -41,6 +41,14 @@ class Link:
         with contextlib.closing(self.dbapi.cursor()) as cursor:
             cursor.execute("SELECT VERSION()")
             return "MariaDB" in str(cursor.fetchall())
+
+    def show(self, setting: str) -> str:
+        """Reads a setting of PostgreSQL. Unlike a query, this takes no snapshot."""
+        with contextlib.closing(self.dbapi.cursor()) as cursor:
+            cursor.execute(f"SHOW {setting}")
+            row = cursor.fetchone()
+        value = row[setting] if isinstance(row, Mapping) else row[0]  # the program chooses the type of rows
+        return value.decode() if isinstance(value, bytes) else str(value)
 
     def autocommits(self) -> bool:
         if not hasattr(self._driver, "get_autocommit"):

@@ -22,6 +22,14 @@ class Kind(enum.Enum):
     UNFENCEABLE = enum.auto()  # would run outside the guarded transaction, or leave what follows it there
 
 
+class First(enum.Enum):
+    """What comes first in a text for PostgreSQL: a LOCK, or a statement that takes the transaction's snapshot."""
+
+    LOCK = enum.auto()
+    SNAPSHOT = enum.auto()
+    NEITHER = enum.auto()
+
+
 _STAY_INSIDE = Kind.PLAIN, Kind.SETTING, Kind.SAVEPOINT_END
 
 _POSTGRES_TOKEN = re.compile(
@@ -64,6 +72,11 @@ _MYSQL_RULES = (
     (r"", Kind.UNFENCEABLE),
 )
 
+# This follows PlannedStmtRequiresSnapshot in PostgreSQL's pquery.c.
+_TAKES_NO_SNAPSHOT = re.compile(r"(SET|RESET|SHOW|BEGIN|START|SAVEPOINT|RELEASE|ROLLBACK|LISTEN|NOTIFY|UNLISTEN|FETCH|MOVE|CHECKPOINT) ")
+# It also matches transaction_read_only, and any name in quotes.
+_SETS_TRANSACTION = re.compile(r"(SET|RESET) ((LOCAL|SESSION) )?(TRANSACTION|'|U & )")
+
 
 def classify(sql: str, mysql: bool) -> Kind:
     """The kind of a text with any number of statements."""
@@ -78,6 +91,26 @@ def classify_batch(sql: str, mysql: bool) -> Kind:
     if kind is Kind.OPAQUE and len(_starts(sql, mysql)) > 1:
         return classify(f"{sql}\n;{sql}", mysql)
     return kind
+
+
+def lock_or_snapshot(sql: str) -> First:
+    if len(sql) <= _MAX_CACHED_LENGTH:
+        return _lock_or_snapshot_cached(sql)
+    return _lock_or_snapshot(sql)
+
+
+def may_end_read_only(sql: str) -> bool:
+    """Whether a text may make a transaction writable, as PostgreSQL allows until it has a snapshot."""
+    return any(_SETS_TRANSACTION.match(start) for start in _starts(sql, mysql=False))
+
+
+def _lock_or_snapshot(sql: str) -> First:
+    for start in _starts(sql, mysql=False):
+        if start.startswith("LOCK "):
+            return First.LOCK
+        if not _TAKES_NO_SNAPSHOT.match(start):
+            return First.SNAPSHOT
+    return First.NEITHER
 
 
 def _classify(sql: str, mysql: bool) -> Kind:
@@ -100,6 +133,7 @@ def _combine(kinds: list[Kind], mysql: bool) -> Kind:
 
 
 _classify_cached = functools.lru_cache(maxsize=1024)(_classify)
+_lock_or_snapshot_cached = functools.lru_cache(maxsize=1024)(_lock_or_snapshot)
 
 
 def _starts(sql: str, mysql: bool) -> list[str]:

@@ -87,6 +87,12 @@ class DjangoTest(DatabaseTest):
             self.copy_in(cursor, "late")
         self.assert_rows("a")
 
+    @only_postgres
+    def test_a_lock_that_comes_first_is_refused_above_read_committed(self):
+        with self.job(connection), self.assertRaisesRegex(RuntimeError, "Use READ COMMITTED"), transaction.atomic(), connection.cursor() as cursor:
+            cursor.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            cursor.execute("LOCK entries")
+
     def test_callproc(self):
         body = "INSERT INTO entries (label, token) VALUES ('called', 0)"
         if self.database.postgres:

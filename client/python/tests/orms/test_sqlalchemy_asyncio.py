@@ -13,7 +13,7 @@ from fencepost._sql.guard import Guard
 
 from ..servers import need
 from .case import INSERT, TTL, DatabaseTest, Entry, add
-from .databases import on_each_database, only
+from .databases import on_each_database, only, only_postgres
 
 
 @on_each_database
@@ -77,6 +77,19 @@ class AsyncSQLAlchemyTest(DatabaseTest, unittest.IsolatedAsyncioTestCase):
                     await cursor.execute(INSERT, ["raw"])
                 await add(db, "late")
         self.assert_rows("a")
+
+    @only_postgres
+    async def test_a_lock_that_comes_first_is_refused_or_sees_current_data(self):
+        engine = self.engine.execution_options(isolation_level="REPEATABLE READ")
+        lock = text("LOCK entries IN ACCESS SHARE MODE")
+        async with AsyncLease("payroll", ttl=TTL) as lease, fenced(lease, engine, "entries"):
+            async with engine.connect() as db:
+                with self.assertRaisesRegex(RuntimeError, "Use READ COMMITTED"):
+                    await db.execute(lock)
+            async with engine.execution_options(postgresql_readonly=True).begin() as db:
+                await db.execute(lock)
+                self.administer(INSERT % "'new'")
+                self.assertEqual(await db.scalar(select(Entry.label)), "new")
 
     async def test_a_cancelled_transaction_writes_nothing(self):
         async def stall():
