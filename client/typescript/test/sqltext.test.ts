@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { type Kind, kindOf } from "../src/postgres/sqltext.js";
+import { firstAccess, type Kind, kindOf } from "../src/postgres/sqltext.js";
 
 /** See testdata/sql/README.md. */
 const VERDICTS: Record<Kind, string[]> = {
@@ -24,6 +24,13 @@ test("statements get the verdicts that all languages share", () => {
     const kind = kindOf(text);
     assert.ok(VERDICTS[kind].includes(verdict), `${JSON.stringify(text)}: got ${kind}, want ${verdict}`);
   }
+});
+
+test("a LOCK before the snapshot is found as in all languages", () => {
+  const file = readFileSync(join(__dirname, "../../../../testdata/sql/locks.json"), "utf8");
+  const { cases } = JSON.parse(file) as { cases: { text: string; first: string }[] };
+  assert.notEqual(cases.length, 0);
+  for (const { text, first } of cases) assert.equal(firstAccess(text), first, text);
 });
 
 test("long queries are recognized", () => {

@@ -17,6 +17,10 @@ export class Connection {
     this.query = client.query.bind(client);
     // Without a listener, the error of an ended session would crash the process.
     client.on("error", ignore);
+    // This must precede pg's own listener, which calls the program back.
+    client.connection.prependListener("readyForQuery", ({ status }: { status: string }) => {
+      this.status = status;
+    });
   }
 
   readonly send: Send = (text, values) => this.query(text, values) as ReturnType<Send>;
@@ -26,6 +30,12 @@ export class Connection {
     if (!this.#client.readyForQuery || this.status === undefined) await this.send("");
     if (this.status === undefined) throw unsupported("the event readyForQuery");
     return this.status !== "I";
+  }
+
+  /** Reads a setting. Unlike a SELECT, this takes no snapshot. */
+  async show(name: string): Promise<unknown> {
+    const { rows } = await this.send(`SHOW ${name}`);
+    return rows[0]?.[name];
   }
 
   /** Whether the session has ended, given the error of a statement. */

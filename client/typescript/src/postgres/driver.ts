@@ -4,10 +4,11 @@
 export type Callback = (error: unknown, result?: unknown) => void;
 
 /** Sends a statement of the adapter's own. */
-export type Send = (text: string, values?: unknown[]) => Promise<{ rowCount: number }>;
+export type Send = (text: string, values?: unknown[]) => Promise<{ rowCount: number; rows: Record<string, unknown>[] }>;
 
-interface Emitter {
+export interface Emitter {
   on(event: string, listener: (...args: never[]) => void): unknown;
+  prependListener(event: string, listener: (...args: never[]) => void): unknown;
   emit(event: string, ...args: unknown[]): boolean;
 }
 
@@ -64,7 +65,7 @@ export interface KnexClient {
   driverName?: string;
   config?: { connectionPool?: object };
   pool?: TarnPool;
-  driver: Pick<PgPool, "Client">;
+  driver: Pick<PgPool, "Client"> & { Pool: { prototype: object } };
 }
 
 export function unsupported(missing: string): TypeError {

@@ -3,6 +3,7 @@
 // A pool opens connections and serves waiters in the async context of whoever calls it. So it is always called outside
 // of all fences, or one caller's fences would pass to others.
 import { EventEmitter } from "node:events";
+import { hookCallbacks, hookCheckouts } from "./callbacks.js";
 import { type Client, ignore, type KnexClient, type PgPool, type TarnPool, unsupported } from "./driver.js";
 import { fencesInScope, type Pool, within } from "./fence.js";
 import { Session } from "./session.js";
@@ -49,6 +50,7 @@ function checkDriver(Client: PgPool["Client"]): void {
 function hookPgPool(pool: PgPool): Pool {
   checkDriver(pool.Client);
   if (!Array.isArray(pool._clients)) throw unsupported("pool._clients");
+  hookCallbacks(pool, pool.Client.prototype as object);
   const hooked: Pool = {
     inUse: () => pool.totalCount - pool.idleCount,
     spare: () => pool.idleCount - pool.waitingCount,
@@ -70,35 +72,14 @@ function hookPgPool(pool: PgPool): Pool {
   pool.on("error", ignore);
   pool.on("acquire", (client: Client) => sessionOf(hooked, client));
   for (const client of pool._clients) sessionOf(hooked, client);
-
-  const connect = pool.connect.bind(pool);
-  pool.connect = (callback) => {
-    const context = fencesInScope();
-    const checkOut = (client: Client) => {
-      const session = sessionOf(hooked, client);
-      const { release } = client;
-      let released = false;
-      session.handOver(context);
-      client.release = (error) => {
-        if (!released) session.handOver(undefined); // first, because the pool hands the client on at once
-        released = true;
-        within(undefined, () => release?.(error));
-      };
-      return client;
-    };
-    if (!callback) return within(undefined, connect)?.then(checkOut);
-    return within(undefined, () =>
-      connect((error, client, release) => {
-        within(context, () => callback(error, client && checkOut(client), client?.release ?? release));
-      }),
-    );
-  };
+  hookCheckouts(pool, (client, context) => sessionOf(hooked, client).handOver(context));
   return hooked;
 }
 
 function hookTarnPool(pool: TarnPool, knex: KnexClient): Pool {
   checkDriver(knex.driver.Client);
   if (!Array.isArray(pool.used) || typeof pool.creator !== "function") throw unsupported("the fields used and creator in the pool of knex");
+  hookCallbacks(knex.driver.Pool.prototype, knex.driver.Client.prototype as object);
   const hooked: Pool = {
     inUse: () => pool.numUsed(),
     spare: () => pool.numFree() - pool.numPendingAcquires(),

@@ -1,8 +1,9 @@
 import { FencepostError } from "../errors.js";
+import { emitWithin } from "./callbacks.js";
 import { Connection } from "./connection.js";
 import type { Client, Send } from "./driver.js";
 import { type Fence, fencesInScope, type Pool, UNFENCED, within } from "./fence.js";
-import { type Statement, statementOf } from "./statement.js";
+import { type Sendable, type Statement, statementOf } from "./statement.js";
 import { Transaction } from "./transaction.js";
 
 const UNFENCEABLE =
@@ -16,11 +17,10 @@ const resultOf = (command: string) => ({ command, rowCount: null, oid: null, row
 /** Takes over the queries of one pooled client. It fences those of a job, and passes the others on. */
 export class Session {
   readonly #pool: Pool;
+  readonly #client: Client;
   readonly #connection: Connection;
   /** The fences in which the client was checked out. */
   #owners: readonly Fence[] = [];
-  /** The fences in which the client's callbacks and events run. By default, they would be those of whoever opened the socket. */
-  #context: readonly Fence[] | undefined;
   #transaction: Transaction | undefined;
   /** A failed transaction that the server has not rolled back yet. */
   #needsRollback = false;
@@ -31,15 +31,9 @@ export class Session {
   #busy = false;
 
   constructor(pool: Pool, client: Client) {
-    const { connection: protocol } = client;
     this.#pool = pool;
+    this.#client = client;
     this.#connection = new Connection(client);
-
-    const receive = protocol.emit.bind(protocol);
-    protocol.emit = (event, ...args) => {
-      if (event === "readyForQuery") this.#connection.status = (args[0] as { status: string }).status;
-      return within(this.#context, () => receive(event, ...args));
-    };
 
     const emit = client.emit.bind(client);
     client.emit = (event, ...args) => {
@@ -54,13 +48,13 @@ export class Session {
       const context = fencesInScope();
       const fences = this.#fencesFor(context);
       if (fences.length === 0 && this.#queued === 0 && !this.#transaction) {
-        this.#context = context;
+        this.#emitWithin(context);
         return this.#connection.query(config, values, callback);
       }
-      const statement = statementOf(this.#connection.query, protocol, config, values, callback);
+      const statement = statementOf(this.#connection.query, client.connection, config, values, callback);
       const outcome = this.#enqueue(() => {
-        this.#context = context ?? fences;
-        return this.#run(statement, fences);
+        this.#emitWithin(context ?? fences);
+        return within(context ?? fences, () => this.#run(statement, fences));
       });
       return statement.answer(outcome);
     };
@@ -70,7 +64,7 @@ export class Session {
   handOver(context: readonly Fence[] | undefined): void {
     this.#owners = context?.filter((fence) => fence.pool === this.#pool) ?? [];
     const reset = () => {
-      this.#context = undefined;
+      this.#emitWithin(undefined);
       if (this.#transaction) this.#abandon();
     };
     if (this.#queued === 0 && !this.#transaction) reset();
@@ -94,6 +88,12 @@ export class Session {
       if (await this.#connection.inTransaction()) throw new FencepostError(BEGAN_OUTSIDE);
       return use(this.#connection.send);
     });
+  }
+
+  /** The server's messages, such as notices, belong to the client's last query. */
+  #emitWithin(context: readonly Fence[] | undefined): void {
+    emitWithin(this.#client, context);
+    emitWithin(this.#client.connection, context);
   }
 
   #fencesFor(context: readonly Fence[] | undefined): readonly Fence[] {
@@ -181,7 +181,7 @@ export class Session {
     }
   }
 
-  #watched(statement: Statement): Pick<Statement, "kind" | "send"> {
+  #watched(statement: Statement): Sendable {
     const send = async () => {
       this.#busy = true;
       try {
@@ -190,7 +190,7 @@ export class Session {
         this.#busy = false;
       }
     };
-    return { kind: statement.kind, send };
+    return { kind: statement.kind, text: statement.text, send };
   }
 
   #begin(fences: readonly Fence[], begun: boolean): Transaction {

@@ -17,6 +17,7 @@ const RULES: [RegExp, Kind][] = [
   [/^prepare transaction (u )?$/, "unfenceable"], // its name is a string, such as 'a' or U&'a'
   [/^(set|reset|show) /, "setting"],
 ];
+const TAKES_NO_SNAPSHOT = /^(set|reset|show|begin|start|savepoint|release|rollback|listen|notify|unlisten|fetch|move|checkpoint) /;
 const WORDS_THAT_DECIDE = 3;
 
 const COMMENT = String.raw`--[^\r\n]*|/\*`;
@@ -31,6 +32,18 @@ export function kindOf(text: string): Kind {
   if (rest.length === 0) return first;
   if ((first === "begin" || first === "setting") && rest.every((kind) => kind === "setting")) return first;
   return kinds.every((kind) => kind === "other" || kind === "setting" || kind === "rollbackToSavepoint") ? "other" : "unfenceable";
+}
+
+/** Tells what comes first in a query: a LOCK, or a statement that takes the transaction's snapshot. */
+export function firstAccess(text: string): "lock" | "snapshot" | "neither" {
+  const first = starts(text).find((start) => !TAKES_NO_SNAPSHOT.test(start));
+  if (first === undefined) return "neither";
+  return first.startsWith("lock ") ? "lock" : "snapshot";
+}
+
+/** Whether a query may make a read-only transaction writable, which PostgreSQL allows until the snapshot is taken. */
+export function mayAllowWrites(text: string): boolean {
+  return /\b(write|transaction_read_only)\b/i.test(text);
 }
 
 /** The first words of each statement in lower case, without comments and quoted text. */

@@ -2,14 +2,19 @@
 import type { Callback, Client, Submittable } from "./driver.js";
 import { type Kind, kindOf } from "./sqltext.js";
 
-export interface Statement {
+export interface Sendable {
   readonly kind: Kind;
+  /** A prepared statement that is run by its name alone has no text. */
+  readonly text?: string;
+  /** Sends the statement. The caller learns nothing of the outcome yet. */
+  send(): Promise<unknown>;
+}
+
+export interface Statement extends Sendable {
   /** Whether it is BEGIN without options, which can't fail, and so may be sent later. */
   readonly isPlainBegin?: boolean;
   /** Whether the caller would miss an error that comes after the last row. */
   readonly missesLateErrors: boolean;
-  /** Sends the statement. The caller learns nothing of the outcome yet. */
-  send(): Promise<unknown>;
   /** Passes the outcome on to the caller. It returns what client.query returns. */
   answer(outcome: Promise<unknown>): unknown;
 }
@@ -26,7 +31,7 @@ export function statementOf(query: Query, connection: unknown, config: unknown, 
 
   const withoutCallback: unknown = fields.callback ? Object.create(fields, { callback: { writable: true } }) : config;
   return {
-    kind: kindOfQuery(fields),
+    ...classify(fields),
     isPlainBegin: typeof fields.text === "string" && /^begin;?$/i.test(fields.text) && !("name" in fields && fields.name),
     missesLateErrors: false,
     send: () => query(withoutCallback, valuesAreCallback ? undefined : values) as Promise<unknown>,
@@ -38,9 +43,8 @@ export function statementOf(query: Query, connection: unknown, config: unknown, 
   };
 }
 
-/** A prepared statement can be run by its name alone. */
-function kindOfQuery({ text }: { text?: unknown }): Kind {
-  return typeof text === "string" ? kindOf(text) : "other";
+function classify({ text }: { text?: unknown }): Pick<Sendable, "kind" | "text"> {
+  return typeof text === "string" ? { kind: kindOf(text), text } : { kind: "other" };
 }
 
 /** Holds back the submittable's end, so that it does not report success before its transaction has committed. */
@@ -73,7 +77,7 @@ function submitted(query: Query, connection: unknown, submittable: Submittable, 
     else submittable.handleError(error, connection);
   };
   return {
-    kind: kindOfQuery(cursor),
+    ...classify(cursor),
     missesLateErrors: reads,
     send,
     answer: (outcome) => {

@@ -1,7 +1,13 @@
+import { FencepostError } from "../errors.js";
 import { refusal } from "../refusal.js";
 import type { Connection } from "./connection.js";
 import type { Fence } from "./fence.js";
-import type { Statement } from "./statement.js";
+import { firstAccess, mayAllowWrites } from "./sqltext.js";
+import type { Sendable } from "./statement.js";
+
+const LOCK_AFTER_SNAPSHOT =
+  "fenced can't run LOCK before a transaction's first query at REPEATABLE READ or SERIALIZABLE: " +
+  "the fence has already taken the snapshot, so the job would read old data; use READ COMMITTED";
 
 /** A transaction that began inside `fenced`. Once it has failed, it only repeats its error. */
 export class Transaction {
@@ -11,6 +17,8 @@ export class Transaction {
   readonly #connection: Connection;
   #begun: boolean;
   #guarded = false;
+  /** Whether a LOCK works as it does without the guard: after the job's first query, or at READ COMMITTED. */
+  #mayLock = false;
 
   /** If the server has not begun the transaction yet, BEGIN is sent with the guard, which saves a round trip. */
   constructor(connection: Connection, fences: readonly Fence[], begun: boolean) {
@@ -20,13 +28,12 @@ export class Transaction {
   }
 
   /** Runs one of the job's statements. The guard precedes the first one that can read, write or set a savepoint. */
-  async run(statement: Pick<Statement, "kind" | "send">): Promise<unknown> {
+  async run(statement: Sendable): Promise<unknown> {
     if (this.failure) throw this.failure;
     try {
       this.check();
-      if (statement.kind === "other" && !this.#guarded) await this.#guard();
-      if (!this.#begun) await this.#connection.send("BEGIN");
-      this.#begun = true;
+      if (statement.kind === "other") await this.#prepareFor(statement.text);
+      await this.#begin();
     } catch (error) {
       throw await this.#fail(error);
     }
@@ -43,7 +50,37 @@ export class Transaction {
     for (const fence of this.fences) fence.check();
   }
 
+  async #begin(): Promise<void> {
+    if (!this.#begun) await this.#connection.send("BEGIN");
+    this.#begun = true;
+  }
+
+  async #prepareFor(text: string | undefined): Promise<void> {
+    if (this.#mayLock || text === undefined) return this.#guard();
+    const first = firstAccess(text);
+    if (first === "lock") await this.#begin();
+    if (first === "snapshot") this.#mayLock = true;
+    else if (await this.#staysReadOnly(text)) return;
+    await this.#guard();
+    if (first === "lock") await this.#checkLock();
+  }
+
+  /** A read-only transaction needs no guard, so its snapshot can wait for the job's first query. */
+  async #staysReadOnly(text: string): Promise<boolean> {
+    if (!this.#begun || this.#guarded || mayAllowWrites(text)) return false;
+    const readOnly = await this.#connection.show("transaction_read_only");
+    return readOnly === "on";
+  }
+
+  /** The guard's query has taken the snapshot, which would miss all that is committed while the job waits for its lock. */
+  async #checkLock(): Promise<void> {
+    const level = await this.#connection.show("transaction_isolation");
+    if (level === "repeatable read" || level === "serializable") throw new FencepostError(LOCK_AFTER_SNAPSHOT);
+    this.#mayLock = true;
+  }
+
   async #guard(): Promise<void> {
+    if (this.#guarded) return;
     for (const fence of this.fences) {
       await fence.guard(this.#connection.send, !this.#begun);
       this.#begun = true;

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { AsyncResource } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { Readable } from "node:stream";
+import { Readable, Writable } from "node:stream";
 import { text } from "node:stream/consumers";
-import { pipeline } from "node:stream/promises";
+import { finished, pipeline } from "node:stream/promises";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { sql } from "drizzle-orm";
@@ -354,6 +354,122 @@ job("cursors and streams are fenced, and so are the queries in their callbacks",
     await once(client.query(new pg.Query(IS_GUARDED)).on("row", (row) => seen.push(row.guarded, guarded(pool))), "end");
     assert.deepEqual(await Promise.all(seen), [true, true, true, true]);
     assert.equal(await text(client.query(copy.to(`COPY (${IS_GUARDED}) TO STDOUT`))), "t\n");
+  };
+  await scope(() => checkedOut(pool, work));
+});
+
+const TWO_ROWS = "SELECT generate_series(1, 2)";
+const rowStream = () => new QueryStream(TWO_ROWS, [], { batchSize: 1 });
+const sink = (write) => new Writable({ objectMode: true, write: (row, _, done) => void write(row).then(() => done(), done) });
+const callsBack = (start, write) => new Promise((resolve) => start(() => resolve(write())));
+
+/** The ways to read from a client. Each calls `write` from pg's callbacks or events. */
+const READERS = {
+  pipeline: (client, write) => pipeline(client.query(rowStream()), sink(write)),
+  pipe: (client, write) => finished(client.query(rowStream()).pipe(sink(write))),
+  "data events": (client, write) => finished(client.query(rowStream()).on("data", write).on("end", write)),
+  "row events": (client, write) => once(client.query(new pg.Query(TWO_ROWS).on("row", write)), "end"),
+  callback: (client, write) => callsBack((callback) => client.query(TWO_ROWS, callback), write),
+  "callback of an error": (client, write) => callsBack((callback) => client.query("SELECT 1 / $1", [0], callback), write),
+  "callback in the config": (client, write) => callsBack((callback) => client.query(Object.freeze({ text: TWO_ROWS, callback })), write),
+  "callback of a Query": (client, write) => callsBack((callback) => client.query(new pg.Query(TWO_ROWS, callback)), write),
+  async cursor(client, write) {
+    const cursor = client.query(new Cursor(TWO_ROWS));
+    await callsBack((callback) => cursor.read(1, callback), write);
+    await callsBack((callback) => cursor.close(callback), write);
+  },
+  "COPY TO": (client, write) => pipeline(client.query(copy.to(`COPY (${TWO_ROWS}) TO STDOUT`)), sink(write)),
+  async "COPY FROM"(client, write) {
+    await client.query("CREATE TEMPORARY TABLE IF NOT EXISTS scratch (n int)");
+    await callsBack((callback) => client.query(copy.from("COPY scratch FROM STDIN")).end("1\n", callback), write);
+  },
+};
+
+/** Runs a reader in two runs of the job, and outside it. Only the job's writes must be guarded, and none refused. */
+async function assertFollowsCaller({ scope, pool }, name, read) {
+  const observe = async () => {
+    const seen = [];
+    await read(async () => seen.push(guarded(pool).catch((error) => error.message)));
+    return [...new Set(await Promise.all(seen))];
+  };
+  const got = [await scope(observe), await scope(observe), await observe()];
+  assert.deepEqual({ [name]: got }, { [name]: [[true], [true], [false]] });
+}
+
+for (const when of ["before the scope", "in an earlier run"]) {
+  job(`writes are fenced in the callbacks of another connection, opened ${when}`, {}, async (fixture) => {
+    const source = new pg.Pool({ ...connection, max: 1, idleTimeoutMillis: 0 });
+    const plain = new pg.Client(connection);
+    const db = knex({ client: "pg", connection, pool: { min: 1, max: 1 } });
+    const open = () => Promise.all([source.query(""), plain.connect(), db.raw("SELECT 1")]);
+    const listen = async (client, write) => {
+      client.once("notification", write);
+      await client.query("LISTEN news; NOTIFY news");
+    };
+    try {
+      await (when === "before the scope" ? open() : fixture.scope(open));
+      for (const [name, read] of Object.entries(READERS)) {
+        await assertFollowsCaller(fixture, `pool, ${name}`, (write) => checkedOut(source, (client) => read(client, write)));
+        await assertFollowsCaller(fixture, `client, ${name}`, (write) => read(plain, write));
+      }
+      await assertFollowsCaller(fixture, "knex", (write) => pipeline(db.raw(TWO_ROWS).stream(), sink(write)));
+      await assertFollowsCaller(fixture, "notification", (write) => checkedOut(source, (client) => listen(client, write)));
+    } finally {
+      await Promise.all([source.end(), plain.end(), db.destroy()]);
+    }
+  });
+}
+
+job("the job and other requests keep their scopes while they wait for another pool", {}, async ({ scope, pool }) => {
+  const source = new pg.Pool({ ...connection, max: 1 });
+  const read = () => READERS.callback(source, () => guarded(pool));
+  const seen = await scope(() => Promise.all([read(), elsewhere(read), read(), elsewhere(read)]));
+  await source.end();
+  assert.deepEqual(seen, [true, false, true, false]);
+});
+
+job("a replaced holder can't write what it streams from another pool", { stale: true }, async ({ scope, pool, insert, rows, replace }) => {
+  const write = (row) => pool.query(insert(row.generate_series));
+  const work = async () => {
+    await replace();
+    await checkedOut(admin, (client) => READERS.pipeline(client, write));
+  };
+  await assert.rejects(scope(work), StaleTokenError);
+  assert.equal(await rows(), "");
+});
+
+job("LOCK is refused only where the guard's snapshot would precede it", {}, async ({ scope, pool, table }) => {
+  const lock = `LOCK ${table}`;
+  const refused = /fence.*use READ COMMITTED/;
+  const work = async (client) => {
+    const run = async (level, ...texts) => {
+      await client.query(`BEGIN ISOLATION LEVEL ${level}`);
+      try {
+        for (const text of texts) await client.query(text);
+      } finally {
+        await client.query("COMMIT");
+      }
+    };
+    await assert.rejects(run("REPEATABLE READ", lock), refused);
+    await assert.rejects(run("SERIALIZABLE", "SET LOCAL lock_timeout = '1h'", "SAVEPOINT a", lock), refused);
+    await assert.rejects(run("REPEATABLE READ READ ONLY", `SET TRANSACTION READ WRITE; ${lock}`), refused);
+    await run("REPEATABLE READ", "SELECT 1", lock);
+    await run("READ COMMITTED", lock);
+    assert.equal((await client.query(`${lock}; ${IS_GUARDED}`))[1].rows[0].guarded, true);
+    await client.query("SET default_transaction_isolation = 'repeatable read'");
+    await assert.rejects(client.query(`${lock}; SELECT 1`), refused);
+  };
+  await scope(() => checkedOut(pool, work));
+});
+
+job("a read-only transaction takes its snapshot after its LOCK", {}, async ({ scope, pool, table, insert }) => {
+  const work = async (client) => {
+    await client.query("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY");
+    await client.query("SAVEPOINT a");
+    await client.query(`LOCK ${table} IN ACCESS SHARE MODE`);
+    await admin.query(insert("a"));
+    assert.equal((await client.query(`TABLE ${table}`)).rowCount, 1);
+    await client.query("COMMIT");
   };
   await scope(() => checkedOut(pool, work));
 });
