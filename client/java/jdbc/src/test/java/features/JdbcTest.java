@@ -7,24 +7,13 @@ import static org.assertj.core.api.Assertions.catchThrowable;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
-import fencepost.client.Lease;
-import fencepost.jdbc.Fence;
-import fencepost.jdbc.FencedDataSource;
-import fencepost.jdbc.Refusal;
-import fencepost.junit.FencepostExtension;
 import fencepost.testsupport.DatabaseServer;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
-import java.sql.SQLNonTransientException;
-import java.sql.Statement;
 import java.util.concurrent.CompletableFuture;
-import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
-import org.junit.jupiter.api.AfterEach;
-import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.params.ParameterizedClass;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.springframework.dao.NonTransientDataAccessException;
@@ -33,55 +22,9 @@ import org.springframework.jdbc.core.JdbcTemplate;
 /** The corners of JDBC that the table of scenarios does not reach. */
 @ParameterizedClass
 @EnumSource(DatabaseServer.class)
-class JdbcTest {
-    @RegisterExtension
-    static final FencepostExtension FENCEPOST = new FencepostExtension();
-
-    private final String url;
-    private final HikariDataSource pool;
-    private final FencedDataSource dataSource;
-    private Lease lease;
-    private Fence fence;
-    private Connection connection;
-    private Statement statement;
-
+class JdbcTest extends FencedJob {
     JdbcTest(DatabaseServer server) {
-        this.url = server.urlOrSkip();
-        this.pool = Databases.pool(url);
-        this.dataSource = new FencedDataSource(pool);
-    }
-
-    @BeforeEach
-    void enter() throws SQLException {
-        Databases.empty(url);
-        lease = FENCEPOST.client().lease("payroll").ttl(Databases.LONG).waitUpTo(Databases.LONG).acquire();
-        fence = dataSource.fence(lease);
-        connection = dataSource.getConnection();
-        statement = connection.createStatement();
-    }
-
-    @AfterEach
-    void leave() throws SQLException {
-        fence.close();
-        lease.close();
-        connection.close();
-        dataSource.close();
-        assertThat(pool.isClosed()).isTrue();
-    }
-
-    private boolean postgres() {
-        return Databases.isPostgres(url);
-    }
-
-    private void replace() {
-        Databases.replace(FENCEPOST, url, "payroll");
-    }
-
-    private void assertStale(ThrowingCallable call) {
-        Throwable error = catchThrowable(call);
-        assertThat(error).isInstanceOf(SQLNonTransientException.class);
-        assertThat(Refusal.of(error)).contains(Refusal.STALE_TOKEN);
-        assertThat(lease.isHeld()).isFalse();
+        super(server);
     }
 
     @Test
@@ -217,6 +160,56 @@ class JdbcTest {
         connection.setAutoCommit(false);
         connection.prepareCall("{call commits()}").execute();
         replace();
+        assertStale(connection::commit);
+        assertThat(Databases.labels(url)).containsExactly("a");
+    }
+
+    @Test
+    void aReadOnlyTransactionIsGuardedOnceAProcedureHasMadeItWritable() throws SQLException {
+        assumeTrue(!postgres(), "PostgreSQL's procedures can't commit inside a transaction");
+        Databases.admin(url).execute("CREATE PROCEDURE escapes() BEGIN COMMIT; " + insert("a") + "; END");
+        connection.setAutoCommit(false);
+        statement.execute("SET TRANSACTION READ ONLY");
+        statement.execute("CALL escapes()");
+        connection.commit();
+        replace();
+        statement.execute("SET TRANSACTION READ ONLY");
+        statement.execute("CALL escapes()");
+        assertStale(connection::commit);
+        assertThat(Databases.labels(url)).containsExactly("a");
+    }
+
+    @Test
+    void aReadOnlyTransactionKeepsItsSnapshotAcrossAProcedure() throws SQLException {
+        assumeTrue(!postgres(), "PostgreSQL's procedures can't commit inside a transaction");
+        Databases.admin(url).execute("CREATE PROCEDURE counts() SELECT count(*) INTO @entries FROM entries");
+        connection.setAutoCommit(false);
+        statement.execute("SET TRANSACTION READ ONLY");
+        statement.execute("CALL counts()");
+        Databases.admin(url).update(insert("a"));
+        assertThat(statement.executeQuery("SELECT * FROM entries").next()).isFalse();
+        connection.commit();
+    }
+
+    @Test
+    void aChangeOfTheDatabaseIsRefused() throws SQLException {
+        assumeTrue(!postgres(), "a connection to PostgreSQL can't change its database");
+        connection.setCatalog("shop");
+        connection.setSchema("ignored");
+        assertThatThrownBy(() -> connection.setCatalog("mysql")).hasMessageContaining("can't be fenced");
+        assertThat(connection.getCatalog()).isEqualTo("shop");
+    }
+
+    @Test
+    void whatFollowsACommitOfTheDriversConnectionIsGuardedAgain() throws SQLException {
+        Class<? extends Connection> type = postgres() ? org.postgresql.jdbc.PgConnection.class : org.mariadb.jdbc.Connection.class;
+        assertThatThrownBy(() -> connection.unwrap(type)).hasMessageContaining("can't be fenced in auto-commit mode");
+        connection.setAutoCommit(false);
+        Connection driver = connection.unwrap(type);
+        driver.createStatement().execute(insert("a"));
+        driver.commit();
+        replace();
+        driver.createStatement().execute(insert("late"));
         assertStale(connection::commit);
         assertThat(Databases.labels(url)).containsExactly("a");
     }

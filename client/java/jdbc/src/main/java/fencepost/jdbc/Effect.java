@@ -60,7 +60,7 @@ enum Effect {
     }
 
     /** Recognizes most of what ORMs send, without the cost of splitting it into words. */
-    private static boolean isPlainStatement(String text) {
+    static boolean isPlainStatement(String text) {
         String verb = text.substring(0, Math.max(0, text.indexOf(' ')));
         return switch (verb) {
             case "SELECT", "INSERT", "UPDATE", "DELETE", "select", "insert", "update", "delete" -> text.indexOf(';') < 0;

@@ -21,7 +21,14 @@ final class FencedConnection extends Forwarder<Connection> {
             case "setAutoCommit" -> session.setAutoCommit((Boolean) args[0]);
             case "setReadOnly" -> session.setReadOnly((Boolean) args[0]);
             case "close" -> session.close();
-            case "setSchema" -> session.configure(() -> call(method, args));
+            case "setCatalog" -> {
+                session.requireSameDatabase(target::getCatalog, (String) args[0]);
+                forward(method, args);
+            }
+            case "setSchema" -> {
+                session.requireSameDatabase(target::getSchema, (String) args[0]); // a driver's option can make this the database
+                session.configure(() -> call(method, args));
+            }
             case "abort" -> session.abort(() -> call(method, args));
             default -> {
                 return handleWithResult(method, args);

@@ -35,7 +35,8 @@ import javax.sql.DataSource;
  * another {@link fencepost.client.LeaseLostException}, a {@link GuardSetupException}, or an {@link IllegalStateException}
  * for a mistake in the program. The transaction is rolled back, and can't commit even if the exception is swallowed.
  *
- * <p>The driver's own objects, which {@code unwrap} returns, are not fenced.
+ * <p>Work on the driver's own objects, such as a COPY through {@code unwrap}, is fenced only with auto-commit off,
+ * and only if you commit through this data source's connection.
  */
 public final class FencedDataSource implements DataSource, AutoCloseable {
     private final DataSource pool;

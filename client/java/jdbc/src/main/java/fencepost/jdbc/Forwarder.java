@@ -15,7 +15,7 @@ import java.util.List;
 abstract class Forwarder<T> implements InvocationHandler {
     final Session session;
     final T target;
-    private final Class<? extends T> type;
+    final Class<? extends T> type;
     private T proxy;
 
     Forwarder(Session session, Class<? extends T> type, T target) {
@@ -41,6 +41,10 @@ abstract class Forwarder<T> implements InvocationHandler {
             case "hashCode" -> System.identityHashCode(self);
             case "unwrap" -> unwrap(self, method, args);
             case "isWrapperFor" -> ((Class<?>) args[0]).isInstance(target) || (Boolean) call(method, args);
+            case "getBlob", "getClob", "setBlob", "setClob" -> {
+                session.exposeLargeObject();
+                yield handle(method, args);
+            }
             default -> handle(method, args);
         };
     }
@@ -50,7 +54,8 @@ abstract class Forwarder<T> implements InvocationHandler {
         if (wanted.isInstance(self)) {
             return self;
         }
-        return wanted.isInstance(target) ? target : call(method, args);
+        Object unwrapped = wanted.isInstance(target) ? target : call(method, args);
+        return Unwrapped.of(this, wanted, unwrapped);
     }
 
     /** Calls the target, and lets the transaction react to an error. */
@@ -62,7 +67,7 @@ abstract class Forwarder<T> implements InvocationHandler {
         }
     }
 
-    private static boolean declares(Method method, Class<?> exception) {
+    static boolean declares(Method method, Class<?> exception) {
         return List.of(method.getExceptionTypes()).contains(exception);
     }
 

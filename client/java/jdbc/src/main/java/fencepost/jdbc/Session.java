@@ -14,6 +14,8 @@ final class Session {
     private final Connection driver;
     private final List<Fence> checkoutFences;
     private boolean readOnly;
+    /** The program has one of the driver's own objects, through which it can begin a transaction and write unseen. */
+    private boolean exposed;
     /** The open transaction, if it is fenced. */
     private Transaction transaction;
     /** The count that includes the open transaction, fenced or not. It is null between transactions. */
@@ -39,27 +41,78 @@ final class Session {
         return Stream.concat(checkoutFences.stream(), own.stream()).distinct().toList();
     }
 
+    boolean isFenced() {
+        return !fences().isEmpty();
+    }
+
+    /** Guards the transaction before a call that hands out one of the driver's own objects. */
+    void exposeDriver(String call) throws SQLException {
+        if (wrapsNextStatement()) {
+            throw SqlErrors.misuse(call + " can't be fenced in auto-commit mode: "
+                    + "begin a transaction first, or run it in FencedDataSource.unfenced");
+        }
+        if (isFenced()) {
+            execute(List.of(), () -> null);
+        }
+        markExposed();
+    }
+
+    /** In PostgreSQL, a Blob or Clob writes to the database without a statement. */
+    void exposeLargeObject() {
+        List<Fence> fences = fences();
+        if (fences.isEmpty() || dialect(fences) == Dialect.POSTGRES) {
+            markExposed();
+        }
+    }
+
+    private void markExposed() {
+        exposed = true;
+        if (transaction != null) {
+            transaction.markExposed();
+        }
+    }
+
+    /** Makes sure that a transaction which the program may have begun unseen ends like any fenced one. */
+    private void adoptUnseenTransaction() throws SQLException {
+        if (exposed && !isOpen() && isFenced() && !driver.isClosed() && !driver.getAutoCommit()) {
+            begin(fences());
+        }
+    }
+
+    /** Refuses JDBC's forms of USE in MariaDB and MySQL. A driver that ignores the call has no current name. */
+    void requireSameDatabase(SqlCall<String> currentName, String name) throws SQLException {
+        List<Fence> fences = transaction == null ? fences() : transaction.fences();
+        if (fences.isEmpty() || dialect(fences) == Dialect.POSTGRES) {
+            return;
+        }
+        String current = currentName.call();
+        if (current != null && !current.equals(name)) {
+            throw SqlErrors.misuse("a change of the database can't be fenced, because each database has its own guard: "
+                    + "write database.table, or fence a data source for " + name);
+        }
+    }
+
     /** Tells whether the next statement gets a transaction of its own, which the program knows nothing of. */
     boolean wrapsNextStatement() throws SQLException {
-        return !fences().isEmpty() && driver.getAutoCommit();
+        return isFenced() && driver.getAutoCommit();
     }
 
     /** Runs a call that reads, writes or sets a savepoint. The texts are its SQL, if it has any. */
     <T> T execute(List<String> texts, SqlCall<T> statement) throws SQLException {
-        return execute(dialect -> Effect.of(texts, dialect), statement);
+        return execute(texts, dialect -> Effect.of(texts, dialect), statement);
     }
 
     /** Runs a call that the driver may turn into a statement, which a retry of the guard would roll back. */
     <T> T configure(SqlCall<T> call) throws SQLException {
-        return fences().isEmpty() ? call.call() : execute(dialect -> Effect.CONFIGURES, call);
+        return fences().isEmpty() ? call.call() : execute(List.of(), dialect -> Effect.CONFIGURES, call);
     }
 
-    private <T> T execute(Function<Dialect, Effect> effect, SqlCall<T> statement) throws SQLException {
+    private <T> T execute(List<String> texts, Function<Dialect, Effect> effect, SqlCall<T> statement) throws SQLException {
         List<Fence> fences = fences();
         if (!isOpen()) {
             Scopes.check(fences);
             if (driver.getAutoCommit()) {
-                return fences.isEmpty() ? statement.call() : executeAlone(fences, effect.apply(dialect(fences)), statement);
+                return fences.isEmpty() ? statement.call() : executeAlone(fences, texts, effect.apply(dialect(fences)), statement);
             }
             begin(fences);
         }
@@ -67,7 +120,7 @@ final class Session {
         if (transaction == null) {
             return statement.call();
         }
-        return transaction.execute(effect.apply(dialect(transaction.fences())), statement);
+        return transaction.execute(texts, effect.apply(dialect(transaction.fences())), statement);
     }
 
     private static Dialect dialect(List<Fence> fences) {
@@ -79,6 +132,9 @@ final class Session {
         count.incrementAndGet();
         countedIn.set(count);
         transaction = fences.isEmpty() ? null : new Transaction(driver, fences, readOnly);
+        if (exposed && transaction != null) {
+            transaction.markExposed();
+        }
     }
 
     private void end() {
@@ -105,7 +161,7 @@ final class Session {
     }
 
     /** Gives a statement in auto-commit mode a transaction with the guard. */
-    private <T> T executeAlone(List<Fence> fences, Effect effect, SqlCall<T> statement) throws SQLException {
+    private <T> T executeAlone(List<Fence> fences, List<String> texts, Effect effect, SqlCall<T> statement) throws SQLException {
         if (effect.precedesGuard()) {
             return statement.call(); // in MySQL, it configures the next transaction
         }
@@ -116,7 +172,7 @@ final class Session {
             throw alone.explain(e);
         }
         try {
-            T result = alone.execute(effect, statement);
+            T result = alone.execute(texts, effect, statement);
             alone.commit();
             return result;
         } catch (SQLException e) {
@@ -147,6 +203,7 @@ final class Session {
     }
 
     void commit() throws SQLException {
+        adoptUnseenTransaction();
         if (isOpen()) {
             requireBegunInside(fences());
         }
@@ -174,8 +231,11 @@ final class Session {
     }
 
     void setAutoCommit(boolean autoCommit) throws SQLException {
+        if (autoCommit) {
+            adoptUnseenTransaction();
+        }
         if (autoCommit && isOpen()) { // JDBC commits the open transaction
-            if (transaction != null || !fences().isEmpty()) {
+            if (transaction != null || isFenced()) {
                 commit();
             }
             end();
@@ -191,6 +251,7 @@ final class Session {
     /** Rolls a fenced transaction back, since some pools would commit it. */
     void close() throws SQLException {
         try {
+            adoptUnseenTransaction();
             if (transaction != null) {
                 transaction.rollback();
             }

@@ -5,6 +5,8 @@ import java.sql.SQLNonTransientException;
 
 /** Reads the errors of drivers, and makes ours. */
 final class SqlErrors {
+    static final String ACTIVE_TRANSACTION = "25001";
+    static final String READ_ONLY_TRANSACTION = "25006";
     private static final String INVALID_TRANSACTION_STATE = "25000";
 
     private SqlErrors() {
@@ -30,7 +32,12 @@ final class SqlErrors {
 
     /** Tells whether a statement has failed only because a transaction is running. */
     static boolean isActiveTransaction(SQLException error) {
-        return "25001".equals(error.getSQLState());
+        return ACTIVE_TRANSACTION.equals(error.getSQLState());
+    }
+
+    /** Tells whether PostgreSQL has refused a statement only because an earlier one has failed. */
+    static boolean isFailedTransaction(SQLException error) {
+        return "25P02".equals(error.getSQLState());
     }
 
     /** Returns false if the server has answered with an ordinary error. */

@@ -6,22 +6,30 @@ import java.sql.SQLNonTransientException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
+import java.util.regex.Pattern;
 
 /** A transaction inside fences. Like a driver's connection, it is not for concurrent use. */
 final class Transaction {
     /** A successor waits longer than this before it ends a session, so a transaction that commits sooner needs no ping. */
     private static final Duration PAUSE = Duration.ofMillis(10);
     private static final int PING_TIMEOUT_SECONDS = 30;
+    /** PostgreSQL lets a read-only transaction become writable until it has its snapshot. */
+    private static final Pattern MAY_ALLOW_WRITES = Pattern.compile("\\b(write|transaction_read_only)\\b", Pattern.CASE_INSENSITIVE);
 
     private final Connection driver;
     private final List<Fence> fences;
     private final Dialect dialect;
+    private final ServerState server;
     private boolean readOnly;
     /** Nothing has run that a rollback would undo, so it may begin again. */
     private boolean untouched = true;
     private boolean begun;
     /** The guard has run, and the database can't have ended the transaction since. */
     private boolean guarded;
+    /** The program can write, commit and roll back through the driver's own objects. */
+    private boolean exposed;
+    /** A LOCK works as it does without the guard: after the job's first query, or at READ COMMITTED. */
+    private boolean mayLock;
     private long lastUsed = System.nanoTime();
     /** Why it was rolled back. Every later statement and the commit fail with this. */
     private SQLException failure;
@@ -30,6 +38,7 @@ final class Transaction {
         this.driver = driver;
         this.fences = fences;
         this.dialect = fences.get(0).guard().dialect();
+        this.server = new ServerState(driver, dialect);
         this.readOnly = readOnly;
     }
 
@@ -37,15 +46,20 @@ final class Transaction {
         return fences;
     }
 
+    void markExposed() {
+        exposed = true;
+        untouched = false;
+    }
+
     /** Runs a statement, after the guard. */
-    <T> T execute(Effect effect, SqlCall<T> statement) throws SQLException {
+    <T> T execute(List<String> texts, Effect effect, SqlCall<T> statement) throws SQLException {
         check();
         if (effect == Effect.ENDS) {
             throw abort(SqlErrors.misuse("a statement that begins or ends a transaction, or that commits implicitly, can't be fenced: "
                     + "use the connection's commit and rollback, or run it in FencedDataSource.unfenced"));
         }
         if (!effect.precedesGuard()) {
-            guard();
+            prepareFor(texts);
         } else if (!begun) {
             readOnly |= effect == Effect.MAKES_READ_ONLY;
         }
@@ -60,6 +74,47 @@ final class Transaction {
         } finally {
             lastUsed = System.nanoTime();
         }
+    }
+
+    private void prepareFor(List<String> texts) throws SQLException {
+        if (mayLock || dialect != Dialect.POSTGRES) {
+            guard();
+            return;
+        }
+        FirstAccess first = FirstAccess.of(texts);
+        mayLock = first == FirstAccess.SNAPSHOT;
+        try {
+            if (!mayLock && staysReadOnly(texts)) {
+                Guard.execute(driver, "SET TRANSACTION READ ONLY");
+                return;
+            }
+            guard();
+            if (first == FirstAccess.LOCK) {
+                checkLock();
+            }
+        } catch (SQLException e) {
+            // After an error, such as that of LOCK NOWAIT, the server allows only a rollback. It may be one to a savepoint.
+            if (failure != null || first != FirstAccess.NEITHER || !SqlErrors.isFailedTransaction(e)) {
+                throw abort(e);
+            }
+        }
+    }
+
+    /** A read-only transaction needs no guard, so its snapshot can wait for the job's first query. */
+    private boolean staysReadOnly(List<String> texts) throws SQLException {
+        if (!readOnly || begun || texts.stream().anyMatch(MAY_ALLOW_WRITES.asPredicate())) {
+            return false;
+        }
+        return !exposed || server.isReadOnly();
+    }
+
+    /** The guard's query has taken the snapshot, which would miss all that is committed while the job waits for its lock. */
+    private void checkLock() throws SQLException {
+        if (server.isAboveReadCommitted()) {
+            throw SqlErrors.misuse("LOCK before a transaction's first query can't be fenced at REPEATABLE READ or SERIALIZABLE, "
+                    + "because the fence has already taken the snapshot, and the job would read old data: use READ COMMITTED");
+        }
+        mayLock = true;
     }
 
     private void check() throws SQLException {
@@ -115,22 +170,14 @@ final class Transaction {
         }
     }
 
+    /** Makes the database refuse writes. If a procedure or the driver has begun a writable transaction, this guards it. */
     private void keepReadOnly() throws SQLException {
-        if (!begun || !isStillRunning()) {
-            Guard.execute(driver, dialect.beginReadOnly());
+        boolean running = (begun || exposed) && server.isRunning();
+        if (running && !server.isReadOnly()) {
+            callGuards();
         }
-    }
-
-    /** Asks MariaDB or MySQL whether the transaction runs: if so, they refuse to configure the next one. */
-    private boolean isStillRunning() throws SQLException {
-        try {
-            Guard.execute(driver, "SET TRANSACTION READ ONLY");
-            return false;
-        } catch (SQLException e) {
-            if (SqlErrors.isActiveTransaction(e)) {
-                return true;
-            }
-            throw e;
+        if (!running || dialect == Dialect.POSTGRES) { // in MariaDB and MySQL, it would commit the running one
+            Guard.execute(driver, dialect.beginReadOnly());
         }
     }
 
@@ -159,8 +206,9 @@ final class Transaction {
             rollback();
         }
         check();
-        if (begun && !guarded && !readOnly) {
-            guard(); // for what a procedure has done after its own COMMIT
+        if (exposed || begun && !guarded) { // a procedure or the driver may have begun a transaction that has no guard
+            guarded = false;
+            guard();
         }
         // If the connection fails during COMMIT, the outcome is unknown. If it fails before, it is known.
         if (System.nanoTime() - lastUsed > PAUSE.toNanos()) {

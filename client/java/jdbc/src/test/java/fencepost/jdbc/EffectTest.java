@@ -12,17 +12,18 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Random;
 import org.junit.jupiter.api.Test;
 
 class EffectTest {
-    private static final Path CASES = Path.of("../../../testdata/sql/statements.json");
+    private static final Path CASES = Path.of("../../../testdata/sql");
 
     /** Uses the client's JSON parser by reflection, because it is not exported to this module. */
-    private static List<?> readCases() throws IOException, ReflectiveOperationException {
+    private static List<?> readCases(String file) throws IOException, ReflectiveOperationException {
         Class<?> parser = Class.forName("fencepost.client.internal.json.Document");
-        Object document = parser.getMethod("parse", String.class).invoke(null, Files.readString(CASES));
+        Object document = parser.getMethod("parse", String.class).invoke(null, Files.readString(CASES.resolve(file)));
         return (List<?>) parser.getMethod("list", String.class).invoke(document, "cases");
     }
 
@@ -49,12 +50,23 @@ class EffectTest {
 
     @Test
     void statementsGetTheVerdictsThatAllLanguagesShare() throws IOException, ReflectiveOperationException {
-        List<?> cases = readCases();
+        List<?> cases = readCases("statements.json");
         assertFalse(cases.isEmpty());
         for (Object item : cases) {
             Map<?, ?> fields = (Map<?, ?>) item;
             Effect want = effectOf((String) fields.get("verdict"));
             expect(want, (String) fields.get("dialect"), (String) fields.get("text"));
+        }
+    }
+
+    @Test
+    void aLockBeforeTheSnapshotIsFoundAsInAllLanguages() throws IOException, ReflectiveOperationException {
+        List<?> cases = readCases("locks.json");
+        assertFalse(cases.isEmpty());
+        for (Object item : cases) {
+            Map<?, ?> fields = (Map<?, ?>) item;
+            String text = (String) fields.get("text");
+            assertEquals(fields.get("first"), FirstAccess.of(List.of(text)).name().toLowerCase(Locale.ROOT), text);
         }
     }
 

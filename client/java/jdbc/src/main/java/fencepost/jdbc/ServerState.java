@@ -1,0 +1,47 @@
+package fencepost.jdbc;
+
+import java.sql.Connection;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+
+/** Asks the database about a connection's transaction. No question takes a snapshot. */
+record ServerState(Connection driver, Dialect dialect) {
+    /** Tells whether PostgreSQL uses one snapshot for the whole transaction. */
+    boolean isAboveReadCommitted() throws SQLException {
+        String level = show("transaction_isolation");
+        return level.equals("repeatable read") || level.equals("serializable");
+    }
+
+    /** MariaDB and MySQL refuse to configure the next transaction while one runs. PostgreSQL's driver begins one for any question. */
+    boolean isRunning() throws SQLException {
+        return dialect == Dialect.POSTGRES || failsWith(SqlErrors.ACTIVE_TRANSACTION, "SET TRANSACTION READ ONLY");
+    }
+
+    boolean isReadOnly() throws SQLException {
+        if (dialect == Dialect.POSTGRES) {
+            return show("transaction_read_only").equals("on");
+        }
+        // Their variable shows only the session's default. This statement needs no privilege, and neither changes nor commits anything.
+        return failsWith(SqlErrors.READ_ONLY_TRANSACTION, "DROP TEMPORARY TABLE IF EXISTS fencepost_no_such_table");
+    }
+
+    private String show(String setting) throws SQLException {
+        try (Statement statement = driver.createStatement(); ResultSet rows = statement.executeQuery("SHOW " + setting)) {
+            rows.next();
+            return rows.getString(1);
+        }
+    }
+
+    private boolean failsWith(String state, String sql) throws SQLException {
+        try {
+            Guard.execute(driver, sql);
+            return false;
+        } catch (SQLException e) {
+            if (state.equals(e.getSQLState())) {
+                return true;
+            }
+            throw e;
+        }
+    }
+}
