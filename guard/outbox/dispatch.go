@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"maps"
 	"runtime/debug"
+	"sync"
 	"time"
 
 	"fencepost/guard"
@@ -61,6 +62,9 @@ type run struct {
 	timeout time.Duration
 	log     *slog.Logger
 	ended   chan outcome
+
+	warnOfNames sync.Once
+
 	// Used by loop only. Resources take turns, with one command each, so busy ones starve nobody.
 	queue   []string
 	inLine  map[string]bool // resources that are queued or being sent for
@@ -87,6 +91,7 @@ type commandID struct {
 type outcome struct {
 	resource  string
 	empty     bool      // there was nothing to send
+	ahead     string    // another name of the resource, whose command must be sent first
 	fatal     bool      // the outbox has refused the dispatcher's token, or it lacks a permission
 	delivered commandID // a command that was sent, but is still in the table
 	err       error     // may be a receiver's refusal, which concerns this resource only
@@ -147,9 +152,8 @@ func (r *run) enqueue(ctx context.Context) error {
 			next.pass = pass
 			r.retries[resource] = next
 		}
-		if !r.inLine[resource] && !time.Now().Before(next.at) {
-			r.inLine[resource] = true
-			r.queue = append(r.queue, resource)
+		if r.isDue(resource) {
+			r.lineUp(resource)
 			r.more = r.scan.pass == pass
 		}
 	}
@@ -157,6 +161,16 @@ func (r *run) enqueue(ctx context.Context) error {
 		maps.DeleteFunc(r.retries, func(_ string, next retry) bool { return next.pass < pass })
 	}
 	return nil
+}
+
+// isDue reports whether a resource is neither in line nor waiting for a retry.
+func (r *run) isDue(resource string) bool {
+	return !r.inLine[resource] && !time.Now().Before(r.retries[resource].at)
+}
+
+func (r *run) lineUp(resource string) {
+	r.inLine[resource] = true
+	r.queue = append(r.queue, resource)
 }
 
 // settle plans the next turn of a resource.
@@ -168,10 +182,10 @@ func (r *run) settle(ctx context.Context, o outcome) {
 		r.retries[o.resource] = retry{at: time.Now().Add(pause), pause: pause, pass: r.scan.pass, delivered: o.delivered}
 		r.log.Warn("a command blocks its resource", "resource", o.resource, "again_in", pause, "error", o.err)
 	}
-	if o.err == nil && !o.empty {
-		r.queue = append(r.queue, o.resource)
-	} else {
-		delete(r.inLine, o.resource)
+	delete(r.inLine, o.resource)
+	next := cmp.Or(o.ahead, o.resource)
+	if o.err == nil && !o.empty && r.isDue(next) {
+		r.lineUp(next)
 	}
 }
 
@@ -186,6 +200,13 @@ func (r *run) turn(ctx context.Context, resource string, delivered commandID) ou
 	}
 	id := commandID{c.Sequence, c.Key}
 	if id != delivered {
+		ahead, err := r.nameAhead(ctx, c)
+		if err != nil {
+			return r.fail(ctx, c, fmt.Errorf("look for earlier commands under other names: %w", err))
+		}
+		if ahead != "" {
+			return outcome{resource: resource, ahead: ahead}
+		}
 		err = r.checkGuarded(ctx, c, sent)
 		if err == nil {
 			err = r.send(ctx, c)

@@ -17,7 +17,7 @@
 //	})
 //
 // One dispatcher, under a lease of its own, sends the commands of each resource in the order
-// in which they were added.
+// in which they were added, also under different names of the resource.
 package outbox
 
 import (
@@ -53,7 +53,7 @@ type Outbox struct {
 
 // A Command is to be sent once.
 type Command struct {
-	Resource string
+	Resource string // as it was passed to Add
 	Sequence uint64 // of the resource: later commands have greater ones
 	Key      string // the same each time that this command is sent
 	Token    guard.Token
@@ -83,18 +83,6 @@ func (o Outbox) Add(ctx context.Context, tx *sql.Tx, resource string, t guard.To
 		return fmt.Errorf("add a command for %s: %w", resource, err)
 	}
 	return nil
-}
-
-// next is the next sequence number of a resource. Its row stays locked, so the order of the
-// numbers is that of the commits.
-func (o Outbox) next(ctx context.Context, tx *sql.Tx, resource string) (sequence uint64, err error) {
-	count := o.upsert("fencepost_outbox_resources (resource, added) VALUES (?, 1)", "added = fencepost_outbox_resources.added + 1")
-	if o.DB.Dialect == guard.Postgres { // under SERIALIZABLE, a SELECT would conflict with other resources
-		err = tx.QueryRowContext(ctx, count+" RETURNING added", resource).Scan(&sequence)
-	} else if _, err = tx.ExecContext(ctx, count, resource); err == nil {
-		err = tx.QueryRowContext(ctx, "SELECT added FROM fencepost_outbox_resources WHERE resource = ?", resource).Scan(&sequence)
-	}
-	return sequence, err
 }
 
 // Skip gives up a command that blocks its resource. The next one is sent then. It can't stop a
@@ -133,4 +121,27 @@ func (o Outbox) q(statement string) string {
 		b.WriteString(part)
 	}
 	return b.String()
+}
+
+// A querier is a pool or a transaction.
+type querier interface {
+	QueryContext(context.Context, string, ...any) (*sql.Rows, error)
+	QueryRowContext(context.Context, string, ...any) *sql.Row
+}
+
+// queryStrings returns the only column of a query's rows.
+func queryStrings(ctx context.Context, db querier, query string, args ...any) (values []string, err error) {
+	rows, err := db.QueryContext(ctx, query, args...)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var value string
+		if err := rows.Scan(&value); err != nil {
+			return nil, err
+		}
+		values = append(values, value)
+	}
+	return values, rows.Err()
 }

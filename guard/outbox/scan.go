@@ -42,7 +42,7 @@ func (s *scan) next(ctx context.Context, o Outbox) ([]string, error) {
 }
 
 // resourcesAfter returns the resource of each of the first commands behind a resource.
-func (o Outbox) resourcesAfter(ctx context.Context, after *string) (resources []string, err error) {
+func (o Outbox) resourcesAfter(ctx context.Context, after *string) ([]string, error) {
 	query := "SELECT resource FROM fencepost_outbox"
 	var args []any
 	if after != nil {
@@ -50,17 +50,5 @@ func (o Outbox) resourcesAfter(ctx context.Context, after *string) (resources []
 		args = append(args, *after)
 	}
 	query += " ORDER BY resource LIMIT " + strconv.Itoa(rowsPerQuery)
-	rows, err := o.DB.SQL.QueryContext(ctx, o.q(query), args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var resource string
-		if err := rows.Scan(&resource); err != nil {
-			return nil, err
-		}
-		resources = append(resources, resource)
-	}
-	return resources, rows.Err()
+	return queryStrings(ctx, o.DB.SQL, o.q(query), args...)
 }

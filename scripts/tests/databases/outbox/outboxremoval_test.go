@@ -15,17 +15,17 @@ import (
 	"fencepost/scripts/tests/databases/internal/must"
 )
 
-// asCourier returns the outbox for a new user, which has the privileges that the guide lists.
-func (o outboxTest) asCourier() outbox.Outbox {
-	source := strings.Replace(o.s.Source(o.s.Port), "root@", "courier@", 1)
+// asDispatcher returns the outbox for a new user, which has only the privileges that a dispatcher must have.
+func (o outboxTest) asDispatcher(user string) outbox.Outbox {
+	source := strings.Replace(o.s.Source(o.s.Port), "root@", user+"@", 1)
 	if o.s.Dialect == guard.Postgres {
-		source = strings.Replace(source, "postgres@", "courier@", 1)
+		source = strings.Replace(source, "postgres@", user+"@", 1)
 	}
-	o.exec("CREATE USER courier")
-	o.exec("GRANT SELECT, UPDATE, DELETE ON fencepost_outbox TO courier")
-	o.exec("GRANT SELECT, INSERT, UPDATE ON fencepost_outbox_sent TO courier")
+	o.exec("CREATE USER %s", user)
+	o.exec("GRANT SELECT, UPDATE, DELETE ON fencepost_outbox TO %s", user)
+	o.exec("GRANT SELECT, INSERT, UPDATE ON fencepost_outbox_sent TO %s", user)
 	if o.s.IsMySQL() {
-		o.exec("GRANT EXECUTE ON PROCEDURE fencepost_guard TO courier")
+		o.exec("GRANT EXECUTE ON PROCEDURE fencepost_guard TO %s", user)
 	}
 	db := must.Get(sql.Open(dbserver.Drivers[o.s.Dialect], source))
 	o.Cleanup(func() { db.Close() })
@@ -40,7 +40,7 @@ func (o outboxTest) missingPermission() {
 	o.addWith("permission", 1000)
 	o.lower("permission", 20)
 	o.addWith("permission", 20)
-	box := o.asCourier()
+	box := o.asDispatcher("courier")
 	// run fails the test unless the dispatcher ends by itself after so many commands.
 	run := func(wantSends int, wantError string, whileSending func() error) {
 		o.Helper()

@@ -1,0 +1,79 @@
+package outbox
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"strings"
+
+	"fencepost/guard"
+)
+
+// A command keeps the name under which it was added, because receivers route and deduplicate by it.
+// So a resource has a queue for each of its names. The dispatcher merges them by token, and then by sequence number.
+// The token comes first, because 0.3.0 and older number each name on its own.
+
+// next returns a sequence number above all of the name, and all that the resource has given to its other names.
+// The counters stay locked, so the order of the numbers is that of the commits.
+func (o Outbox) next(ctx context.Context, tx *sql.Tx, name string) (uint64, error) {
+	resource, err := o.resolve(ctx, tx, name)
+	if err != nil {
+		return 0, err
+	}
+	shared, err := o.increment(ctx, tx, resource)
+	if err != nil || resource == name {
+		return shared, err
+	}
+	own, err := o.increment(ctx, tx, name)
+	if err != nil || own == shared {
+		return own, err
+	}
+	behind := name
+	if shared < own {
+		behind = resource
+	}
+	sequence := max(own, shared)
+	_, err = tx.ExecContext(ctx, o.upsert("fencepost_outbox_resources (resource, added) VALUES (?, 0)", "added = ?"), behind, sequence)
+	return sequence, err
+}
+
+// increment raises the counter of a name, and returns it.
+func (o Outbox) increment(ctx context.Context, tx *sql.Tx, name string) (added uint64, err error) {
+	count := o.upsert("fencepost_outbox_resources (resource, added) VALUES (?, 1)", "added = fencepost_outbox_resources.added + 1")
+	if o.DB.Dialect == guard.Postgres { // under SERIALIZABLE, a SELECT would conflict with other resources
+		err = tx.QueryRowContext(ctx, count+" RETURNING added", name).Scan(&added)
+	} else if _, err = tx.ExecContext(ctx, count, name); err == nil {
+		err = tx.QueryRowContext(ctx, "SELECT added FROM fencepost_outbox_resources WHERE resource = ?", name).Scan(&added)
+	}
+	return added, err
+}
+
+// nameAhead returns another name of c's resource whose oldest command must be sent before c, or "".
+// It runs after c was read, so it sees every command that was committed before c.
+func (r *run) nameAhead(ctx context.Context, c Command) (string, error) {
+	names, err := r.otherNames(ctx, c.Resource)
+	if errors.Is(err, errNamesDenied) {
+		r.warnOfNames.Do(func() {
+			r.log.Warn("commands under different names of one resource may be sent out of order", "error", err)
+		})
+		return "", nil
+	}
+	if err != nil || len(names) == 0 {
+		return "", err
+	}
+	var oldest []string
+	var args []any
+	for _, name := range names {
+		oldest = append(oldest, "(SELECT resource, lease, token, sequence FROM fencepost_outbox WHERE resource = ? ORDER BY sequence LIMIT 1)")
+		args = append(args, name)
+	}
+	query := "SELECT resource FROM (" + strings.Join(oldest, " UNION ALL ") + `) oldest
+		WHERE lease = ? AND (token, sequence, resource) < (?, ?, ?) ORDER BY token, sequence, resource LIMIT 1`
+	args = append(args, c.Token.Lease, c.Token.Number, c.Sequence, c.Resource)
+	var ahead string
+	err = r.DB.SQL.QueryRowContext(ctx, r.q(query), args...).Scan(&ahead)
+	if errors.Is(err, sql.ErrNoRows) {
+		return "", nil
+	}
+	return ahead, err
+}
