@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -12,6 +14,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 	"fencepost/scripts/tests/browser"
 )
@@ -45,6 +48,22 @@ func (c *cluster) unrelated(operations int) {
 	wg.Wait()
 }
 
+// awaitSnapshotsAfter keeps the cluster busy until each node has a snapshot beyond the index.
+func (c *cluster) awaitSnapshotsAfter(index uint64) {
+	isLater := func(path string) bool {
+		var term, last uint64
+		_, err := fmt.Sscanf(filepath.Base(path), "%d-%d-", &term, &last)
+		return err == nil && last > index
+	}
+	for _, n := range c.Nodes {
+		poll.Eventually(c.t, n.Name+" has a snapshot", func() bool {
+			c.API.Release("filler", c.API.Acquire("filler", time.Hour))
+			complete, _ := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*[0-9]"))
+			return slices.ContainsFunc(complete, isLater)
+		})
+	}
+}
+
 // The morning after: FENCEPOST_TEST_OPERATIONS (100,000) have happened since, and all nodes were killed.
 func TestLastNightsHolderIsShown(t *testing.T) {
 	operations := 100_000
@@ -62,6 +81,7 @@ func TestLastNightsHolderIsShown(t *testing.T) {
 	}
 	c.API.Release("nightly", next)
 	c.unrelated(operations)
+	c.awaitSnapshotsAfter(next + 100) // a node that starts replays the events since its snapshot
 	c.Kill(c.Nodes...)
 	c.StartAll()
 
