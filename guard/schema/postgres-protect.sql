@@ -21,15 +21,16 @@ END $$;
 
 -- The trigger of protected tables. Its arguments are the resource and, optionally, a column.
 CREATE OR REPLACE FUNCTION fencepost.guarded() RETURNS trigger
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
 DECLARE
   the_column text;
   tails      text[]; -- what follows the table's resource: '' or '/7'
   tail       text;
   id         text;
+  has_token  boolean;
 BEGIN
   IF TG_NARGS = 1 THEN -- the hot path
-    PERFORM FROM fencepost.sessions WHERE resource = TG_ARGV[0] AND pid = pg_backend_pid() AND transaction = txid_current();
+    PERFORM FROM fencepost.sessions WHERE resource = TG_ARGV[0] AND pid = pg_backend_pid() AND transaction = txid_current() ORDER BY generation DESC LIMIT 1;
     IF FOUND THEN
       RETURN coalesce(NEW, OLD);
     END IF;
@@ -50,17 +51,22 @@ BEGIN
     END LOOP;
   END IF;
   FOREACH tail IN ARRAY tails LOOP
-    PERFORM FROM fencepost.sessions WHERE resource = TG_ARGV[0] || tail AND pid = pg_backend_pid() AND transaction = txid_current();
+    PERFORM FROM fencepost.sessions WHERE resource = TG_ARGV[0] || tail AND pid = pg_backend_pid() AND transaction = txid_current() ORDER BY generation DESC LIMIT 1;
     CONTINUE WHEN FOUND;
-    EXIT WHEN fencepost.maintains();
+    has_token := concat(current_setting('fencepost.lease', true), current_setting('fencepost.token', true)) <> '';
+    EXIT WHEN NOT has_token AND fencepost.maintains();
     -- A table that has taken another one's name belongs to that name's resource, even before the next set-up.
     id := coalesce(CASE WHEN TG_NAME IN ('fencepost_guarded', 'fencepost_guarded_row') THEN (fencepost.name_of(fencepost.root(TG_RELID))).resource END,
       TG_ARGV[0]) || tail;
-    PERFORM FROM fencepost.sessions WHERE resource = id AND pid = pg_backend_pid() AND transaction = txid_current();
+    PERFORM FROM fencepost.sessions WHERE resource = id AND pid = pg_backend_pid() AND transaction = txid_current() ORDER BY generation DESC LIMIT 1;
     CONTINUE WHEN FOUND;
     -- A call of version 0.1.0 that began before the upgrade. A restored row has the number of another server's transaction.
     PERFORM FROM fencepost.watermarks WHERE resource = id AND transaction = txid_current() AND age(xmin) <= 0;
     CONTINUE WHEN FOUND;
+    IF has_token AND id IS NOT NULL THEN
+      PERFORM fencepost.fence_row(id);
+      CONTINUE;
+    END IF;
     IF the_column IS NULL AND TG_NARGS > 1 THEN
       RAISE EXCEPTION 'token_required: table % is guarded by column %, which it no longer has', TG_TABLE_NAME, TG_ARGV[1]
         USING ERRCODE = 'LF003', HINT = 'Repeat the set-up with the column''s new name. That keeps the watermarks.';
@@ -68,7 +74,8 @@ BEGIN
     RAISE EXCEPTION 'token_required: %', CASE
         WHEN id IS NULL THEN format('table %s is guarded by column %s, so it can''t be truncated or have NULL there', TG_TABLE_NAME, the_column)
         ELSE format('call fencepost_guard(%L, ...) in this transaction before you change table %s', id, TG_TABLE_NAME) END
-      USING ERRCODE = 'LF003', HINT = 'Migrations and administrators log in as a member of fencepost_maintenance: see docs/guide/database-life.md.';
+      USING ERRCODE = 'LF003', HINT = 'A job of fencepost lock --fence must pass PGOPTIONS to its driver: see docs/guide/fence.md. '
+        'Migrations and administrators log in as a member of fencepost_maintenance: see docs/guide/database-life.md.';
   END LOOP;
   RETURN coalesce(NEW, OLD);
 END $$;
@@ -217,6 +224,7 @@ DECLARE
   named         fencepost.names;
   former_column name;
   member        record;
+  arguments     text;
   call          text;
 BEGIN
   IF (SELECT relkind NOT IN ('r', 'p') FROM pg_class WHERE oid = target) THEN
@@ -238,7 +246,8 @@ BEGIN
   IF id IS NULL THEN
     RAISE EXCEPTION 'a renamed table still has the resource name of %: drop that table or its triggers', target;
   END IF;
-  call := format('EXECUTE FUNCTION fencepost.guarded(%s)', concat_ws(', ', quote_literal(id), quote_literal(the_column)));
+  arguments := concat_ws(', ', quote_literal(id), quote_literal(the_column));
+  call := format('EXECUTE FUNCTION fencepost.guarded(%s)', arguments);
 
   FOR member IN SELECT f AS relation, c.relname, c.relnamespace, c.relispartition, n.nspname, t.by_column,
         coalesce(t.resource, CASE WHEN f = target AND named.resource <> id THEN named.resource END) AS resource
@@ -253,6 +262,9 @@ BEGIN
     -- A partition loses that trigger when it is detached. Then this one keeps it protected.
     PERFORM fencepost.put_trigger(member.relation, 'fencepost_guarded',
       CASE WHEN the_column IS NULL AND member.relispartition THEN 'BEFORE INSERT OR DELETE OR UPDATE OR TRUNCATE' ELSE 'BEFORE TRUNCATE' END, 'FOR EACH STATEMENT ' || call);
+    -- Triggers fire in the order of their names, so this one comes first.
+    PERFORM fencepost.put_trigger(member.relation, 'fencepost_fence', 'BEFORE INSERT OR DELETE OR UPDATE OR TRUNCATE', format(
+      $f$FOR EACH STATEMENT WHEN ((current_setting('fencepost.token'::text, true) <> ''::text)) EXECUTE FUNCTION fencepost.fence_statement(%s)$f$, arguments));
     INSERT INTO fencepost.tables AS t VALUES (member.relation, id, the_column) ON CONFLICT (relation) DO UPDATE SET resource = id, by_column = the_column
       WHERE (t.resource, t.by_column) IS DISTINCT FROM (id, the_column);
     CONTINUE WHEN member.resource = id AND (member.by_column IS NULL) = (the_column IS NULL) AND (member.relation <> target OR named.resource = id);
@@ -294,7 +306,7 @@ BEGIN
     RAISE EXCEPTION '% is a part of %: unprotect that table', target, fencepost.root(target);
   END IF;
   FOR statement IN SELECT format('DROP TRIGGER %I ON %s', tgname, tgrelid::regclass) FROM pg_trigger
-    WHERE tgrelid IN (SELECT fencepost.family(target)) AND tgname IN ('fencepost_guarded', 'fencepost_guarded_row') AND tgparentid = 0
+    WHERE tgrelid IN (SELECT fencepost.family(target)) AND tgname IN ('fencepost_fence', 'fencepost_guarded', 'fencepost_guarded_row') AND tgparentid = 0
   LOOP
     EXECUTE statement;
   END LOOP;

@@ -44,12 +44,33 @@ CREATE UNLOGGED TABLE IF NOT EXISTS fencepost.sessions (
   FOREIGN KEY (resource, lease, token) REFERENCES fencepost.watermarks (resource, lease, token) ON UPDATE CASCADE ON DELETE CASCADE
 ) WITH (fillfactor = 30);
 DO $$ BEGIN
-  IF to_regclass('fencepost.sessions_last_turn') IS NULL THEN
-    CREATE INDEX IF NOT EXISTS sessions_by_call ON fencepost.sessions (called, pid);
-    CREATE INDEX IF NOT EXISTS sessions_by_resource ON fencepost.sessions (resource, pid);
-    -- Transactions that take turns also update a row with pid 0. That fails if their snapshot misses the last turn.
-    CREATE UNIQUE INDEX sessions_last_turn ON fencepost.sessions (resource) WHERE pid = 0;
+  IF EXISTS (SELECT FROM pg_attribute WHERE attrelid = 'fencepost.sessions'::regclass AND attname = 'generation') THEN
+    RETURN;
   END IF;
+  -- Holders and successors queue behind a waiting LOCK, so it waits in short rounds.
+  FOR attempt IN 1..10 LOOP
+    DECLARE
+      usual text := current_setting('lock_timeout');
+    BEGIN
+      PERFORM set_config('lock_timeout', (attempt * 500)::text, true);
+      LOCK fencepost.sessions;
+      PERFORM set_config('lock_timeout', usual, true);
+      EXIT;
+    EXCEPTION WHEN lock_not_available THEN
+      IF attempt = 10 THEN
+        RAISE EXCEPTION 'the guard can''t be upgraded while a dump or a long guarded transaction is running'
+          USING ERRCODE = 'lock_not_available', HINT = 'Run this again when that has ended.';
+      END IF;
+      PERFORM pg_sleep(0.5);
+    END;
+  END LOOP;
+  -- An open snapshot keeps the old versions of a row, which then fill page after page. A row that has moved
+  -- to another page gets a higher generation. Lookups begin with the highest, and so skip the full pages.
+  ALTER TABLE fencepost.sessions ADD page bigint, ADD generation bigint NOT NULL DEFAULT txid_current();
+  DROP INDEX IF EXISTS fencepost.sessions_by_call, fencepost.sessions_by_resource;
+  CREATE INDEX sessions_by_call ON fencepost.sessions (called, pid, generation);
+  CREATE INDEX sessions_by_resource ON fencepost.sessions (resource, pid, generation);
+  CREATE UNIQUE INDEX IF NOT EXISTS sessions_last_turn ON fencepost.sessions (resource) WHERE pid = 0; -- see take_turn
 END $$;
 
 -- The protected tables. Partitions have the resource of their parent.
@@ -194,6 +215,9 @@ BEGIN
   END IF;
 END $$;
 
+-- In a function with an argument of type name, and in those that it calls, text has the collation "C".
+-- So the lookups below name the collation of their index, which they could not use otherwise.
+
 -- Fails unless the watermark admits the token.
 CREATE OR REPLACE FUNCTION fencepost.admit(mark fencepost.watermarks, lease text, token bigint) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -216,12 +240,12 @@ BEGIN
   PERFORM set_config('lock_timeout', wait_ms::text, true);
   INSERT INTO fencepost.watermarks VALUES (id, new_lease, new_token, txid_current()) ON CONFLICT DO NOTHING;
   IF FOUND THEN
-    DELETE FROM fencepost.inherited WHERE resource = id;
+    DELETE FROM fencepost.inherited WHERE resource = id COLLATE "default";
   END IF;
-  PERFORM FROM fencepost.watermarks WHERE resource = id AND lease = new_lease AND token < new_token FOR UPDATE;
+  PERFORM FROM fencepost.watermarks WHERE resource = id COLLATE "default" AND lease = new_lease AND token < new_token FOR UPDATE;
   IF FOUND THEN
-    DELETE FROM fencepost.sessions WHERE resource = id;
-    UPDATE fencepost.watermarks SET token = new_token, transaction = txid_current() WHERE resource = id;
+    DELETE FROM fencepost.sessions WHERE resource = id COLLATE "default";
+    UPDATE fencepost.watermarks SET token = new_token, transaction = txid_current() WHERE resource = id COLLATE "default";
   END IF;
   RETURN true;
 EXCEPTION WHEN lock_not_available OR serialization_failure THEN
@@ -286,7 +310,7 @@ $$;
 CREATE OR REPLACE FUNCTION fencepost.overdue_at(id text, lease text) RETURNS timestamptz
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
   SELECT to_timestamp(notice & 4294967295) FROM pg_sequence_last_value('fencepost.replaced') notice
-    WHERE notice >> 32 = hashint8extended(coalesce((SELECT token FROM fencepost.watermarks WHERE resource = id), 0), hashtextextended(id || ' ' || lease, 0)) >> 32
+    WHERE notice >> 32 = hashint8extended(coalesce((SELECT token FROM fencepost.watermarks WHERE resource = id COLLATE "default"), 0), hashtextextended(id || ' ' || lease, 0)) >> 32
 $$;
 
 -- Ends the sessions that are still in one of these transactions; false if that is not permitted.
@@ -311,22 +335,93 @@ END $$;
 CREATE OR REPLACE FUNCTION fencepost.sweep(id text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-  DELETE FROM fencepost.sessions WHERE resource = id AND ctid = ANY (ARRAY (SELECT ctid FROM fencepost.sessions
-    WHERE resource = id AND pid > 0 AND pid NOT IN (SELECT a.pid FROM pg_stat_get_activity(NULL) a) FOR UPDATE SKIP LOCKED));
+  DELETE FROM fencepost.sessions WHERE resource = id COLLATE "default" AND ctid = ANY (ARRAY (SELECT ctid FROM fencepost.sessions
+    WHERE resource = id COLLATE "default" AND pid > 0 AND pid NOT IN (SELECT a.pid FROM pg_stat_get_activity(NULL) a) FOR UPDATE SKIP LOCKED));
 EXCEPTION WHEN serialization_failure THEN -- somebody else was faster
+END $$;
+
+-- This session's row for a call. Like page_of, it has no SET clause, so that it is inlined.
+CREATE OR REPLACE FUNCTION fencepost.find_session(the_name text, the_lease text, the_token bigint, the_caller name, the_schemas name[])
+RETURNS TABLE (address tid, resource text, transaction bigint)
+LANGUAGE sql STABLE AS $$
+  SELECT ctid, resource, transaction FROM fencepost.sessions WHERE called = the_name COLLATE "default" AND pid = pg_backend_pid()
+      AND lease = the_lease AND token = the_token AND caller = the_caller AND schemas = the_schemas
+    ORDER BY generation DESC LIMIT 1
+$$;
+
+CREATE OR REPLACE FUNCTION fencepost.page_of(address tid) RETURNS bigint
+LANGUAGE sql STABLE AS $$
+  SELECT (address::text::point)[0]::bigint
+$$;
+
+-- Writes this transaction's id into a row of fencepost.sessions; false if a successor or a set-up has changed that row.
+CREATE OR REPLACE FUNCTION fencepost.stamp(address tid, the_name text, the_lease text, the_token bigint) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+  UPDATE fencepost.sessions SET transaction = txid_current(), page = fencepost.page_of(ctid),
+      generation = CASE WHEN page <> fencepost.page_of(ctid) THEN txid_current() ELSE generation END
+    WHERE ctid = address AND called IS NOT DISTINCT FROM the_name AND lease = the_lease AND token = the_token;
+  RETURN FOUND;
+END $$;
+
+-- Shows this transaction's token to successors, and fails if one is already taking over from it.
+CREATE OR REPLACE FUNCTION fencepost.announce(id text, the_lease text, the_token bigint) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+  notice bigint := pg_sequence_last_value('fencepost.replaced');
+  key    bigint := hashtextextended(id || ' ' || the_lease, 0);
+  shown  boolean := fencepost.show_token(key, the_token);
+BEGIN
+  IF notice >> 32 = hashint8extended(the_token, key) >> 32 THEN
+    IF notice & 1 = 0 AND notice & 4294967295 > date_part('epoch', clock_timestamp())
+        OR notice & 1 = 1 AND EXISTS (SELECT FROM fencepost.holders(id, the_lease) h WHERE h.token > the_token) THEN
+      PERFORM fencepost.admit(w, the_lease, the_token) FROM fencepost.watermarks w WHERE resource = id COLLATE "default";
+      RAISE EXCEPTION 'stale_token: token % is too old, a newer one is taking over %', the_token, id USING ERRCODE = 'LF001';
+    END IF;
+  END IF;
+  RETURN shown;
+END $$;
+
+-- Locks the watermark, fails unless it is this token, and records the transaction in fencepost.sessions.
+CREATE OR REPLACE FUNCTION fencepost.lock_watermark(id text, the_name text, the_lease text, the_token bigint, concurrent boolean,
+  the_caller name, the_schemas name[]) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+  mark fencepost.watermarks;
+  own  tid;
+BEGIN
+  IF concurrent THEN
+    SELECT * INTO mark FROM fencepost.watermarks WHERE resource = id COLLATE "default" FOR KEY SHARE;
+  ELSE
+    SELECT * INTO mark FROM fencepost.watermarks WHERE resource = id COLLATE "default" FOR NO KEY UPDATE;
+  END IF;
+  IF (mark.lease, mark.token) IS DISTINCT FROM (the_lease, the_token) THEN
+    PERFORM fencepost.admit(mark, the_lease, the_token);
+    RAISE EXCEPTION 'the watermark of % was lowered or deleted meanwhile: retry', id USING ERRCODE = 'serialization_failure';
+  END IF;
+  SELECT address INTO own FROM fencepost.find_session(the_name, the_lease, the_token, the_caller, the_schemas) WHERE resource = id;
+  IF FOUND AND fencepost.stamp(own, the_name, the_lease, the_token) THEN
+    RETURN;
+  END IF;
+  INSERT INTO fencepost.sessions VALUES (id, the_lease, the_token, pg_backend_pid(), txid_current(), the_name, the_caller, the_schemas);
+  IF hashint8(txid_current()) % 16 = 0 AND mark.transaction <> txid_current() THEN
+    PERFORM fencepost.sweep(id);
+  END IF;
 END $$;
 
 -- Repeats a concurrent call that this session has made before. It returns false if there was none,
 -- or if a successor has announced itself: then fencepost.enter decides. This is the hot path, and
--- PL/pgSQL prepares each expression anew in each transaction, so it has only one.
+-- PL/pgSQL prepares each expression anew in each transaction, so it has only one, and repeats the statement of stamp.
 CREATE OR REPLACE FUNCTION fencepost.reenter(the_name text, the_lease text, the_token bigint,
   the_caller fencepost.caller, the_schemas name[]) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
 DECLARE
   key bigint;
 BEGIN
-  UPDATE fencepost.sessions SET transaction = txid_current() WHERE called = the_name AND pid = pg_backend_pid()
-    AND lease = the_lease AND token = the_token AND caller = the_caller AND schemas = the_schemas
+  UPDATE fencepost.sessions SET transaction = txid_current(), page = fencepost.page_of(ctid),
+      generation = CASE WHEN page <> fencepost.page_of(ctid) THEN txid_current() ELSE generation END
+    WHERE ctid = (SELECT address FROM fencepost.find_session(the_name, the_lease, the_token, the_caller, the_schemas))
+      AND called IS NOT DISTINCT FROM the_name AND lease = the_lease AND token = the_token
     RETURNING hashtextextended(resource || ' ' || lease, 0) INTO key;
   RETURN FOUND AND fencepost.show_token(key, the_token) AND fencepost.limit_idle()
     AND pg_sequence_last_value('fencepost.replaced') >> 32 IS DISTINCT FROM hashint8extended(the_token, key) >> 32;
@@ -334,72 +429,47 @@ END $$;
 
 -- One attempt to guard. It returns NULL on success, and the resource if its watermark is locked.
 -- It first ends the overdue transactions, as far as the guard's owner may.
--- (A sequential scan would make all SERIALIZABLE transactions conflict.)
+-- (A sequential scan would make all SERIALIZABLE transactions conflict, and a plan that sorts would read all old versions.)
 CREATE OR REPLACE FUNCTION fencepost.enter(the_name text, the_lease text, the_token bigint, concurrent boolean,
   the_caller fencepost.caller, the_schemas name[], wait_ms int, overdue text[]) RETURNS text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
 DECLARE
-  notice bigint := pg_sequence_last_value('fencepost.replaced');
-  id     text;
-  known  boolean;
-  key    bigint;
-  done   boolean; -- assigning to it is faster than PERFORM
-  mark   fencepost.watermarks;
+  id    text;
+  known boolean;
+  key   bigint;
+  done  boolean; -- assigning to it is faster than PERFORM
+  mark  fencepost.watermarks;
 BEGIN
   IF the_token IS NULL OR the_token <= 0 THEN
     RAISE EXCEPTION 'a fencing token is a number above 0, not %', the_token;
   ELSIF the_name IS NULL OR the_lease IS NULL OR the_caller IS NULL THEN
     RAISE EXCEPTION 'the guard needs a resource and a lease, not NULL';
   END IF;
-  SELECT resource INTO id FROM fencepost.sessions WHERE called = the_name AND pid = pg_backend_pid()
-    AND lease = the_lease AND token = the_token AND caller = the_caller AND schemas = the_schemas;
+  SELECT resource INTO id FROM fencepost.find_session(the_name, the_lease, the_token, the_caller, the_schemas);
   known := FOUND;
   IF NOT known THEN
     id := fencepost.resolve(the_name, the_schemas);
     PERFORM fencepost.authorize(the_caller, id);
   END IF;
 
-  key := hashtextextended(id || ' ' || the_lease, 0);
-  done := fencepost.show_token(key, the_token);
+  done := fencepost.announce(id, the_lease, the_token);
   done := fencepost.limit_idle();
-  IF notice >> 32 = hashint8extended(the_token, key) >> 32 THEN
-    IF notice & 1 = 0 AND notice & 4294967295 > date_part('epoch', clock_timestamp())
-        OR notice & 1 = 1 AND EXISTS (SELECT FROM fencepost.holders(id, the_lease) h WHERE h.token > the_token) THEN
-      PERFORM fencepost.admit(w, the_lease, the_token) FROM fencepost.watermarks w WHERE resource = id;
-      RAISE EXCEPTION 'stale_token: token % is too old, a newer one is taking over %', the_token, id USING ERRCODE = 'LF001';
-    END IF;
-  END IF;
 
   IF NOT known THEN
-    SELECT * INTO mark FROM fencepost.watermarks WHERE resource = id;
+    SELECT * INTO mark FROM fencepost.watermarks WHERE resource = id COLLATE "default";
     IF NOT FOUND THEN
-      PERFORM fencepost.admit((id, lease, token, 0), the_lease, the_token) FROM fencepost.inherited WHERE resource = id AND lease = the_lease;
+      PERFORM fencepost.admit((id, lease, token, 0), the_lease, the_token) FROM fencepost.inherited WHERE resource = id COLLATE "default" AND lease = the_lease;
     END IF;
     PERFORM fencepost.admit(mark, the_lease, the_token);
     IF mark.token IS DISTINCT FROM the_token THEN
+      key := hashtextextended(id || ' ' || the_lease, 0);
       done := fencepost.evict(id, the_lease, the_token, overdue);
       IF NOT fencepost.raise(id, the_lease, the_token, hashint8extended(coalesce(mark.token, 0), key) >> 32 << 32, wait_ms) THEN
         RETURN id;
       END IF;
     END IF;
   END IF;
-  IF concurrent THEN
-    SELECT * INTO mark FROM fencepost.watermarks WHERE resource = id FOR KEY SHARE;
-  ELSE
-    SELECT * INTO mark FROM fencepost.watermarks WHERE resource = id FOR NO KEY UPDATE;
-  END IF;
-  IF (mark.lease, mark.token) IS DISTINCT FROM (the_lease, the_token) THEN
-    PERFORM fencepost.admit(mark, the_lease, the_token);
-    RAISE EXCEPTION 'the watermark of % was lowered or deleted meanwhile: retry', id USING ERRCODE = 'serialization_failure';
-  END IF;
-  UPDATE fencepost.sessions SET transaction = txid_current()
-    WHERE called = the_name AND pid = pg_backend_pid() AND resource = id AND caller = the_caller AND schemas = the_schemas;
-  IF NOT FOUND THEN
-    INSERT INTO fencepost.sessions VALUES (id, the_lease, the_token, pg_backend_pid(), txid_current(), the_name, the_caller, the_schemas);
-    IF hashint8(txid_current()) % 16 = 0 AND mark.transaction <> txid_current() THEN
-      PERFORM fencepost.sweep(id);
-    END IF;
-  END IF;
+  PERFORM fencepost.lock_watermark(id, the_name, the_lease, the_token, concurrent, the_caller, the_schemas);
   RETURN NULL;
 END $$;
 
@@ -439,11 +509,20 @@ BEGIN
 END $$;
 
 -- Records the turn of a transaction that has guarded; false if its snapshot misses the last one.
-CREATE OR REPLACE FUNCTION fencepost.take_turn(the_name text) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
+-- Each turn updates the resource's row with pid -1. The first one also writes a row with pid 0, whose unique index
+-- catches a snapshot that has neither. (On the row that is updated, that index would check all old versions.)
+CREATE OR REPLACE FUNCTION fencepost.take_turn(the_name text, the_lease text, the_token bigint, the_caller name, the_schemas name[]) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+DECLARE
+  id   text;
+  turn tid;
 BEGIN
-  INSERT INTO fencepost.sessions SELECT DISTINCT resource, lease, token, 0, transaction, NULL, ''::name, '{}'::name[] FROM fencepost.sessions
-    WHERE called = the_name AND pid = pg_backend_pid() AND transaction = txid_current()
+  SELECT resource INTO STRICT id FROM fencepost.find_session(the_name, the_lease, the_token, the_caller, the_schemas) WHERE transaction = txid_current();
+  SELECT ctid INTO turn FROM fencepost.sessions WHERE resource = id COLLATE "default" AND pid = -1 AND lease = the_lease AND token = the_token ORDER BY generation DESC LIMIT 1;
+  IF FOUND THEN
+    RETURN fencepost.stamp(turn, NULL, the_lease, the_token);
+  END IF;
+  INSERT INTO fencepost.sessions SELECT id, the_lease, the_token, pid, txid_current(), NULL, '', '{}' FROM unnest(ARRAY[0, -1]) pid
     ON CONFLICT (resource) WHERE pid = 0 DO UPDATE SET transaction = excluded.transaction;
   RETURN true;
 EXCEPTION WHEN serialization_failure THEN
@@ -460,7 +539,7 @@ BEGIN
   IF locked IS NOT NULL THEN
     PERFORM fencepost.take_over(locked, resource, lease, token, false, pg_catalog.current_schemas(false));
   END IF;
-  RETURN fencepost.take_turn(resource);
+  RETURN fencepost.take_turn(resource, lease, token, current_user, pg_catalog.current_schemas(false));
 END $$;
 
 -- The guard under a name that works with every search_path.

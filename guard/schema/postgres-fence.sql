@@ -1,0 +1,81 @@
+-- A connection may carry its token in the settings fencepost.lease and fencepost.token, as under
+-- 'fencepost lock --fence'. Protected tables then guard its transactions themselves.
+
+DO $$ BEGIN
+  IF to_regclass('fencepost.watermarks_of_values') IS NULL THEN
+    CREATE INDEX watermarks_of_values ON fencepost.watermarks (lease, split_part(resource, '/', 1), token) WHERE strpos(resource, '/') > 0;
+  END IF;
+END $$;
+
+-- A concurrent call with the connection's token, which never creates or raises a watermark. It fails if the
+-- token is stale, and returns false if it is not the watermark for any other reason.
+CREATE OR REPLACE FUNCTION fencepost.fence(id text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+DECLARE
+  the_lease  text := current_setting('fencepost.lease', true);
+  the_token  bigint := nullif(current_setting('fencepost.token', true), '');
+  -- In a cascade or a SECURITY DEFINER function, current_user is not the role that has chosen the settings.
+  the_caller name := coalesce(nullif(current_setting('role'), 'none'), session_user);
+  no_path    name[] := '{""}'; -- keeps this row apart from those of calls, whose names were resolved
+  own        record;
+  mark       fencepost.watermarks;
+  done       boolean;
+BEGIN
+  SELECT * INTO own FROM fencepost.find_session(id, the_lease, the_token, the_caller, no_path) WHERE resource = id;
+  IF own.transaction = txid_current() THEN
+    RETURN true;
+  ELSIF NOT FOUND THEN
+    SELECT * INTO mark FROM fencepost.watermarks WHERE resource = id AND lease = the_lease AND token >= the_token;
+    IF NOT FOUND THEN
+      RETURN false;
+    END IF;
+    IF NOT has_schema_privilege(the_caller, 'fencepost', 'USAGE') OR NOT has_function_privilege(the_caller, 'fencepost.enter'::regproc, 'EXECUTE') THEN
+      RAISE EXCEPTION 'permission denied: role % may not call the guard', the_caller USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    PERFORM fencepost.authorize(the_caller, id);
+    PERFORM fencepost.admit(mark, the_lease, the_token);
+  END IF;
+  done := fencepost.announce(id, the_lease, the_token);
+  IF NOT fencepost.may_end_session() THEN
+    done := fencepost.limit_idle();
+  END IF;
+  IF own.address IS NULL OR NOT fencepost.stamp(own.address, id, the_lease, the_token) THEN
+    PERFORM fencepost.lock_watermark(id, id, the_lease, the_token, true, the_caller, no_path);
+  END IF;
+  RETURN true;
+END $$;
+
+-- The statement trigger that guards before any row is locked. Its arguments are those of fencepost.guarded,
+-- which refuses the rows that this one has not guarded.
+CREATE OR REPLACE FUNCTION fencepost.fence_statement() RETURNS trigger
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+  done boolean;
+BEGIN
+  IF TG_NARGS = 1 THEN
+    done := fencepost.fence(TG_ARGV[0]);
+  ELSE -- the rows are not known yet, so it guards every value that has this token, or a newer one
+    PERFORM fencepost.fence(resource) FROM fencepost.watermarks
+      WHERE lease = current_setting('fencepost.lease', true) AND split_part(resource, '/', 1) = TG_ARGV[0] AND strpos(resource, '/') > 0
+        AND token >= current_setting('fencepost.token')::bigint;
+  END IF;
+  RETURN NULL;
+END $$;
+
+-- Guards a row's resource with the connection's token, or fails. A write can miss the statement trigger:
+-- a new partition has none, and it does not fire for a write through an unprotected parent.
+CREATE OR REPLACE FUNCTION fencepost.fence_row(id text) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  the_lease text := nullif(current_setting('fencepost.lease', true), '');
+  the_token bigint := nullif(current_setting('fencepost.token', true), '');
+BEGIN
+  IF the_lease IS NULL OR the_token IS NULL THEN
+    RAISE EXCEPTION 'token_required: this connection has only one of the settings fencepost.lease and fencepost.token' USING ERRCODE = 'LF003';
+  ELSIF NOT fencepost.fence(id) THEN
+    PERFORM fencepost.admit(w, the_lease, the_token) FROM fencepost.watermarks w WHERE resource = id;
+    RAISE EXCEPTION 'token_required: this connection has token % of lease %, which is not the watermark of %', the_token, the_lease, id
+      USING ERRCODE = 'LF003', HINT = format('Add --fence %s to fencepost lock, or call the guard once with this token.', id);
+  END IF;
+END $$;
+
