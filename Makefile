@@ -160,6 +160,9 @@ database-versions: ## the guard's rules and life on PostgreSQL 14 and 18 and on 
 orms: ## the ORM adapters on PostgreSQL, MySQL and MariaDB, and their workers paused and killed 50 times each (FAULTS=5)
 	FENCEPOST_TEST_FAULTS=$${FAULTS:-50} $(call suite,$(DATABASES)/orms) -parallel 4
 
+fence: ## programs in five languages under 'lock --fence', paused and killed 50 times in all (FAULTS=12)
+	FENCEPOST_TEST_FAULTS=$${FAULTS:-50} $(call suite,$(DATABASES)/fence) -parallel 4
+
 partitions: ## 256 partitions with PostgreSQL through 100 joins, kills and pauses (FAULTS=20)
 	FENCEPOST_TEST_FAULTS=$${FAULTS:-100} $(call suite,$(DATABASES)/partitions)
 

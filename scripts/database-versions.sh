@@ -4,7 +4,7 @@
 #
 #   database-versions.sh [postgres14] [postgres18] [mysql80]
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/tests/databases/rules"
+cd "$(dirname "${BASH_SOURCE[0]}")/tests/databases"
 
 work=$(mktemp -d)
 chmod 755 "$work" # the servers run as another user
@@ -16,10 +16,10 @@ test_on() {
   local prefix=$work/${packages[0]//=/-}
   echo "${packages[0]}"
   micromamba create -q -y -p "$prefix" -c conda-forge "${packages[@]}"
-  FENCEPOST_TEST_TOOLS=all PATH="$prefix/bin:$PATH" "${GO:-go}" test -run "$pattern"
+  FENCEPOST_TEST_TOOLS=all PATH="$prefix/bin:$PATH" "${GO:-go}" test -count 1 -run "$pattern" ./rules ./fence
 }
 
-postgres='^TestLife$/postgres|^TestFiveRules$/postgres/direct/read_committed'
+postgres='^TestLife$/postgres|^TestFiveRules$/postgres/direct/read_committed|^TestConnectionWithAToken$/read_committed|^TestCost'
 (($# > 0)) || set -- postgres14 postgres18 mysql80
 for server in "$@"; do
   case $server in

@@ -25,6 +25,7 @@ func newLockCommand(env *environment) *cobra.Command {
 		Stderr: env.stderr, Connect: env.client,
 	}
 	var zone string
+	var fence fenceFlags
 	c := &cobra.Command{
 		Use: "lock NAME [flags] -- CMD ARGS...", SuggestFor: []string{"elect", "election", "run", "exec"},
 		Short: "Run a command while holding a lease",
@@ -40,6 +41,9 @@ func newLockCommand(env *environment) *cobra.Command {
 				return exit.UsageError(err)
 			}
 			k.Name, k.Argv, k.Timeout, k.WaitGiven = args[0], args[1:], env.timeout, cmd.Flags().Changed("wait")
+			if err := fence.apply(cmd.Flags(), env.sources, &k); err != nil {
+				return exit.UsageError(err)
+			}
 			k.Holder = cmp.Or(k.Holder, fmt.Sprintf("%s/%d", defaultHolder(), os.Getpid()))
 			k.Once.Now, _ = cmd.Context().Value(onceClock{}).(func() time.Time)
 			if _, err := env.bearerToken(); err != nil { // a token from a pipe is passed on as a token
@@ -59,6 +63,7 @@ func newLockCommand(env *environment) *cobra.Command {
 	f.StringVar(&zone, "once-zone", "", "time zone of the periods, such as Europe/Berlin: give your scheduler's (default UTC)")
 	f.StringVar(&k.Once.For, "once-for", "", "run once for this value, such as the scheduled time or the month (at most 128 bytes)")
 	f.BoolVar(&k.Once.AtMostOnce, "at-most-once", false, "record the run before it starts, so that a failed one is not repeated")
+	fence.add(f)
 	return c
 }
 
@@ -85,12 +90,14 @@ and waits until that job has ended.
 
 ` + onceHelp + `
 
+` + fenceHelp + `
+
 ` + jobHelp + `
 
 Exit codes:
 
   75        the command was not started: the lease is held (see --conflict-exit-code),
-            or the cluster is unavailable or refuses
+            or the cluster or the database of --fence is unavailable or refuses
   76        the lease was lost, and the command stopped
   77        the command exited with 0, but its run may not be recorded, and may be repeated
   2         the command line is wrong

@@ -86,14 +86,14 @@ func prepareFor(t *testing.T, page string) string {
 	t.Helper()
 	name := filepath.Base(page)
 	ownCluster := slices.ContainsFunc(pasted(t, page), func(b testdocs.Block) bool { return strings.Contains(b.Commands, "make cluster") })
-	slow := []string{"databases.md", "database-life.md", "django.md", "testing.md", "terraform.md", "go.md", "partitions.md"}
+	slow := []string{"databases.md", "fence.md", "database-life.md", "django.md", "testing.md", "terraform.md", "go.md", "partitions.md"}
 	if testing.Short() && (ownCluster || slices.Contains(slow, name)) {
 		t.Skip("slow: starts several servers, or the compiler")
 	}
 	switch {
 	case ownCluster:
 		return setPath
-	case name == "databases.md" || name == "database-life.md":
+	case name == "databases.md" || name == "fence.md" || name == "database-life.md":
 		return startOneNode + startPostgres(t)
 	case name == "django.md":
 		return startOneNode + startDjango(t)

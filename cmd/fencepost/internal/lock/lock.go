@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/pgfence"
 )
 
 // The exit codes of a run, beside those of its command.
@@ -44,14 +45,15 @@ func (a *Claim) Options() []client.AcquireOption {
 type Config struct {
 	Name string // of the lease
 	Claim
-	WaitGiven    bool          // if not, a command that runs once waits for one period
-	Once         client.Once   // how often the command may run
-	Argv         []string      // the command
-	Unset, Set   []string      // changes of its environment: NAME, and then NAME=value
-	KillAfter    time.Duration // from TERM to KILL
-	Timeout      time.Duration // of each call, beyond Wait
-	ConflictCode int           // the exit code if somebody else holds the lease
-	Stderr       io.Writer     // for messages
+	WaitGiven    bool           // if not, a command that runs once waits for one period
+	Once         client.Once    // how often the command may run
+	Fence        *pgfence.Fence // nil if no database checks the token
+	Argv         []string       // the command
+	Unset, Set   []string       // changes of its environment: NAME, and then NAME=value
+	KillAfter    time.Duration  // from TERM to KILL
+	Timeout      time.Duration  // of each call, beyond Wait
+	ConflictCode int            // the exit code if somebody else holds the lease
+	Stderr       io.Writer      // for messages
 	Connect      func(...client.Option) (*client.Client, error)
 }
 

@@ -32,7 +32,7 @@ func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 		k.Wait = turn.Patience()
 	}
 	defer k.notify()()
-	l, err := k.acquire(ctx, c)
+	l, err := k.acquireFenced(ctx, c)
 	if err != nil {
 		return err
 	}

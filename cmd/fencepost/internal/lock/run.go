@@ -53,7 +53,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return k.runOnce(ctx, c)
 	}
 	defer k.notify()()
-	l, err := k.acquire(ctx, c)
+	l, err := k.acquireFenced(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -67,24 +67,8 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 	defer cancel()
 	var l *client.Lease
 	var err error
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		l, err = c.Acquire(bounded, k.Name, k.Options()...)
-	}()
-	var ended os.Signal
 	began, told := time.Now(), TellWaiting(bounded, k.Stderr, c, k.Name, k.Wait)
-	for waiting := true; waiting; {
-		select {
-		case s := <-k.signals:
-			if s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGHUP || s == syscall.SIGQUIT {
-				ended = s
-				cancel()
-			}
-		case <-done:
-			waiting = false
-		}
-	}
+	ended := k.untilSignal(cancel, func() { l, err = c.Acquire(bounded, k.Name, k.Options()...) })
 	if ended == nil && ctx.Err() == nil {
 		if told() && err == nil {
 			say(k.Stderr, "got lease %s with token %d after %s", k.Name, l.Token(), time.Since(began).Round(time.Second))
@@ -169,12 +153,18 @@ func (k *lock) release(l *client.Lease, bound time.Duration) {
 // not meant for a fencepost that the command runs.
 func (k *lock) environ(l *client.Lease) []string {
 	drop := append([]string{"FENCEPOST_LEASE", "FENCEPOST_TOKEN", "FENCEPOST_PERIOD", "FENCEPOST_ENDPOINTS", "FENCEPOST_AUTH_TOKEN", "FENCEPOST_AUTH_TOKEN_FILE", "FENCEPOST_TLS_CA", "FENCEPOST_TLS_CERT", "FENCEPOST_TLS_KEY", outerLeasesVariable}, k.Unset...)
+	if k.Fence != nil {
+		drop = append(drop, "PGOPTIONS")
+	}
 	out := slices.DeleteFunc(os.Environ(), func(pair string) bool {
 		name, _, _ := strings.Cut(pair, "=")
 		return slices.Contains(drop, name)
 	})
 	if outer := enclosingLeases(); len(outer) > 0 {
 		out = append(out, outerLeasesVariable+"="+strings.Join(outer, " "))
+	}
+	if k.Fence != nil {
+		out = append(out, k.Fence.Variable(l.Token()))
 	}
 	if k.period != "" {
 		out = append(out, "FENCEPOST_PERIOD="+k.period)

@@ -19,6 +19,26 @@ func (k *lock) notify() (stop func()) {
 	return func() { signal.Stop(k.signals); signal.Stop(pipes) }
 }
 
+// untilSignal runs work. If a signal asks us to end meanwhile, it calls cancel, and returns that signal.
+func (k *lock) untilSignal(cancel, work func()) (ended os.Signal) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		work()
+	}()
+	for {
+		select {
+		case s := <-k.signals:
+			if s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGHUP || s == syscall.SIGQUIT {
+				ended = s
+				cancel()
+			}
+		case <-done:
+			return ended
+		}
+	}
+}
+
 // catchSuspension keeps job control from stopping us, and so the renewals. It lasts until we exit.
 func catchSuspension() <-chan os.Signal {
 	return catchSignals(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)

@@ -55,7 +55,7 @@ func (s Sources) Of(flag string) string { return cmp.Or(s[flag], "--"+flag) }
 // isCheck says whether a flag is a condition or a guard: without it, more is let through.
 func isCheck(flag string) bool {
 	return slices.Contains([]string{
-		"if-version", "if-absent", "guard", "lease", "protect", "once-per", "once-for", "once-zone", "at-most-once", "conflict-exit-code", "dry-run", "as-of",
+		"if-version", "if-absent", "guard", "lease", "protect", "fence", "fence-url", "once-per", "once-for", "once-zone", "at-most-once", "conflict-exit-code", "dry-run", "as-of",
 		"auth-file", "tls-ca", "tls-cert", "tls-key", "tls-client-ca", "raft-tls-ca", "raft-tls-cert", "raft-tls-key",
 	}, flag)
 }

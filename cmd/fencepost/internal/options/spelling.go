@@ -70,7 +70,7 @@ func commaList(flag, s string) string {
 	switch {
 	case strings.Contains(s, `"`):
 		return quotedList(strings.TrimSpace(s))
-	case flag == "protect": // a table's name may have spaces
+	case flag == "protect", flag == "fence": // a table's name or a value may have spaces
 		separator = `\s*[,\r\n]\s*`
 	case flag == "endpoints":
 		s, separator = strings.Trim(s, ", \t\r\n"), `[\s,]+`

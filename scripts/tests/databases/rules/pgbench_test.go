@@ -47,7 +47,7 @@ func BenchmarkPgbench(b *testing.B) {
 	throughput := func(variant string) float64 {
 		if variant == "concurrent-protected" {
 			s.Client(must.Get(guard.Postgres.Protect("pgbench_accounts")), "")
-			defer s.Client("DROP TRIGGER fencepost_guarded ON pgbench_accounts; DROP TRIGGER fencepost_guarded_row ON pgbench_accounts;", "")
+			defer s.Client(must.Get(guard.Postgres.Unprotect("pgbench_accounts")), "")
 		}
 		script := filepath.Join(s.Dir, "script")
 		if err := os.WriteFile(script, []byte("BEGIN;\n"+calls[variant]+"\n"+tpcb+"COMMIT;\n"), 0o600); err != nil {

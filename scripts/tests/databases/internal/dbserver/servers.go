@@ -257,12 +257,18 @@ func (s *Server) Pipe(user, database, text string, flags ...string) (string, err
 // Bouncer starts PgBouncer in transaction mode before the server, and returns its port.
 func (s *Server) Bouncer(t *testing.T, users ...string) int {
 	s.T.Helper()
+	return s.BouncerWith(t, "", users...)
+}
+
+// BouncerWith is Bouncer with one more line in its configuration.
+func (s *Server) BouncerWith(t *testing.T, setting string, users ...string) int {
+	s.T.Helper()
 	testtools.Need(t, "/usr/sbin/pgbouncer")
 	port := s.reservePort()
 	for name, text := range map[string]string{
 		"users": `"` + strings.Join(users, "\" \"\"\n\"") + "\" \"\"\n",
 		"bouncer.ini": fmt.Sprintf("[databases]\n* = host=127.0.0.1 port=%d\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = %d\nunix_socket_dir =\n"+
-			"auth_type = trust\nauth_file = users\npool_mode = transaction\ndefault_pool_size = 100\nmax_client_conn = 300\n", s.Port, port),
+			"auth_type = trust\nauth_file = users\npool_mode = transaction\ndefault_pool_size = 100\nmax_client_conn = 300\n%s\n", s.Port, port, setting),
 	} {
 		if err := os.WriteFile(filepath.Join(s.Dir, name), []byte(text), 0o644); err != nil {
 			s.T.Fatal(err)

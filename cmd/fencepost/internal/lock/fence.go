@@ -1,0 +1,43 @@
+//go:build unix
+
+package lock
+
+import (
+	"context"
+	"fmt"
+
+	"fencepost/client"
+)
+
+// acquireFenced acquires the lease, and shuts its former holders out of the database, if there is one.
+func (k *lock) acquireFenced(ctx context.Context, c *client.Client) (*client.Lease, error) {
+	if k.Fence == nil {
+		return k.acquire(ctx, c)
+	}
+	// A standby should fail now, and not when its turn comes.
+	if err := k.beforeStart(ctx, k.Fence.Check); err != nil {
+		return nil, err
+	}
+	l, err := k.acquire(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	err = k.beforeStart(l.Context(), func(ctx context.Context) error { return k.Fence.Raise(ctx, l.Token()) })
+	if err != nil {
+		k.release(l, releaseBound)
+		return nil, err
+	}
+	return l, nil
+}
+
+// beforeStart runs a step without which the command must not start.
+func (k *lock) beforeStart(ctx context.Context, step func(context.Context) error) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if ended := k.untilSignal(cancel, func() { err = step(ctx) }); ended != nil {
+		err = fmt.Errorf("%s while waiting for the database", ended)
+	} else if ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return NotStarted("the command was not started", err)
+}

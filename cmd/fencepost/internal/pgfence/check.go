@@ -1,0 +1,128 @@
+package pgfence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"fencepost/guard"
+)
+
+// A resource is a table, such as orders, or one value of its column, such as orders/7.
+type resource struct {
+	name, table string
+	hasValue    bool
+}
+
+func parseResource(name string) (resource, error) {
+	table, value, hasValue := strings.Cut(name, "/")
+	if _, err := guard.Postgres.Protect(table); err != nil {
+		return resource{}, fmt.Errorf("--fence takes a table, or table/value: %w", err)
+	}
+	if hasValue && value == "" {
+		return resource{}, fmt.Errorf("--fence %s has no value after the slash", name)
+	}
+	return resource{name: name, table: table, hasValue: hasValue}, nil
+}
+
+func (r resource) quotedTable() string { return `"` + strings.Replace(r.table, ".", `"."`, 1) + `"` }
+
+// check fails unless every table refuses this login's writes without the current token.
+func (f *Fence) check(ctx context.Context, conn *pgconn.PgConn) error {
+	for _, r := range f.resources {
+		if err := f.checkTable(ctx, conn, r); err != nil {
+			return err
+		}
+	}
+	return f.checkSession(ctx, conn)
+}
+
+// catalogQuery works with every version of the guard, and without one. The set-up of an older
+// version would leave newer functions in place, so the version is that of the row trigger's source.
+const catalogQuery = `
+	SELECT current_database() AS database, to_regclass($1) AS relation,
+		(SELECT strpos(prosrc, 'fencepost.fence_row') > 0 FROM pg_proc WHERE oid = to_regproc('fencepost.guarded')) AS current,
+		t.oid AS trigger, split_part(encode(t.tgargs, 'escape'), E'\\000', 2) AS by_column
+	FROM (SELECT) one LEFT JOIN pg_trigger t ON t.tgrelid = to_regclass($1) AND t.tgname IN ('fencepost_guarded', 'fencepost_guarded_row')`
+
+// triggersQuery tells whether all triggers of a table and its partitions are enabled, and check the resource that the name means.
+const triggersQuery = `
+	SELECT bool_and(3 = (
+		SELECT count(*) FROM pg_trigger WHERE tgrelid = member AND tgenabled IN ('O', 'A')
+			AND tgname IN ('fencepost_fence', 'fencepost_guarded', 'fencepost_guarded_row')
+			AND position(convert_to(resource, getdatabaseencoding()) || decode('00', 'hex') IN tgargs) = 1)) AS intact
+	FROM fencepost.family(fencepost.root(to_regclass($1))) member, fencepost.resolve($2, current_schemas(false)) resource`
+
+func (f *Fence) checkTable(ctx context.Context, conn *pgconn.PgConn, r resource) error {
+	table, err := queryRow(ctx, conn, f.timeout, catalogQuery, r.quotedTable())
+	if err != nil {
+		return fmt.Errorf("looking for table %s: %w", r.table, err)
+	}
+	column := table["by_column"]
+	setUp := "As its owner, run: " + setUpCommand(r, column, table["database"])
+	switch {
+	case table["relation"] == "":
+		return fmt.Errorf("database %s has no table %s on the search_path. Check PGDATABASE, or write schema.table", table["database"], r.table)
+	case table["trigger"] == "":
+		return fmt.Errorf("table %s is not protected. %s", r.table, setUp)
+	case r.hasValue && column == "":
+		return fmt.Errorf("table %s is protected as a whole: write --fence %[1]s", r.table)
+	case !r.hasValue && column != "":
+		return fmt.Errorf("table %s is protected by column %s: name each value, as in --fence %[1]s/7", r.table, column)
+	case table["current"] != "t":
+		return fmt.Errorf("the guard's SQL is too old for --fence. %s", setUp)
+	}
+	triggers, err := queryRow(ctx, conn, f.timeout, triggersQuery, r.quotedTable(), r.table)
+	if err != nil {
+		return fmt.Errorf("checking the triggers of table %s: %w", r.table, err)
+	}
+	if triggers["intact"] != "t" {
+		return fmt.Errorf("a trigger of table %s or of a partition is missing, disabled or too old. %s", r.table, setUp)
+	}
+	return nil
+}
+
+// setUpCommand is the shell command that protects the resource's table. column is "" if it is unknown.
+func setUpCommand(r resource, column, database string) string {
+	target := r.table
+	if r.hasValue {
+		target += ":" + cmp.Or(column, "COLUMN")
+	}
+	return fmt.Sprintf("fencepost guard sql --dialect postgres --protect %s | psql -d %s", shellWord(target), shellWord(database))
+}
+
+func shellWord(text string) string {
+	if strings.Trim(strings.ToLower(text), "abcdefghijklmnopqrstuvwxyz0123456789_.:-") == "" {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+const sessionQuery = `
+	SELECT quote_ident(session_user) AS login, fencepost.maintains() AS maintains, current_setting('session_replication_role') AS replication,
+		current_setting('fencepost.lease', true) AS lease, current_setting('fencepost.token', true) AS token`
+
+// checkSession fails if a connection of this login would lose the token, or could write without it.
+func (f *Fence) checkSession(ctx context.Context, conn *pgconn.PgConn) error {
+	session, err := queryRow(ctx, conn, f.timeout, sessionQuery)
+	login := session["login"]
+	switch {
+	case err != nil:
+		return fmt.Errorf("checking the login: %w", err)
+	case session["lease"] != f.lease:
+		return errors.New("PGOPTIONS does not reach the database. " + poolerAdvice)
+	case session["maintains"] == "t":
+		return fmt.Errorf("login %s may write without a token. Give the job another login, or run: REVOKE fencepost_maintenance FROM %[1]s", login)
+	case session["replication"] == "replica":
+		return fmt.Errorf("login %s may write without a token, because session_replication_role turns triggers off. "+
+			"Remove that from PGOPTIONS, or run: ALTER ROLE %[1]s SET session_replication_role = origin", login)
+	case session["token"] != "":
+		return fmt.Errorf("login %s has a token by default, with which any of its connections could write. "+
+			"Remove it where it is set, for example with: ALTER ROLE %[1]s RESET fencepost.token", login)
+	}
+	return nil
+}

@@ -1,0 +1,99 @@
+// Package pgfence prepares a PostgreSQL database for a job whose connections carry the fencing
+// token. The tables' side is in guard/schema/postgres-fence.sql.
+package pgfence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// evictionTime is what a takeover may need after its timeout, to end the former holder's sessions.
+const evictionTime = 10 * time.Second
+
+// A Fence is the resources that a lease guards in one database.
+type Fence struct {
+	config    *pgconn.Config
+	lease     string
+	resources []resource
+	timeout   time.Duration // of each step, beyond the wait for a former holder
+}
+
+// New checks the arguments, and connects to nothing. The PG variables fill in what url leaves out.
+func New(url, lease string, resources []string, timeout time.Duration) (*Fence, error) {
+	config, err := parseConfig(url)
+	if err != nil {
+		return nil, err
+	}
+	f := &Fence{config: config, lease: lease, timeout: timeout}
+	for _, name := range resources {
+		r, err := parseResource(name)
+		if err != nil {
+			return nil, err
+		}
+		f.resources = append(f.resources, r)
+	}
+	return f, nil
+}
+
+// Check fails unless the database would refuse the job's late writes. It changes nothing.
+func (f *Fence) Check(ctx context.Context) error {
+	conn, err := f.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	return f.check(ctx, conn)
+}
+
+// Raise repeats Check, and makes the token the watermark of all resources. It waits for the
+// transactions of former holders, and ends them after the takeover timeout.
+func (f *Fence) Raise(ctx context.Context, token uint64) error {
+	conn, err := f.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	if err := f.check(ctx, conn); err != nil {
+		return err
+	}
+	takeover, err := f.takeoverTimeout(ctx, conn)
+	if err != nil {
+		return fmt.Errorf("reading the takeover timeout: %w", err)
+	}
+	// One transaction for all resources could deadlock with a former holder that takes them in another order.
+	patience := takeover + evictionTime + f.timeout
+	for _, r := range f.resources {
+		_, err := queryRow(ctx, conn, patience, "SELECT fencepost.guard($1, $2, $3, true)", r.name, f.lease, strconv.FormatUint(token, 10))
+		if err != nil {
+			return fmt.Errorf("shutting former holders out of %s: %w%s", r.name, err, advice(err))
+		}
+	}
+	return nil
+}
+
+func (f *Fence) takeoverTimeout(ctx context.Context, conn *pgconn.PgConn) (time.Duration, error) {
+	row, err := queryRow(ctx, conn, f.timeout, "SELECT extract(epoch FROM fencepost.takeover_timeout()) AS seconds")
+	if err != nil {
+		return 0, err
+	}
+	return time.ParseDuration(row["seconds"] + "s")
+}
+
+// advice returns a sentence that says what to do about an error of the guard, or "".
+func advice(err error) string {
+	refusal, ok := errors.AsType[*pgconn.PgError](err)
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return ". Look for what blocks it: psql -c 'TABLE pg_stat_activity' -c 'TABLE pg_prepared_xacts'"
+	case ok && refusal.Code == "LF002":
+		return ". Correct the lease's name, or reset the watermark: see docs/guide/databases.md"
+	case ok && refusal.Hint != "":
+		return ". " + refusal.Hint
+	}
+	return ""
+}

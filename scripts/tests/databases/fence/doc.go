@@ -1,0 +1,2 @@
+// Package fence tests 'fencepost lock --fence' with real programs, and the settings that carry its token.
+package fence
