@@ -79,7 +79,9 @@ func TestORMWorkersArePausedAndKilled(t *testing.T) {
 }
 
 func TestORMGuideExamples(t *testing.T) {
-	orms.Guide(t, ormTools, startForORMs(t, guard.Postgres))
+	server := startForORMs(t, guard.Postgres)
+	orms.Guide(t, ormTools, server)
+	orms.Replicas(t, ormTools, server)
 }
 
 func BenchmarkORMs(b *testing.B) {

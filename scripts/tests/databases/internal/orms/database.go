@@ -156,6 +156,10 @@ func (db *database) createInMySQL(t testing.TB, tools *Tools) {
 	s.run(t, "root", db.name, grants)
 }
 
+func (db *database) postgresURL() string {
+	return fmt.Sprintf("postgresql://app@127.0.0.1:%d/%s", db.server.Port, db.name)
+}
+
 func (db *database) job(pool int, steps ...step) job {
 	return job{Dialect: db.server.Dialect, Port: db.server.Port, User: "app", Database: db.name, Pool: pool, Steps: steps}
 }

@@ -2,7 +2,6 @@ package orms
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -37,7 +36,7 @@ func Guide(t *testing.T, tools *Tools, server *Server) {
 	}
 }
 
-func runExample(t *testing.T, tools *Tools, server *Server, command []string) {
+func runExample(t *testing.T, tools *Tools, server *Server, command []string, env ...string) {
 	node := tools.StartNode(t)
 	db := server.newDatabase(t, tools, patient)
 	db.exec(t, "CREATE TABLE orders (id int PRIMARY KEY, state text); INSERT INTO orders VALUES (7, 'new'); GRANT ALL ON orders TO app")
@@ -45,8 +44,8 @@ func runExample(t *testing.T, tools *Tools, server *Server, command []string) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-		cmd.Env = append(node.Environ(), "PYTHONPATH="+filepath.Join(tools.root, "client/python"),
-			fmt.Sprintf("DATABASE_URL=postgresql://app@127.0.0.1:%d/%s", server.Port, db.name))
+		cmd.Env = append(node.Environ(), "PYTHONPATH="+filepath.Join(tools.root, "client/python"), "DATABASE_URL="+db.postgresURL())
+		cmd.Env = append(cmd.Env, env...)
 		output, err = cmd.CombinedOutput()
 		return column[string](t, db, "SELECT state FROM orders WHERE id = 7")[0], output, err
 	}
