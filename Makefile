@@ -131,8 +131,8 @@ python: ## pytest, also on the oldest and newest Python, and the installed packa
 	FENCEPOST_TEST_TOOLS=all GO=$(GO) scripts/python.sh $(PYTHONS)
 	$(call suite,scripts/tests/python)
 
-typescript: ## npm test, also on the newest Node.js, and the installed package
-	FENCEPOST_TEST_TOOLS=all GO=$(GO) scripts/typescript.sh
+typescript: ## npm test, also on the newest Node.js, and the installed package (NODEJS=installed)
+	FENCEPOST_TEST_TOOLS=all GO=$(GO) scripts/typescript.sh $(NODEJS)
 	$(call suite,scripts/tests/typescript)
 
 java: ## mvn test, also on Java 25, Checkstyle, and the installed jars

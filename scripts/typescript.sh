@@ -2,6 +2,8 @@
 # Tests the TypeScript client and its pg adapter on the machine's Node, and again on the newest.
 # It needs npm, PostgreSQL and micromamba, which installs the newest Node into a temporary directory.
 #
+#   typescript.sh [installed | newest]   only on that Node
+#
 # Environment: FENCEPOST_BIN (built from the checkout).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -16,10 +18,13 @@ scripts/test-typescript.sh . "$work/client/typescript"
 ln -s "$PWD/scripts" "$PWD/testdata" "$work"
 cd "$work/client/typescript"
 
-node --version
-npm test --ignore-scripts # skips pretest, which would compile again
-
-micromamba create -q -y -p "$work/node" -c conda-forge nodejs >/dev/null
-PATH=$work/node/bin:$PATH
-node --version
-npm test --ignore-scripts
+if [[ ${1:-} != newest ]]; then
+  node --version
+  npm test --ignore-scripts # skips pretest, which would compile again
+fi
+if [[ ${1:-} != installed ]]; then
+  micromamba create -q -y -p "$work/node" -c conda-forge nodejs >/dev/null
+  PATH=$work/node/bin:$PATH
+  node --version
+  npm test --ignore-scripts
+fi

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"fencepost/fsm"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // patience ends a check that hangs. No check depends on how fast anything is.
@@ -53,15 +54,17 @@ func withOlderLogFormat() []*version {
 	return slices.DeleteFunc(slices.Clone(releases), func(v *version) bool { return v.logFormat == fsm.Understands })
 }
 
-// sample leaves out the older releases that SAMPLE_SEED does not choose, so that CI takes no longer with each release.
-func sample(t *testing.T, versions []*version) []*version {
-	seed := os.Getenv("SAMPLE_SEED")
-	if seed == "" {
-		return versions
+// sample keeps the newest release, and the one before it that SAMPLE_SEED chooses, so that CI takes no longer with each release.
+func sample(versions []*version) []*version {
+	chosen := append(testtools.Sample(older[:len(older)-1]), older[len(older)-1], current)
+	return slices.DeleteFunc(slices.Clone(versions), func(v *version) bool { return !slices.Contains(chosen, v) })
+}
+
+// need skips a test unless the sample has all of these versions.
+func need(t *testing.T, versions ...*version) {
+	if len(sample(versions)) < len(versions) {
+		t.Skip("SAMPLE_SEED has chosen another release")
 	}
-	candidates := releases[:len(releases)-1]
-	chosen := candidates[number(t, seed)%uint64(len(candidates))]
-	return slices.DeleteFunc(slices.Clone(versions), func(v *version) bool { return v != chosen && slices.Contains(candidates, v) })
 }
 
 func TestMain(m *testing.M) {
@@ -90,7 +93,7 @@ func buildAndRun(m *testing.M) (err error) {
 	if !filepath.IsAbs(dir) {
 		return fmt.Errorf("COMPAT_DIR is %q: give an absolute path", dir)
 	}
-	for _, v := range append([]*version{current}, older...) {
+	for _, v := range append([]*version{current}, sample(older)...) {
 		fmt.Println("building", v.name)
 		parent := dir
 		if v == current {
@@ -185,10 +188,10 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// forEach runs a check for each version, in parallel.
+// forEach runs a check for each version of the sample, in parallel.
 func forEach(t *testing.T, versions []*version, check func(*testing.T, *version)) {
 	t.Parallel()
-	for _, v := range versions {
+	for _, v := range sample(versions) {
 		t.Run(v.name, func(t *testing.T) {
 			t.Parallel()
 			check(t, v)

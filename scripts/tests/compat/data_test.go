@@ -89,6 +89,7 @@ func number(t *testing.T, text string) uint64 {
 // The migration uses the commands that the error message prints.
 func TestFormat1MigratesAsItsErrorSays(t *testing.T) {
 	t.Parallel()
+	need(t, format1)
 	old := startCluster(t, format1)
 	token := old.fill(format1)
 	old.cli(format1, "kv", "put", " spaces ", "kept", "--token", token)
@@ -138,7 +139,7 @@ func TestFormat1MigratesAsItsErrorSays(t *testing.T) {
 }
 
 func TestDataDirectoryAndPermissionsOpenWhole(t *testing.T) {
-	forEach(t, sample(t, releases), func(t *testing.T, v *version) {
+	forEach(t, releases, func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		token := c.fill(v)
 		reader := c.cli(v, "auth", "add", "reader", "--read=pl", "--read=größe/", "--watch=w/")
@@ -187,7 +188,7 @@ func TestReleasedVectorsAreFrozen(t *testing.T) {
 }
 
 func TestBackupsRestoreWholeInBothDirections(t *testing.T) {
-	forEach(t, sample(t, releases), func(t *testing.T, v *version) {
+	forEach(t, releases, func(t *testing.T, v *version) {
 		old, c := startCluster(t, v), startCluster(t, current)
 		old.fill(v)
 		want, file := old.keys(), filepath.Join(t.TempDir(), "backup.fp")

@@ -3,6 +3,6 @@
 // JDK 17 and Maven.
 //
 // After a release, add its commit to releases in builds_test.go. COMPAT_DIR names a directory
-// that keeps the releases' builds, which makes the next run faster. With SAMPLE_SEED, the slow checks
+// that keeps the releases' builds, which makes the next run faster. With SAMPLE_SEED, the checks
 // use only the newest release and one older release, which the seed chooses.
 package compat

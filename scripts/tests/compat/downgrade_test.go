@@ -71,7 +71,8 @@ func (c *cluster) wantAdvice(n *nodes.Node) {
 // The cluster has data of format 3 from 0.2.0, and is then upgraded. The old node meets format 4 in
 // its log, with a leader and without one, and then in its snapshot.
 func TestAMemberThatGoesBackAfterTheUpgradeExits(t *testing.T) {
-	forEach(t, sample(t, withOlderLogFormat()), func(t *testing.T, v *version) {
+	forEach(t, withOlderLogFormat(), func(t *testing.T, v *version) {
+		need(t, v020)
 		c := startCluster(t, v020)
 		n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 		state := c.saveLargeState(n1, 1)
@@ -126,6 +127,7 @@ func (c *cluster) awaitNewSnapshot(n *nodes.Node) {
 // Format 4 can't be recorded yet, and no entry so far needs more than format 1.
 func TestAMemberThatGoesBackTooFarDuringTheUpgradeExits(t *testing.T) {
 	t.Parallel()
+	need(t, v010, v020)
 	c := startCluster(t, v020)
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	state := c.saveLargeState(n1, 1)
@@ -141,7 +143,7 @@ func TestAMemberThatGoesBackTooFarDuringTheUpgradeExits(t *testing.T) {
 }
 
 func TestAnEmptyNodeOfAnOldVersionIsNotAdmitted(t *testing.T) {
-	forEach(t, sample(t, withOlderLogFormat()), func(t *testing.T, v *version) {
+	forEach(t, withOlderLogFormat(), func(t *testing.T, v *version) {
 		c := startCluster(t, current)
 		n1, n3 := c.Nodes[0], c.Nodes[2]
 		c.transfer(n1)
@@ -163,7 +165,7 @@ func TestAnEmptyNodeOfAnOldVersionIsNotAdmitted(t *testing.T) {
 
 // The calls that format 4 changes leave nothing in the log or in a snapshot that closes the way back.
 func TestRollbackBeforeTheLastNodeIsUpgraded(t *testing.T) {
-	forEach(t, sample(t, releases), func(t *testing.T, v *version) {
+	forEach(t, releases, func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		n1, n2 := c.Nodes[0], c.Nodes[1]
 		c.upgrade(n1, n2)

@@ -32,7 +32,7 @@ func example(t *testing.T, release *version, guide, language, marker string) []b
 // checkFixture runs the tests in a release's guide with its fixture and today's program, and the other way round.
 // prepare returns the command that runs them, whose output must contain passed.
 func checkFixture(t *testing.T, passed string, prepare func(t *testing.T, release, fixture *version) *exec.Cmd) {
-	forEach(t, sample(t, since(v030)), func(t *testing.T, v *version) {
+	forEach(t, since(v030), func(t *testing.T, v *version) {
 		run := func(t *testing.T, fixture, node *version) {
 			cmd := prepare(t, v, fixture)
 			cmd.Env = append(cmd.Env, "FENCEPOST_BIN="+node.program)

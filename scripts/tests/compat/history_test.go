@@ -18,7 +18,7 @@ import (
 // Two nodes are upgraded and rolled back. The third stays down, so it can't fill their gaps, and
 // a Raft snapshot covers each record, so the log can't either: only the history's files have it.
 func TestHistoryOutlastsAnUpgradeAndARollback(t *testing.T) {
-	forEach(t, sample(t, since(v020)), func(t *testing.T, v *version) {
+	forEach(t, since(v020), func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		majority := c.Nodes[:2]
 		c.Terminate(c.Nodes[2])

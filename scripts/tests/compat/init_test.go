@@ -20,7 +20,7 @@ import (
 // The release writes the directory and begins to replace its CAs. Today's init carries on with each
 // of its subcommands. Node n3 stays on the release, so both versions must understand every folder.
 func TestInitWorksOnTheDirectoryOfARelease(t *testing.T) {
-	forEach(t, sample(t, since(v020)), func(t *testing.T, v *version) {
+	forEach(t, since(v020), func(t *testing.T, v *version) {
 		s := &site{t: t, dir: t.TempDir(), running: map[string]*nodes.Process{}}
 		s.run(v, "init", "--dir=.", s.newAddress("n1"), s.newAddress("n2"), s.newAddress("n3"))
 		before := testdir.Contents(t, s.dir)

@@ -22,7 +22,7 @@ const (
 // The Java modules are built only here, because that takes a while.
 func TestJava(t *testing.T) {
 	t.Parallel()
-	released := sample(t, since(v030))
+	released := sample(since(v030))
 	builds := map[*version]javaBuild{current: buildJava(t, current)}
 	examples := map[*version]string{}
 	for _, v := range released {

@@ -13,7 +13,7 @@ import (
 // A large state is stored compressed, in many parts. Each version reads what the other has
 // written: in a mixed cluster, after the upgrade, and from a backup.
 func TestLargeTerraformStatesAreReadByBothVersions(t *testing.T) {
-	forEach(t, sample(t, since(v020)), func(t *testing.T, v *version) {
+	forEach(t, since(v020), func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		n1, n2 := c.Nodes[0], c.Nodes[1]
 		var states []string // the newest first

@@ -58,14 +58,14 @@ func TestPythonProgramOfAReleasePassesTheTypeCheck(t *testing.T) {
 // The clients of 0.2.0 and later are built only here, because that takes a while.
 func TestClientPackages(t *testing.T) {
 	t.Parallel()
-	versions := sample(t, append(slices.Clone(since(v020)), current))
+	versions := sample(append(slices.Clone(since(v020)), current))
 	packages := map[*version]string{}
 	for _, v := range versions {
 		packages[v] = typescript.Build(t, v.source)
 	}
 
 	t.Run("NoTypeScriptNameOrParameterIsGone", func(t *testing.T) {
-		forEach(t, sample(t, since(v020)), func(t *testing.T, v *version) {
+		forEach(t, since(v020), func(t *testing.T, v *version) {
 			names := func(v *version) surface {
 				return linesOf(t, command(t.Context(), packages[v], "node", testdata("tssurface.cjs")))
 			}
@@ -90,7 +90,7 @@ func TestClientPackages(t *testing.T) {
 			goPrograms[v] = buildGoProgram(t, v, "goclient020")
 			tsPrograms[v] = buildTypeScriptProgram(t, packages[v], tsSource)
 		}
-		forEach(t, sample(t, append(slices.Clone(releases), current)), func(t *testing.T, nodes *version) {
+		forEach(t, append(slices.Clone(releases), current), func(t *testing.T, nodes *version) {
 			c := startCluster(t, nodes)
 			// All share one record of runs, so only the first runs the job. New nodes get
 			// the oldest client first, and old nodes the newest.

@@ -10,7 +10,7 @@ import (
 // The release leaves a permissions file in the middle of two rotations, and today's commands
 // finish them. Nodes of both versions use the file at each step.
 func TestRotationsOfAReleaseAreFinishedInAMixedCluster(t *testing.T) {
-	forEach(t, sample(t, since(v020)), func(t *testing.T, v *version) {
+	forEach(t, since(v020), func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		auth := func(v *version, args ...string) string { return c.cli(v, append([]string{"auth"}, args...)...) }
 		c.cli(v, "kv", "put", "salary/a", "x", "--token", c.acquire(v, "payroll"))

@@ -18,7 +18,7 @@ import (
 
 // One name gets states from the release, from both versions in turn, and from the current version alone.
 func TestTerraformStatesThroughAnUpgrade(t *testing.T) {
-	forEach(t, sample(t, releases), func(t *testing.T, v *version) {
+	forEach(t, releases, func(t *testing.T, v *version) {
 		c := startCluster(t, v)
 		n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 		var states []string // the newest first

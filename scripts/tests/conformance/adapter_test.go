@@ -105,7 +105,7 @@ func (s *scene) start(env ...string) *adapter {
 
 func configuresClients(variable string) bool {
 	name, _, _ := strings.Cut(variable, "=")
-	return strings.HasPrefix(name, "FENCEPOST_") || strings.HasSuffix(strings.ToLower(name), "_proxy")
+	return strings.HasPrefix(name, "FENCEPOST_") || name == "NODE_EXTRA_CA_CERTS" || strings.HasSuffix(strings.ToLower(name), "_proxy")
 }
 
 // connect starts an adapter whose client goes through the proxy and is patient, unless settings say otherwise.

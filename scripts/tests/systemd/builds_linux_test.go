@@ -9,7 +9,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
+	"testing"
+
+	"fencepost/scripts/testkit/testtools"
 )
 
 // A version has a Debian package, which every machine finds at its path.
@@ -19,9 +23,18 @@ var (
 	v010     = version{"0.1.0", "28f7d6ae82104d1a4321868c75f1c198bb43e082"}
 	v020     = version{"0.2.0", "90f177254a181252384ae801ca39ac292c09df70"}
 	vNfpm    = version{"b602d08", "b602d08befbfb585a854cd9930e89d0a6ba47346"} // the first package that nfpm made
-	releases = []version{v010, v020, vNfpm}
+	releases = testtools.Sample([]version{vNfpm, v010, v020})                 // in this order, it shares builds with the compatibility suite
 	current  = version{name: "current"}
 )
+
+// need skips a test unless the sample has all of these releases.
+func need(t *testing.T, versions ...version) {
+	for _, v := range versions {
+		if !slices.Contains(releases, v) {
+			t.Skip("SAMPLE_SEED has chosen another release")
+		}
+	}
+}
 
 func (v version) path() string { return "/packages/" + v.name + ".deb" }
 

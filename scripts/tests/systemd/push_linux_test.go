@@ -13,6 +13,7 @@ func TestPushTakesOverAClusterThatWasInstalledByHand(t *testing.T) {
 		t.Skip("boots four machines; the tests of package push cover most of this without any")
 	}
 	t.Parallel()
+	need(t, v020, vNfpm)
 	s := newSite(t, v020, 3)
 	n1 := s.nodes[0]
 	n2 := s.nodes[1]

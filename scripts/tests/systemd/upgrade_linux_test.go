@@ -69,6 +69,7 @@ func (s *site) editExampleConfig() {
 // Going back with the manual's command keeps the configuration, too.
 func TestUpgradeAfterAnUnansweredQuestionAndBack(t *testing.T) {
 	t.Parallel()
+	need(t, v010, v020)
 	m := newSite(t, v010, 1).nodes[0]
 	m.run("echo '# edited' >>/etc/fencepost/fencepost.yaml")
 	const checksum = "sha256sum /etc/fencepost/fencepost.yaml"

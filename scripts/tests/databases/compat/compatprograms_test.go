@@ -77,6 +77,10 @@ func extractRelease(t *testing.T, commit string) string {
 	if err := os.WriteFile(dir+"/testdata/compatuser/main.go", source, 0o600); err != nil {
 		t.Fatal(err)
 	}
+	// With other versions of these, SQLite would be compiled once more.
+	versions := output(t, exec.Command("go", "list", "-m", "-f", "{{.Path}}@{{.Version}}", "modernc.org/sqlite", "modernc.org/libc",
+		"golang.org/x/sys", "golang.org/x/sync", "golang.org/x/text", "github.com/dustin/go-humanize", "github.com/mattn/go-isatty"))
+	output(t, exec.Command("go", append([]string{"get", "-C", dir}, strings.Fields(versions)...)...))
 	return dir
 }
 
