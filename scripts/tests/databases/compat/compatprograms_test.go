@@ -38,6 +38,8 @@ func TestCompatWithReleasedPrograms(t *testing.T) {
 				u.work(released)
 				u.dispatch(released)
 				takeTurns()
+				u.dispatch(current)
+				u.work(released)
 
 				u.install(current, "schema")
 				takeTurns()
