@@ -203,7 +203,6 @@ class JdbcTest extends FencedJob {
     @Test
     void whatFollowsACommitOfTheDriversConnectionIsGuardedAgain() throws SQLException {
         Class<? extends Connection> type = postgres() ? org.postgresql.jdbc.PgConnection.class : org.mariadb.jdbc.Connection.class;
-        assertThatThrownBy(() -> connection.unwrap(type)).hasMessageContaining("can't be fenced in auto-commit mode");
         connection.setAutoCommit(false);
         Connection driver = connection.unwrap(type);
         driver.createStatement().execute(insert("a"));

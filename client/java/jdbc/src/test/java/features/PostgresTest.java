@@ -5,24 +5,22 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
-import fencepost.jdbc.FencedDataSource;
 import fencepost.jdbc.Refusal;
 import fencepost.testsupport.DatabaseServer;
 import fencepost.testsupport.NeedsPostgres;
 import java.io.IOException;
 import java.io.StringReader;
+import java.io.Writer;
 import java.sql.Blob;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
-import java.sql.Statement;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.postgresql.PGConnection;
-import org.postgresql.PGStatement;
 import org.postgresql.copy.CopyManager;
-import org.postgresql.core.BaseConnection;
+import org.postgresql.jdbc.PgConnection;
 import org.postgresql.largeobject.LargeObjectManager;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -97,25 +95,9 @@ class PostgresTest extends FencedJob {
     }
 
     @Test
-    void aCopyInAutoCommitIsRefused() throws Exception {
-        assertThatThrownBy(() -> copyApi(connection)).hasMessageContaining("can't be fenced in auto-commit mode");
-        BaseConnection driver = connection.unwrap(BaseConnection.class);
-        assertThatThrownBy(() -> new CopyManager(driver)).hasMessageContaining("can't be fenced in auto-commit mode");
-        FencedDataSource.unfenced(() -> copy(copyApi(connection), "a"));
-        connection.setAutoCommit(false);
-        copy(new CopyManager(driver), "b");
-        driver.commit();
-        assertThat(Databases.labels(url)).containsExactly("a", "b");
-    }
-
-    @Test
-    void anUnwrappedInterfaceStaysFenced() throws SQLException {
-        Connection driver = (Connection) connection.unwrap(PGConnection.class);
-        Statement own = (Statement) driver.createStatement().unwrap(PGStatement.class);
-        own.execute(insert("a"));
-        replace();
-        assertStale(() -> own.execute(insert("late")));
-        assertThat(Databases.labels(url)).containsExactly("a");
+    void anExportNeedsNoTransaction() throws Exception {
+        PgConnection driver = (PgConnection) connection.unwrap(PGConnection.class);
+        assertThat(driver.getCopyAPI().copyOut("COPY (SELECT 1) TO STDOUT", Writer.nullWriter())).isEqualTo(1);
     }
 
     @Test

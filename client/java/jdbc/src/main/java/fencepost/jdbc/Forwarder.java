@@ -15,7 +15,7 @@ import java.util.List;
 abstract class Forwarder<T> implements InvocationHandler {
     final Session session;
     final T target;
-    final Class<? extends T> type;
+    private final Class<? extends T> type;
     private T proxy;
 
     Forwarder(Session session, Class<? extends T> type, T target) {
@@ -55,7 +55,8 @@ abstract class Forwarder<T> implements InvocationHandler {
             return self;
         }
         Object unwrapped = wanted.isInstance(target) ? target : call(method, args);
-        return Unwrapped.of(this, wanted, unwrapped);
+        session.markExposed();
+        return unwrapped;
     }
 
     /** Calls the target, and lets the transaction react to an error. */
@@ -67,7 +68,7 @@ abstract class Forwarder<T> implements InvocationHandler {
         }
     }
 
-    static boolean declares(Method method, Class<?> exception) {
+    private static boolean declares(Method method, Class<?> exception) {
         return List.of(method.getExceptionTypes()).contains(exception);
     }
 

@@ -41,20 +41,8 @@ final class Session {
         return Stream.concat(checkoutFences.stream(), own.stream()).distinct().toList();
     }
 
-    boolean isFenced() {
+    private boolean isFenced() {
         return !fences().isEmpty();
-    }
-
-    /** Guards the transaction before a call that hands out one of the driver's own objects. */
-    void exposeDriver(String call) throws SQLException {
-        if (wrapsNextStatement()) {
-            throw SqlErrors.misuse(call + " can't be fenced in auto-commit mode: "
-                    + "begin a transaction first, or run it in FencedDataSource.unfenced");
-        }
-        if (isFenced()) {
-            execute(List.of(), () -> null);
-        }
-        markExposed();
     }
 
     /** In PostgreSQL, a Blob or Clob writes to the database without a statement. */
@@ -65,7 +53,8 @@ final class Session {
         }
     }
 
-    private void markExposed() {
+    /** Notes that the program has got one of the driver's own objects. */
+    void markExposed() {
         exposed = true;
         if (transaction != null) {
             transaction.markExposed();
