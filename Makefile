@@ -54,7 +54,7 @@ docs: build ## regenerate the OpenAPI document, the reference pages and NOTICE f
 	$(GO) run -tags gendocs ./cmd/fencepost
 	$(GO) run ./scripts/cmd/gendocs $(BIN)
 
-ci: ## what CI runs: every suite, with sampled sizes (needs root; CIFLAGS=--all: unsampled)
+ci: ## what CI runs: every suite, with sampled sizes (needs Debian 12, root and micromamba; CIFLAGS=--all: unsampled)
 	.ci/run $(CIFLAGS)
 
 ### Build and try
@@ -72,7 +72,7 @@ cluster: build ## start three processes on the same ports (NODES=5; stop: script
 kill-leaders: build ## kill one leader after the other for a minute, and see what clients notice
 	@$(GO) run ./scripts/cmd/killleaders
 
-generate: ## make fsm/fsmpb anew; needs protoc (Debian: protobuf-compiler)
+generate: ## regenerate fsm/fsmpb; needs protoc (Debian: protobuf-compiler)
 	$(GO) install $(PROTOC_GEN_GO)
 	PATH="$$PATH:$$($(GO) env GOPATH)/bin" protoc --go_out=. --go_opt=paths=source_relative --go_opt=Mfsm/fsmpb/fsm.proto=fsm/fsmpb fsm/fsmpb/fsm.proto
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 	_ "time/tzdata" // for --once-zone: containers often have no zone files
 
@@ -51,6 +52,9 @@ func newLockCommand(env *environment) *cobra.Command {
 			}
 			k.Set = env.connectionVariables()
 			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { k.Unset = append(k.Unset, options.Variable(f.Name)) })
+			if k.Fence == nil { // the database is meant for a lock inside the job
+				k.Unset = slices.DeleteFunc(k.Unset, func(name string) bool { return name == options.Variable("fence-url") })
+			}
 			return lock.Run(cmd.Context(), k)
 		},
 	}

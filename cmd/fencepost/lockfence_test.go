@@ -27,6 +27,8 @@ func TestWrongFenceFlagsAreRefusedWithoutThePassword(t *testing.T) {
 		withURL + "postgresql+asyncpg://u:hush@/db?ssl=off": "postgresql://",
 		withURL + "u:hush@/db?sslmode=disable":              "postgresql://",
 		withURL + "password='hush":                          "postgresql://",
+		withURL + "dbname=e;password=hush":                  "postgresql://",
+		withURL + "postgres:///e&password=hush":             "postgresql://",
 	} {
 		args := strings.Fields("lock job --endpoints " + testtools.DeadURL(t) + " " + flags + " -- true")
 		code, _, stderr := command(t, "", args...)

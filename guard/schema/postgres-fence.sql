@@ -79,3 +79,33 @@ BEGIN
   END IF;
 END $$;
 
+-- Triggers fire in the order of their names, so this one precedes fencepost_guarded.
+CREATE OR REPLACE FUNCTION fencepost.put_fence_trigger(target regclass, arguments text) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  -- An upgrade has locked fencepost.sessions. It must not wait for the table's writers, which wait for that.
+  IF EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND relation = 'fencepost.sessions'::regclass AND mode = 'AccessExclusiveLock') THEN
+    BEGIN
+      EXECUTE format('LOCK ONLY %s IN SHARE ROW EXCLUSIVE MODE NOWAIT', target);
+    EXCEPTION WHEN lock_not_available THEN
+      RAISE WARNING '% is busy. It stays protected, but run this once more before you use fencepost lock --fence', target;
+      RETURN;
+    END;
+  END IF;
+  PERFORM fencepost.put_trigger(target, 'fencepost_fence', 'BEFORE INSERT OR DELETE OR UPDATE OR TRUNCATE', format(
+    $f$FOR EACH STATEMENT WHEN ((current_setting('fencepost.token'::text, true) <> ''::text)) EXECUTE FUNCTION fencepost.fence_statement(%s)$f$, arguments));
+END $$;
+
+-- A superuser may upgrade another role's guard. The functions that this adds must run with the same privileges as the others.
+DO $$
+DECLARE
+  statement text;
+BEGIN
+  FOR statement IN SELECT format('ALTER FUNCTION %s OWNER TO %s', p.oid::regprocedure, e.proowner::regrole) FROM pg_proc p, pg_proc e
+    WHERE e.oid = 'fencepost.enter'::regproc AND p.pronamespace = e.pronamespace AND p.proowner <> e.proowner AND p.proname IN (
+      'announce', 'fence', 'fence_row', 'fence_statement', 'find_session', 'lock_watermark', 'page_of', 'put_fence_trigger', 'stamp', 'take_turn')
+  LOOP
+    EXECUTE statement;
+  END LOOP;
+END $$;
+

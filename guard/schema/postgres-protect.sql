@@ -74,7 +74,7 @@ BEGIN
     RAISE EXCEPTION 'token_required: %', CASE
         WHEN id IS NULL THEN format('table %s is guarded by column %s, so it can''t be truncated or have NULL there', TG_TABLE_NAME, the_column)
         ELSE format('call fencepost_guard(%L, ...) in this transaction before you change table %s', id, TG_TABLE_NAME) END
-      USING ERRCODE = 'LF003', HINT = 'A job of fencepost lock --fence must pass PGOPTIONS to its driver: see docs/guide/fence.md. '
+      USING ERRCODE = 'LF003', HINT = 'Or run the job under fencepost lock --fence, and see that its driver gets PGOPTIONS: docs/guide/fence.md. '
         'Migrations and administrators log in as a member of fencepost_maintenance: see docs/guide/database-life.md.';
   END LOOP;
   RETURN coalesce(NEW, OLD);
@@ -262,9 +262,7 @@ BEGIN
     -- A partition loses that trigger when it is detached. Then this one keeps it protected.
     PERFORM fencepost.put_trigger(member.relation, 'fencepost_guarded',
       CASE WHEN the_column IS NULL AND member.relispartition THEN 'BEFORE INSERT OR DELETE OR UPDATE OR TRUNCATE' ELSE 'BEFORE TRUNCATE' END, 'FOR EACH STATEMENT ' || call);
-    -- Triggers fire in the order of their names, so this one comes first.
-    PERFORM fencepost.put_trigger(member.relation, 'fencepost_fence', 'BEFORE INSERT OR DELETE OR UPDATE OR TRUNCATE', format(
-      $f$FOR EACH STATEMENT WHEN ((current_setting('fencepost.token'::text, true) <> ''::text)) EXECUTE FUNCTION fencepost.fence_statement(%s)$f$, arguments));
+    PERFORM fencepost.put_fence_trigger(member.relation, arguments);
     INSERT INTO fencepost.tables AS t VALUES (member.relation, id, the_column) ON CONFLICT (relation) DO UPDATE SET resource = id, by_column = the_column
       WHERE (t.resource, t.by_column) IS DISTINCT FROM (id, the_column);
     CONTINUE WHEN member.resource = id AND (member.by_column IS NULL) = (the_column IS NULL) AND (member.relation <> target OR named.resource = id);

@@ -19,7 +19,7 @@ BEGIN
         'admit', 'announce', 'authorize', 'check_column', 'enter', 'evict', 'family', 'fence', 'fence_row', 'fence_statement',
         'find_column', 'find_session', 'former_holders', 'guard', 'guard_fresh', 'guarded', 'holders', 'inherit', 'kept_resource',
         'limit_idle', 'lock_watermark', 'maintains', 'may_end_session', 'may_write', 'name_of', 'overdue_at', 'page_of', 'protect',
-        'publish', 'put_trigger', 'raise', 'record_name', 'reenter', 'resolve', 'root', 'show_token', 'stamp', 'sweep', 'take_over',
+        'publish', 'put_fence_trigger', 'put_trigger', 'raise', 'record_name', 'reenter', 'resolve', 'root', 'show_token', 'stamp', 'sweep', 'take_over',
         'take_turn', 'takeover_timeout', 'unprotect', 'writing_views');
   EXECUTE 'DROP FUNCTION ' || functions;
   DROP DOMAIN fencepost.caller;

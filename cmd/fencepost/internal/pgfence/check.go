@@ -44,7 +44,7 @@ func (f *Fence) check(ctx context.Context, conn *pgconn.PgConn) error {
 // catalogQuery works with every version of the guard, and without one. The set-up of an older
 // version would leave newer functions in place, so the version is that of the row trigger's source.
 const catalogQuery = `
-	SELECT current_database() AS database, to_regclass($1) AS relation,
+	SELECT current_database() AS database, quote_ident(current_user) AS role, to_regclass($1) AS relation,
 		(SELECT strpos(prosrc, 'fencepost.fence_row') > 0 FROM pg_proc WHERE oid = to_regproc('fencepost.guarded')) AS current,
 		t.oid AS trigger, split_part(encode(t.tgargs, 'escape'), E'\\000', 2) AS by_column
 	FROM (SELECT) one LEFT JOIN pg_trigger t ON t.tgrelid = to_regclass($1) AND t.tgname IN ('fencepost_guarded', 'fencepost_guarded_row')`
@@ -63,12 +63,12 @@ func (f *Fence) checkTable(ctx context.Context, conn *pgconn.PgConn, r resource)
 		return fmt.Errorf("looking for table %s: %w", r.table, err)
 	}
 	column := table["by_column"]
-	setUp := "As its owner, run: " + setUpCommand(r, column, table["database"])
+	setUp := "As the owner of the table and the guard, run: " + f.setUpCommand(r, column, table["database"])
 	switch {
 	case table["relation"] == "":
 		return fmt.Errorf("database %s has no table %s on the search_path. Check PGDATABASE, or write schema.table", table["database"], r.table)
 	case table["trigger"] == "":
-		return fmt.Errorf("table %s is not protected. %s", r.table, setUp)
+		return fmt.Errorf("table %s is not protected. Once it is, it refuses all writers without a token: see docs/guide/fence.md. %s", r.table, setUp)
 	case r.hasValue && column == "":
 		return fmt.Errorf("table %s is protected as a whole: write --fence %[1]s", r.table)
 	case !r.hasValue && column != "":
@@ -83,20 +83,25 @@ func (f *Fence) checkTable(ctx context.Context, conn *pgconn.PgConn, r resource)
 	if triggers["intact"] != "t" {
 		return fmt.Errorf("a trigger of table %s or of a partition is missing, disabled or too old. %s", r.table, setUp)
 	}
-	return nil
+	_, err = queryRow(ctx, conn, f.timeout, "SELECT fencepost.authorize(current_user, fencepost.resolve($1, current_schemas(false)))", r.name)
+	if sqlState(err) == insufficientPrivilege {
+		return fmt.Errorf("%w. Run: GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s%s", err, table["relation"], table["role"], advice(err))
+	}
+	return err
 }
 
 // setUpCommand is the shell command that protects the resource's table. column is "" if it is unknown.
-func setUpCommand(r resource, column, database string) string {
+func (f *Fence) setUpCommand(r resource, column, database string) string {
 	target := r.table
 	if r.hasValue {
 		target += ":" + cmp.Or(column, "COLUMN")
 	}
-	return fmt.Sprintf("fencepost guard sql --dialect postgres --protect %s | psql -d %s", shellWord(target), shellWord(database))
+	return fmt.Sprintf("fencepost guard sql --dialect postgres --protect %s | psql -h %s -p %d -d %s",
+		shellWord(target), shellWord(f.config.Host), f.config.Port, shellWord(database))
 }
 
 func shellWord(text string) string {
-	if strings.Trim(strings.ToLower(text), "abcdefghijklmnopqrstuvwxyz0123456789_.:-") == "" {
+	if strings.Trim(strings.ToLower(text), "abcdefghijklmnopqrstuvwxyz0123456789_.:/-") == "" {
 		return text
 	}
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
@@ -116,7 +121,8 @@ func (f *Fence) checkSession(ctx context.Context, conn *pgconn.PgConn) error {
 	case session["lease"] != f.lease:
 		return errors.New("PGOPTIONS does not reach the database. " + poolerAdvice)
 	case session["maintains"] == "t":
-		return fmt.Errorf("login %s may write without a token. Give the job another login, or run: REVOKE fencepost_maintenance FROM %[1]s", login)
+		return fmt.Errorf("login %s may write without a token. Give the job another login. "+
+			"Or, if no application or migration uses this one, run: REVOKE fencepost_maintenance FROM %[1]s", login)
 	case session["replication"] == "replica":
 		return fmt.Errorf("login %s may write without a token, because session_replication_role turns triggers off. "+
 			"Remove that from PGOPTIONS, or run: ALTER ROLE %[1]s SET session_replication_role = origin", login)

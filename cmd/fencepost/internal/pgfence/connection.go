@@ -13,6 +13,16 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
+// SQLSTATEs.
+const (
+	protocolViolation     = "08P01" // PgBouncer's code for all errors
+	invalidPassword       = "28P01"
+	insufficientPrivilege = "42501"
+	undefinedObject       = "42704"
+	lockNotAvailable      = "55P03"
+	wrongLease            = "LF002"
+)
+
 const poolerAdvice = "A pooler such as PgBouncer can't pass the token on: connect lock and the job to PostgreSQL itself"
 
 // Variable returns PGOPTIONS=value for the job: the user's options, and then the lease and token.
@@ -36,19 +46,26 @@ func parseConfig(url string) (*pgconn.Config, error) {
 		return nil, errors.New("--fence does not support PGHOSTADDR: put the address into PGHOST")
 	}
 	config, err := pgconn.ParseConfig(url)
-	if unreadable, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, fmt.Errorf("--fence: %w", unreadable)
-	}
 	if err != nil && url == "" {
 		return nil, fmt.Errorf("--fence: a PG variable is wrong: %w", err)
 	}
-	if err != nil || hasLoosePassword(url) {
-		return nil, errors.New("--fence-url or a PG variable is wrong. Write postgresql://user:password@host:5432/database, " +
+	if unreadable, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, fmt.Errorf("--fence-url: reading a certificate, key or service file: %w", unreadable.Err)
+	}
+	if err != nil || hasLoosePassword(url) || hasMisplacedPassword(config) {
+		return nil, errors.New("--fence-url or a PG variable is wrong. Begin the URL with postgresql://, without jdbc: or +driver, " +
 			"and percent-encode special characters, such as %40 for @")
 	}
 	// Only libpq knows these. They concern the client, so the server would refuse them.
 	for _, name := range []string{"keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "fallback_application_name"} {
 		delete(config.RuntimeParams, name)
+	}
+	if config.RuntimeParams["gssencmode"] != "require" {
+		delete(config.RuntimeParams, "gssencmode")
+	}
+	// The job gets PGOPTIONS, so the checks must see them, even if the URL has options of its own.
+	if options := os.Getenv("PGOPTIONS"); options != config.RuntimeParams["options"] {
+		config.RuntimeParams["options"] += " " + options
 	}
 	config.RuntimeParams["client_encoding"] = "UTF8"
 	return config, nil
@@ -67,6 +84,12 @@ func hasLoosePassword(url string) bool {
 	return strings.Contains(login, ":") && strings.ContainsAny(login, "/?#@")
 }
 
+// hasMisplacedPassword finds a password that has become part of another value, as in "user= password=…".
+func hasMisplacedPassword(config *pgconn.Config) bool {
+	values := fmt.Sprint(config.Host, config.User, config.Database, config.RuntimeParams)
+	return strings.Contains(strings.ToLower(values), "password=")
+}
+
 // connect opens a session like the job's, with the lease but without a token.
 func (f *Fence) connect(ctx context.Context) (*pgconn.PgConn, error) {
 	options := withSetting(f.config.RuntimeParams["options"], "fencepost.lease", f.lease)
@@ -82,11 +105,26 @@ func (f *Fence) connect(ctx context.Context) (*pgconn.PgConn, error) {
 		return conn, nil
 	}
 	cause := strings.Join(strings.Fields(err.Error()), " ") // it has a line for each attempt
-	const protocolViolation = "08P01"                       // PgBouncer's code for all errors
-	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && refusal.Code == protocolViolation {
+	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
+		cause = fmt.Sprintf("connecting to %s:%d as %s: %v", config.Host, config.Port, config.User, refusal)
+	}
+	switch sqlState(err) {
+	case protocolViolation:
 		return nil, fmt.Errorf("%s. %s", cause, poolerAdvice)
+	case undefinedObject: // its name may be the rest of a password
+		return nil, errors.New("the database does not know a parameter in --fence-url or PGOPTIONS: remove those that are only for your driver, such as schema")
+	case invalidPassword:
+		return nil, fmt.Errorf("%s. Put the password into PGPASSWORD or ~/.pgpass, and try it with: psql -c 'SELECT 1'", cause)
 	}
 	return nil, fmt.Errorf("%s. Name the database in PGHOST, PGUSER and PGDATABASE, or in FENCEPOST_FENCE_URL, and try it with: psql -c 'SELECT 1'", cause)
+}
+
+// sqlState returns the code of an error of the server, or "".
+func sqlState(err error) string {
+	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return refusal.Code
+	}
+	return ""
 }
 
 // queryRow runs a statement in auto-commit. It returns the first row as text by column, or nil if there is none.

@@ -15,6 +15,9 @@ import (
 // evictionTime is what a takeover may need after its timeout, to end the former holder's sessions.
 const evictionTime = 10 * time.Second
 
+// leastWait is how long a former holder's transaction may still take once the takeover is overdue.
+const leastWait = 250 * time.Millisecond
+
 // A Fence is the resources that a lease guards in one database.
 type Fence struct {
 	config    *pgconn.Config
@@ -66,9 +69,19 @@ func (f *Fence) Raise(ctx context.Context, token uint64) error {
 		return fmt.Errorf("reading the takeover timeout: %w", err)
 	}
 	// One transaction for all resources could deadlock with a former holder that takes them in another order.
+	overdue := time.Now().Add(takeover)
 	patience := takeover + evictionTime + f.timeout
 	for _, r := range f.resources {
-		_, err := queryRow(ctx, conn, patience, "SELECT fencepost.guard($1, $2, $3, true)", r.name, f.lease, strconv.FormatUint(token, 10))
+		guard := func(lockTimeout time.Duration) error {
+			_, err := queryRow(ctx, conn, patience, "SELECT fencepost.guard($1, $2, $3, true) FROM set_config('lock_timeout', $4, true)",
+				r.name, f.lease, strconv.FormatUint(token, 10), strconv.FormatInt(lockTimeout.Milliseconds(), 10))
+			return err
+		}
+		// All resources share one takeover timeout: the guard ends a former holder after half of lock_timeout.
+		err := guard(2 * max(time.Until(overdue), leastWait))
+		if sqlState(err) == lockNotAvailable {
+			err = guard(0) // the other half was too short
+		}
 		if err != nil {
 			return fmt.Errorf("shutting former holders out of %s: %w%s", r.name, err, advice(err))
 		}
@@ -90,7 +103,7 @@ func advice(err error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return ". Look for what blocks it: psql -c 'TABLE pg_stat_activity' -c 'TABLE pg_prepared_xacts'"
-	case ok && refusal.Code == "LF002":
+	case sqlState(err) == wrongLease:
 		return ". Correct the lease's name, or reset the watermark: see docs/guide/databases.md"
 	case ok && refusal.Hint != "":
 		return ". " + refusal.Hint

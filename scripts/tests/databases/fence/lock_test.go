@@ -89,6 +89,8 @@ func TestLock(t *testing.T) {
 		"the error's command protects the table": unprotected,
 		"the SQL of each release is upgraded":    releasedSQL,
 		"an upgrade beside a paused holder":      upgradeBesideAPausedHolder,
+		"an upgrade beside a writer":             upgradeBesideAWriter,
+		"a holder paused on several tables":      pausedOnSeveralTables,
 		"a login that needs no token":            unsafeLogin,
 		"a refused start records no run":         noRunRecorded,
 		"a URL, whose password is not printed":   byURL,
@@ -174,6 +176,38 @@ func upgradeBesideAPausedHolder(s site) {
 	p.WantSum(2)
 }
 
+// The set-up neither waits for the writer, nor takes the guard from its owner.
+func upgradeBesideAWriter(s site) {
+	s = newSite(s.EmptyDatabase(s.T, "written"), s.cluster)
+	s.SetUp(releasedSetUp("98bb882d", s.Table))
+	writer := s.Begin("UPDATE @ SET n = 1 WHERE false")
+
+	_, err := s.Connect("postgres").ExecContext(s.Ctx, must.Get(s.Dialect.Schema())+must.Get(s.Dialect.Protect(s.Table)))
+
+	s.Want(err, "")
+	s.Want(s.Exec(writer, shop.AddToFirst), "token_required")
+	s.wantRepair("--fence @", "too old")
+}
+
+func pausedOnSeveralTables(s site) {
+	s = newSite(s.Store.Shop(s.T, "hasty"), s.cluster)
+	var paused []shop.Executor
+	for _, table := range []string{"a@", "b@", "c@"} {
+		s.Create(table, "(n int)")
+		s.Protect(table, "")
+		s.Want(s.Exec(s.DB.SQL, "SELECT fencepost_guard('"+table+"', '@', 1)"), "")
+		former := connect(s.Shop, "read_committed", s.Table, 1)
+		s.Want(s.Exec(former, "BEGIN", "INSERT INTO "+table+" VALUES (1)"), "")
+		paused = append(paused, former)
+	}
+	s.lock("--fence a@,b@,c@", "true").WantExit(0)
+	for _, former := range paused {
+		if s.Exec(former, "COMMIT") == nil {
+			s.T.Error("the former holder has committed")
+		}
+	}
+}
+
 func releasedSQL(s site) {
 	for _, commit := range []string{"28f7d6a", "90f1772", "98bb882d"} {
 		old := newSite(s.EmptyDatabase(s.T, "of_"+commit), s.cluster)
@@ -201,7 +235,10 @@ func noRunRecorded(s site) {
 	s.Protect("@", "")
 	const flags = "--fence @ --once-per 8760h --at-most-once --wait 0s --conflict-exit-code 0"
 	s.with(fmt.Sprint("PGPORT=", testtools.Ports(s.T, 1)[0])).wantRefusal(flags, cli.ExitNotAcquired, "connection refused")
-	s.with("PGUSER=reader").wantRefusal(flags, cli.ExitNotAcquired, "permission denied") // this one has had the lease
+	s.with("PGUSER=reader").wantRefusal(flags, cli.ExitNotAcquired, "Run: GRANT")
+	s.Want(s.Do("@", 1), "")
+	s.wantRefusal(flags, cli.ExitNotAcquired, "wrong_lease") // this one has had the lease
+	s.Own("DELETE FROM fencepost.watermarks WHERE resource = '@'")
 	s.pay(flags).WantExit(0)
 	s.wantRefusal(flags, 0, "already")
 	s.WantSum(1)
@@ -214,6 +251,9 @@ func byURL(s site) {
 	s.with("PGDATABASE=none", "FENCEPOST_FENCE_URL="+good).lock("--fence @", "psql", good, "-c", s.SQL(shop.AddToFirst)).WantExit(0)
 	s.WantSum(1)
 	s.with("FENCEPOST_FENCE_URL=postgres://nobody:hush"+server).wantRefusal("--fence @", cli.ExitNotAcquired, "nobody")
+	s.with("FENCEPOST_FENCE_URL="+good+"&password=a&hush=1").wantRefusal("--fence @", cli.ExitNotAcquired, "parameter")
+	s.with("FENCEPOST_FENCE_URL=user= password=hush").wantRefusal("--fence @", cli.ExitUsage, "--fence-url")
+	s.with("FENCEPOST_FENCE_URL="+good).lock("", "printenv", "FENCEPOST_FENCE_URL").WantExit(0) // for an inner lock
 	s.with("PGPASSWORD=hush", "PGUSER=nobody").wantRefusal("--fence @", cli.ExitNotAcquired, "nobody")
 }
 

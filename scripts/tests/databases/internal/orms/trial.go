@@ -12,6 +12,7 @@ import (
 
 	"fencepost/client/fenceposttest"
 	"fencepost/guard"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // A scenario is a job, and what must be true after it with every adapter.
@@ -70,7 +71,7 @@ func Scenarios(t *testing.T, tools *Tools, server *Server, a Adapter) {
 		if !s.released {
 			continue
 		}
-		for _, s.setup = range slices.Sorted(maps.Keys(releases)) {
+		for _, s.setup = range testtools.Sample(slices.Sorted(maps.Keys(releases))) {
 			if s.setup != release1 || server.Dialect != guard.MySQL { // 0.1.0 did not support it
 				b.run(string(s.setup)+"/"+s.name, s, (*trial).withTheLine)
 			}
