@@ -10,7 +10,8 @@ END $$;
 -- A concurrent call with the connection's token, which never creates or raises a watermark. It fails if the
 -- token is stale, and returns false if it is not the watermark for any other reason.
 CREATE OR REPLACE FUNCTION fencepost.fence(id text) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   the_lease  text := current_setting('fencepost.lease', true);
   the_token  bigint := nullif(current_setting('fencepost.token', true), '');
@@ -48,7 +49,7 @@ END $$;
 -- The statement trigger that guards before any row is locked. Its arguments are those of fencepost.guarded,
 -- which refuses the rows that this one has not guarded.
 CREATE OR REPLACE FUNCTION fencepost.fence_statement() RETURNS trigger
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   done boolean;
 BEGIN

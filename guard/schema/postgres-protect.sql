@@ -21,7 +21,8 @@ END $$;
 
 -- The trigger of protected tables. Its arguments are the resource and, optionally, a column.
 CREATE OR REPLACE FUNCTION fencepost.guarded() RETURNS trigger
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   the_column text;
   tails      text[]; -- what follows the table's resource: '' or '/7'

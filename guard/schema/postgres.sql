@@ -414,7 +414,8 @@ END $$;
 -- PL/pgSQL prepares each expression anew in each transaction, so it has only one, and repeats the statement of stamp.
 CREATE OR REPLACE FUNCTION fencepost.reenter(the_name text, the_lease text, the_token bigint,
   the_caller fencepost.caller, the_schemas name[]) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   key bigint;
 BEGIN
@@ -429,10 +430,12 @@ END $$;
 
 -- One attempt to guard. It returns NULL on success, and the resource if its watermark is locked.
 -- It first ends the overdue transactions, as far as the guard's owner may.
--- (A sequential scan would make all SERIALIZABLE transactions conflict, and a plan that sorts would read all old versions.)
+-- (A sequential scan would make all SERIALIZABLE transactions conflict, and a plan that sorts would read all old versions.
+-- Once the table has grown, PostgreSQL would also plan each lookup anew.)
 CREATE OR REPLACE FUNCTION fencepost.enter(the_name text, the_lease text, the_token bigint, concurrent boolean,
   the_caller fencepost.caller, the_schemas name[], wait_ms int, overdue text[]) RETURNS text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   id    text;
   known boolean;
@@ -512,7 +515,8 @@ END $$;
 -- Each turn updates the resource's row with pid -1. The first one also writes a row with pid 0, whose unique index
 -- catches a snapshot that has neither. (On the row that is updated, that index would check all old versions.)
 CREATE OR REPLACE FUNCTION fencepost.take_turn(the_name text, the_lease text, the_token bigint, the_caller name, the_schemas name[]) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   id   text;
   turn tid;
