@@ -17,8 +17,10 @@ export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -ldflags=-w -vet=off
 # The compiler needs a fifth less processor time with one thread for each package, and less garbage collection.
 GOFLAGS += '-gcflags=all=-dwarf=false -c=1' '-toolexec=env GOGC=300'
-# Kubernetes' packages are huge, and only tests use them.
-compat deployments integrations lint-all: GOFLAGS += '-gcflags=k8s.io/...=-dwarf=false -c=1 -N -l'
+# These libraries are huge, and only tests and tools use them, so they are not optimized.
+UNOPTIMIZED := k8s.io sigs.k8s.io go.etcd.io/etcd google.golang.org/grpc go.opentelemetry.io github.com/google/gnostic-models \
+	github.com/chromedp github.com/grafana github.com/go-git github.com/ProtonMail github.com/cloudflare/circl
+GOFLAGS += $(foreach library,$(UNOPTIMIZED),'-gcflags=$(library)/...=-dwarf=false -c=1 -N -l')
 
 # The profile is not named default.pgo: Go would then use it for tests too, and compile every package twice.
 PGO_PROFILE := cmd/fencepost/cpu.pgo
@@ -85,7 +87,7 @@ clean: ## remove what the targets above made
 test-long: ## what -short skips or shrinks
 	GO=$(GO) scripts/test.sh long $(TESTFLAGS)
 
-test-rest: ## the packages that 'make test' leaves out: the simulator, the manual's commands, deployment, and our own tools
+test-rest: ## what 'make test' leaves out: most tests with real processes, the simulator, the manual's commands, deployment, and tools
 	GO=$(GO) scripts/test.sh rest $(TESTFLAGS)
 	$(GO) test -C scripts/peers $(TESTFLAGS) ./...
 

@@ -7,7 +7,7 @@
 #   test.sh race [FLAG...]    the concurrent packages with -short and the race detector, also in the servers that they start
 #
 # The flags go to 'go test'. SAMPLE_SEED, a number, chooses an eighth of the long tests,
-# and an eighth of the tests that are costly with the race detector.
+# half of the packages for the race detector, and an eighth of the tests that are costly with it.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 go=${GO:-go}
@@ -34,11 +34,17 @@ for package in $packages; do
   esac
 done
 all=("${costly[@]}" "${sequential[@]}" "${cheap[@]}")
+# Of the tests with real processes, 'short' runs these, and 'rest' the others.
+processes=./scripts/tests/endtoend
+failovers='^Test(P1_P9_KillTheLeaderUnderLoad|P4_P5_P6_FenceOnRealProcesses|P7_CutOffCommandEndsBeforeTheNextBegins|P9_KillAllAtOnce|P10_ARollingRestart)$'
 core=() rest=()
 for dir in "${all[@]}"; do
   case $dir in
   ./scripts/cmd/* | ./scripts/testkit/* | ./scripts/tests/sim) rest+=("$dir") ;;
   ./scripts/tests/manual | ./scripts/tests/deployfiles | ./cmd/fencepost/internal/push) rest+=("$dir") ;;
+  ./scripts/tests/repository | ./httpapi/internal/apidocs* | ./httpapi/internal/terraform | ./client/fenceposttest) rest+=("$dir") ;;
+  ./cmd/*/bench | ./cmd/*/demo | ./cmd/*/debuglog | ./cmd/*/setup | ./cmd/*/raftmetrics) rest+=("$dir") ;;
+  "$processes") ;;
   *) core+=("$dir") ;;
   esac
 done
@@ -54,10 +60,11 @@ sample() {
 
 case ${1:-} in
 short)
-  "$go" test -short -p "$(($(getconf _NPROCESSORS_ONLN) + 2))" "${flags[@]}" "${core[@]}"
+  "$go" test -short -p "$(($(getconf _NPROCESSORS_ONLN) + 1))" "${flags[@]}" "${core[@]}"
+  "$go" test -short -run "$failovers" "${flags[@]}" "$processes"
   ;;
 rest)
-  "$go" test -short "${flags[@]}" "${rest[@]}"
+  "$go" test -short -skip "$failovers" "${flags[@]}" "$processes" "${rest[@]}"
   ;;
 long)
   sample "${all[@]}"
@@ -71,7 +78,12 @@ long)
   ;;
 race)
   sample "${costly[@]}"
-  CGO_ENABLED=1 "$go" test -count 1 -race -short "${flags[@]}" "${costly[@]}" "${cheap[@]}"
+  dirs=("${costly[@]}" "${cheap[@]}")
+  if [[ -n ${SAMPLE_SEED:-} ]]; then
+    # Dividing by 8 keeps this choice apart from that of the tests.
+    mapfile -t dirs < <(printf '%s\n' "${dirs[@]}" | awk -v half=$((SAMPLE_SEED / 8 % 2)) 'NR % 2 == half')
+  fi
+  CGO_ENABLED=1 "$go" test -count 1 -race -short "${flags[@]}" "${dirs[@]}"
   ;;
 *)
   echo "usage: scripts/test.sh short|rest|long|race [FLAG...]" >&2

@@ -44,6 +44,7 @@ func TestBuildShowsItsCommit(t *testing.T) {
 		installed = version
 	}
 
+	sources.run("sed", "-i", "s/compression: xz/compression: none/", "deploy/debian/nfpm/nfpm.yaml") // it takes long
 	setVersion("0.3.0-dev")
 	sources.run("git", "init", "-q")
 	hash := commitAt("2027-01-02T03:04:05+09:00")
