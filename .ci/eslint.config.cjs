@@ -5,5 +5,5 @@ const globals = require("globals");
 module.exports = [
   js.configs.recommended,
   { files: ["httpapi/ui/**"], languageOptions: { globals: globals.browser } },
-  { files: ["scripts/tests/databases/testdata/orms/node/**"], languageOptions: { globals: globals.nodeBuiltin } },
+  { files: ["scripts/tests/databases/testdata/orms/**"], languageOptions: { globals: globals.nodeBuiltin } },
 ];

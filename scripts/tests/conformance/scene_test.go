@@ -8,8 +8,10 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -70,7 +72,16 @@ func (s *scene) observe() {
 
 // config has no short timeouts. With that grace, no waiter loses its place because the machine is slow.
 func (s *scene) config(flags ...string) nodes.Config {
+	s.sampleLongCase()
 	return nodes.Config{Program: testtools.Program(s), Flags: append(append(nodes.StableFlags(), "--waiter-grace", "1h", "--log-level", "warn"), flags...)}
+}
+
+// sampleLongCase skips half of the cases that start their own cluster, if there is a SAMPLE_SEED.
+func (s *scene) sampleLongCase() {
+	half := crc32.ChecksumIEEE([]byte(s.Name())) % 2
+	if strings.HasPrefix(s.Name(), "TestClients/") && !slices.Contains(testtools.Sample([]uint32{0, 1}), half) {
+		s.Skip("SAMPLE_SEED has chosen other long cases")
+	}
 }
 
 // ownCluster is for a case that harms its nodes, or needs other flags.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"fencepost/guard"
+	"fencepost/scripts/testkit/testtools"
 	"fencepost/scripts/tests/databases/internal/dbserver"
 	"fencepost/scripts/tests/databases/internal/shop"
 )
@@ -21,7 +22,7 @@ func TestFiveRules(t *testing.T) {
 			}
 			// Most cases only wait, so more of them run at once than -parallel would allow.
 			var running sync.WaitGroup
-			for _, level := range shop.Levels(d) {
+			for _, level := range sampleLevels(d) {
 				for database := range shop.TakeoverTimeouts {
 					running.Go(func() { runRules(t, s, ports, level, database) })
 				}
@@ -29,6 +30,14 @@ func TestFiveRules(t *testing.T) {
 			running.Wait()
 		})
 	}
+}
+
+// sampleLevels lets SAMPLE_SEED choose one of InnoDB's levels beside its default.
+func sampleLevels(d guard.Dialect) []string {
+	if d != guard.MySQL && d != guard.MariaDB {
+		return shop.Levels(d)
+	}
+	return append(testtools.Sample([]string{"read_uncommitted", "read_committed", "serializable"}), "repeatable_read")
 }
 
 // runRules runs one database's cases in turn: PostgreSQL's SERIALIZABLE transactions would fail each other.
