@@ -199,10 +199,11 @@ bench: build ## speed, memory with 100,000 leases, and outage after kill -9: thr
 	$(GO) test -run '^$$' -bench '^BenchmarkMemory$$' -benchtime 1x ./fsm
 	$(GO) run ./scripts/cmd/killleaders -for 20s
 
+# Without GOFLAGS, etcd and its client are optimized like any program.
 # With exec, no shell stands between make and the benchmark, so a SIGTERM to make ends both.
 bench-peers: build ## all four clients beside ZooKeeper and etcd, as Markdown tables (about twenty minutes; BENCHFLAGS=-help)
-	$(GO) build -C scripts/peers -tags etcd -o ../../bin/peers/peers
-	exec env GO=$(GO) bin/peers/peers $(BENCHFLAGS)
+	env -u GOFLAGS $(GO) build -C scripts/peers -tags etcd -o ../../bin/peers/peers
+	exec env -u GOFLAGS GO=$(GO) bin/peers/peers $(BENCHFLAGS)
 
 java-bench: ## the Java rows of bench-peers: the client beside Curator on ZooKeeper (four minutes)
 	$(MAKE) bench-peers BENCHFLAGS="-rows Java -ranges -warm-up $${WARM_UP:-30}s -rounds $${ROUNDS:-9}"
