@@ -33,7 +33,7 @@ type everything struct {
 // own, those that take a node away for too long, and the one that cannot be undone
 // while others take nodes away.
 func excluded(n *Nemesis) bool {
-	return slices.Contains([]string{"N4", "N5", "N8S", "N11", "N11L", "N12", "N13", "N14", "N15", "N16", "N18", "N19", "N21", "N23", "N26", "N30"}, n.ID)
+	return slices.Contains([]string{"N4", "N5", "N8S", "N11", "N11L", "N12", "N13", "N14", "N15", "N16", "N18", "N19", "N21", "N23", "N26", "N30", "N41"}, n.ID)
 }
 
 func newEverything(r *rand.Rand, all []*Nemesis) *everything {

@@ -128,6 +128,10 @@ func Table() []*Nemesis {
 			ID: "N30", What: "transfer, remove, join, backup and restore just before and after a fault begins", Unit: "fault", CI: 12, Release: 600, Batch: 12, Settle: true, Namespace: true,
 			Make: func(r *rand.Rand) Attack { return newOperators(r) },
 		},
+		{
+			ID: "N41", What: "a copy of a node runs beside it, and then the leader is stopped", Unit: "copy", CI: 3, Release: 200, Batch: 15, Settle: true, Namespace: true,
+			Make: func(r *rand.Rand) Attack { return &runClone{r} },
+		},
 	}
 	return append(all, &Nemesis{
 		ID: "N25", What: "all of it, at random", Unit: "minute", CI: 3, Release: 60, Batch: 1, Proxied: true, Settle: true,
