@@ -9,6 +9,7 @@ replicas: 3 # 1, 3 or 5. Before you lower it, remove the members that will go
 
 auth:
   # A Secret with the entry auth.yaml. By default it is NAME, which the first 'helm install' creates.
+  # With your own, also create NAME-admin, NAME-backup and NAME-metrics, each with an auth token in the entry token.
   existingSecret: ""
 
 tls:
@@ -20,7 +21,7 @@ tls:
   # Clients need a certificate from the same CA. Backups and Prometheus use the one in the Secret NAME-client-tls.
   requireClientCertificates: false
 
-storage: # Kubernetes refuses to change these later
+storage: # Kubernetes refuses to change these later. To grow a volume, edit its PersistentVolumeClaim
   size: 10Gi
   className: "" # choose one with local SSDs, if there is one
 

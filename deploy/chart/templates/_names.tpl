@@ -23,12 +23,12 @@
 {{ .Values.auth.existingSecret | default (include "fencepost.name" .) }}
 {{- end }}
 
-{{- /* Each issuer has its own Secret, so that a change of issuer can't replace the CA under running nodes. */}}
+{{- /* Each issuer has its own Secret, so that cert-manager never replaces another issuer's CA, or the user's, under running nodes. */}}
 {{- define "fencepost.tlsSecret" -}}
 {{- if .Values.tls.existingSecret }}
 {{- .Values.tls.existingSecret }}
 {{- else }}
-{{- include "fencepost.name" . }}-tls{{ with .Values.tls.issuerRef }}-{{ .kind | default "Issuer" | lower }}-{{ .name }}{{ end }}
+{{- include "fencepost.name" . }}-tls-{{ with .Values.tls.issuerRef }}{{ .kind | default "Issuer" | lower }}-{{ .name }}{{ else }}chart-ca{{ end }}
 {{- end }}
 {{- end }}
 

@@ -28,6 +28,8 @@ const (
 	showValue   = inPod + "kv get report"
 	// quickly shortens a check that is expected to fail.
 	quickly = " --set check.timeoutSeconds=1"
+	// asPasted makes a script continue after a failure, as a terminal does.
+	asPasted = "set +e\n"
 )
 
 // The scenarios mostly wait, so they share one control plane, and all run at once.
@@ -138,7 +140,7 @@ func routineSteps(o *operator) {
 	o.follow("Scale up")
 	o.awaitVoters(5)
 	o.setReplicas(3)
-	o.refused(upgrade+quickly, "cluster remove fencepost-4")
+	o.checkScalingDownNeedsRemovals()
 	o.awaitVoters(5)
 	o.follow("Scale down")
 	o.awaitVoters(3)
@@ -163,6 +165,14 @@ func routineSteps(o *operator) {
 	o.await(`cat "$PODS"/fencepost-?.log`, "forbids a new cluster")
 }
 
+// If the removals fail, the rest of the page's commands must not delete the members' pods or volumes.
+func (o *operator) checkScalingDownNeedsRemovals() {
+	sameVolumes := o.unchanged("kubectl get pvc -o jsonpath={..uid}{..deletionTimestamp}")
+	failingRemovals := strings.NewReplacer(inPod, "false ", upgrade, upgrade+quickly)
+	o.refused(asPasted+failingRemovals.Replace(o.blocks("Scale down", "console")[0]), "cluster remove fencepost-4")
+	sameVolumes()
+}
+
 func (o *operator) checkOnlyProbesAreOpen() {
 	const node = "://fencepost-0.fencepost-nodes.routine.svc"
 	o.run(`echo "Authorization: Bearer $(kubectl get secret fencepost-metrics -o jsonpath={.data.token} | base64 -d)" > header`)
@@ -181,7 +191,19 @@ func (o *operator) installWithOwnCertificate() {
 	o.awaitPermissions()
 }
 
-// Data and secrets outlast an uninstall. Backups are restored, and a lost majority is recovered.
+// crashAndRepair makes all nodes crash because of a setting, and takes that setting back.
+func (o *operator) crashAndRepair() {
+	o.run(upgrade + " --set 'extraArgs={--misspelt}'")
+	o.await(`cat "$PODS/fencepost-2.log"`, "--misspelt")
+	o.run("kubectl delete pod fencepost-0 fencepost-1")
+	o.await(`cat "$PODS/fencepost-0.log"`, "--misspelt")
+	o.await(`cat "$PODS/fencepost-1.log"`, "--misspelt")
+	o.refused(upgrade+quickly, "--no-hooks")
+	o.follow("If the change is the repair")
+	o.awaitVoters(3)
+}
+
+// Data and secrets outlast an uninstall and a repair. Backups are restored, and a lost majority is recovered.
 func disasters(o *operator) {
 	o.installWithOwnCertificate()
 	o.put("saved")
@@ -193,6 +215,7 @@ func disasters(o *operator) {
 	o.run(stop)
 	o.refused(install+" --set replicas=1", "is of a larger cluster")
 	o.follow("Install")
+	o.crashAndRepair()
 	sameCluster()
 
 	for _, restore := range o.blocks("Restore", "console")[:2] {
@@ -231,6 +254,13 @@ func oneNode(o *operator) {
 	o.run(o.blocks("Back up", "console")[1])
 	o.run("kubectl delete pvc/data-fencepost-0 pod/fencepost-0")
 	o.await(`cat "$PODS/fencepost-0.log"`, "forbids a new cluster")
+	o.follow("All volumes are lost")
+	o.await(showValue, "saved")
+
+	// The same steps help if the volume is only damaged, and if the Secrets are lost.
+	o.run(inPod + "snapshot save /data/node.json; kubectl delete pod fencepost-0")
+	o.await(`cat "$PODS/fencepost-0.log"`, "damaged node.json")
+	o.run("kubectl delete -f secrets.yaml; kubectl delete configmap fencepost-formed; kubectl create -f secrets.yaml")
 	o.follow("All volumes are lost", install, install+quickly) // for the rollback below
 	o.await(showValue, "saved")
 	if after := o.put("restored"); after <= before {
@@ -245,7 +275,7 @@ func oneNode(o *operator) {
 	o.refused("helm rollback fencepost 1", "cluster remove fencepost-2")
 	o.follow("If a change is refused")
 	o.setReplicas(1)
-	o.follow("Scale down", "fencepost-4", "fencepost-2", "fencepost-3", "fencepost-1", "kubectl delete pvc", "# keep")
+	o.follow("Scale down", "fencepost-4", "fencepost-2", "fencepost-3", "fencepost-1", "kubectl delete pvc", "true")
 	o.run("kubectl wait --for=delete --timeout=5m pod/fencepost-1 pod/fencepost-2")
 
 	o.setReplicas(3)
@@ -283,6 +313,7 @@ func renderedOnly(o *operator) {
 	for values, reason := range map[string]string{
 		"auth.existingSecret=other":                   "401",
 		"tls.enabled=false,tls.existingSecret=":       "can't switch its TLS",
+		"tls.existingSecret=":                         "could not start with this TLS Secret",
 		"tls.existingSecret=,tls.issuerRef.name=else": "could not start with this TLS Secret",
 	} {
 		o.run("helm template fencepost deploy/chart -f values.yaml -s templates/check.yaml --set " + values + quickly + ` | kubectl replace --force -f -
