@@ -22,7 +22,10 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.RegisterExtension;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.core.task.SimpleAsyncTaskExecutor;
 import org.springframework.http.ResponseEntity;
@@ -35,6 +38,7 @@ import org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBo
 
 /** Work that a job hands to another thread, or returns to its caller. */
 @NeedsPostgres
+@ExtendWith(OutputCaptureExtension.class)
 class OtherThreadsTest {
     @RegisterExtension
     static final FencepostExtension FENCEPOST = new FencepostExtension();
@@ -115,12 +119,26 @@ class OtherThreadsTest {
     }
 
     @Test
-    void anyOtherFutureKeepsTheLeaseAndFails() {
+    void anyOtherFutureKeepsTheLeaseAndFails(CapturedOutput log) {
         assertThatThrownBy(jobs.async(() -> CompletableFuture.runAsync(afterTheReturn(() -> write("a"))))::get)
                 .hasMessageContaining("LeaseTaskDecorator");
         assertThatThrownBy(jobs.async(() -> new SimpleAsyncTaskExecutor().submit(afterTheReturn(() -> write("b"))))::get)
                 .hasMessageContaining("LeaseTaskDecorator");
         assertThat(Databases.labels(URL)).containsExactly("a", "b");
+        assertThat(log.getAll().lines()).filteredOn(line -> line.contains("may have committed")).hasSize(2);
+    }
+
+    @Test
+    void anUnfencedFutureThatOutlivesItsLeaseIsLogged(CapturedOutput log) {
+        CompletableFuture<String> task = new CompletableFuture<>();
+        Future<?> call = jobs.async(() -> task);
+        Databases.await("the job waits for its future", () -> task.getNumberOfDependents() > 0);
+        FENCEPOST.revoke("job");
+        assertThatThrownBy(call::get).hasCauseInstanceOf(LeaseLostException.class);
+
+        task.complete("late");
+
+        assertThat(log).contains("may have committed");
     }
 
     @Test

@@ -86,6 +86,12 @@ class PropagationTest {
             work.run();
         }
 
+        @Leased(value = "job", resources = {"lease:job", "entries"})
+        @Transactional(propagation = Propagation.REQUIRES_NEW)
+        public void withAnotherResource(Runnable work) {
+            work.run();
+        }
+
         @SchedulerLock(name = "job")
         public void legacy(Runnable work) {
             work.run();
@@ -233,6 +239,30 @@ class PropagationTest {
         }
         assertThat(refusal.get()).hasStackTraceContaining("StaleTokenException");
         assertThat(Databases.labels(URL)).containsExactly("publisher", "first", "second");
+    }
+
+    @Test
+    void aJobWithItsOwnTransactionMayAddAResourceToItsCallersLease() {
+        jobs.required(() -> {
+            write("caller");
+            jobs.withAnotherResource(() -> write("first"));
+            jobs.withAnotherResource(() -> write("second"));
+            write("caller");
+        });
+        assertThat(Databases.labels(URL)).containsExactly("caller", "first", "second", "caller");
+    }
+
+    @Test
+    void aListenersJobHasItsOwnTransactionAlsoIfThePublisherHasTheLease() {
+        Runnable failing = () -> {
+            write("rolled back");
+            throw new IllegalStateException("the job fails");
+        };
+        jobs.required(() -> app.publishEvent(new Event("unleased", () -> {
+            jobs.required(() -> write("committed"));
+            assertThatThrownBy(() -> jobs.required(failing)).hasMessage("the job fails");
+        })));
+        assertThat(Databases.labels(URL)).containsExactly("committed");
     }
 
     @Test

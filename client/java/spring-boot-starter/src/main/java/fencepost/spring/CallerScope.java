@@ -31,8 +31,22 @@ final class CallerScope implements AutoCloseable {
     private CallerScope() {
     }
 
-    /** For a job that shares its caller's lease. It hides only the entity managers outside transactions, as of open-in-view. */
-    static CallerScope share() {
+    /** For a job that shares its caller's lease. It may join a running transaction, but not one that has completed. */
+    static CallerScope share(MethodInvocation call, BeanFactory beans, List<FencedDataSource> dataSources) {
+        boolean actual = TransactionSynchronizationManager.isActualTransactionActive();
+        if (actual && !TransactionSynchronizationManager.isSynchronizationActive()) {
+            return suspend(call, beans, dataSources);
+        }
+        boolean leavesTransaction = actual && suspendsItself(call, beans);
+        CallerScope scope = keep();
+        if (leavesTransaction) {
+            scope.allowNewFences(dataSources);
+        }
+        return scope;
+    }
+
+    /** Hides only the entity managers outside transactions, as of open-in-view. */
+    private static CallerScope keep() {
         CallerScope scope = new CallerScope();
         scope.hide(CallerScope::isEntityManagerOutsideTransaction);
         return scope;
@@ -44,7 +58,7 @@ final class CallerScope implements AutoCloseable {
         // Spring ends the synchronization before it calls the listeners of a completed transaction.
         boolean synchronizing = TransactionSynchronizationManager.isSynchronizationActive();
         if (!actual && !synchronizing || actual && synchronizing && !suspendsItself(call, beans)) {
-            return share();
+            return keep();
         }
         CallerScope scope = new CallerScope();
         scope.wasEmptyTransaction = !actual;
@@ -54,7 +68,7 @@ final class CallerScope implements AutoCloseable {
             }
             scope.hide(actual ? CallerScope::isOfDatabase : CallerScope::isEntityManagerOutsideTransaction);
             scope.clearCharacteristics();
-            dataSources.forEach(dataSource -> scope.undo.push(dataSource.suspendTransactions()));
+            scope.allowNewFences(dataSources);
         } catch (RuntimeException e) {
             scope.close();
             throw e;
@@ -80,6 +94,10 @@ final class CallerScope implements AutoCloseable {
     @Override
     public void close() {
         undo.forEach(Runnable::run);
+    }
+
+    private void allowNewFences(List<FencedDataSource> dataSources) {
+        dataSources.forEach(dataSource -> undo.push(dataSource.suspendTransactions()));
     }
 
     private void suspendSynchronizations() {

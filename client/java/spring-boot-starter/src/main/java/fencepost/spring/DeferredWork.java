@@ -9,6 +9,8 @@ import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.stream.Stream;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.BeanWrapperImpl;
 import org.springframework.core.KotlinDetector;
 import org.springframework.core.ReactiveAdapterRegistry;
@@ -18,8 +20,11 @@ import org.springframework.scheduling.annotation.Async;
 
 /** Keeps a method from returning work that would run after its lease has ended. */
 final class DeferredWork {
+    private static final Log LOG = LogFactory.getLog(Leased.class);
     private static final String PROBLEM = "it returns before its work is done, and the lease would end then: ";
     private static final String TASK_PROBLEM = PROBLEM + "put @Leased on a method of another bean, which the returned task calls";
+    private static final String FUTURE_ADVICE =
+            "do the work in the method, or return a CompletableFuture from an executor that has a LeaseTaskDecorator";
     private static final Types FUTURES = Types.named(Future.class.getName(), CompletionStage.class.getName());
     private static final Types RESPONSES = Types.named("org.springframework.http.HttpEntity");
     private static final Types TASKS = Types.named(
@@ -47,6 +52,14 @@ final class DeferredWork {
         }
     }
 
+    /** Throws if the method's code shows that it returns a task which no fence can reach. */
+    static void checkFenceable(Method method) {
+        if (DefaultExecutorCheck.findsTaskIn(method)) {
+            throw LeasedMethod.misconfigured(
+                    method, "it returns a task of CompletableFuture's default executor, which can't be fenced: " + FUTURE_ADVICE, null);
+        }
+    }
+
     private static boolean isTask(Class<?> type) {
         return TASKS.include(type) || !FUTURES.include(type) && ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) != null;
     }
@@ -55,20 +68,32 @@ final class DeferredWork {
     static void finish(Method method, Object result, Lease lease, boolean fenced) throws InterruptedException {
         Object value = contentOf(result);
         refuseTask(method, value);
-        boolean completedInside = true;
         if (value instanceof CompletionStage<?> stage) {
-            completedInside = awaitStage(stage, lease);
+            // This runs on the completing thread, also if the lease's loss has ended the wait. A failure reaches the caller anyway.
+            CompletableFuture<RuntimeException> mistake = stage.toCompletableFuture().handle((content, failure) -> {
+                boolean outside = fenced && failure == null && !Lease.allCurrent().contains(lease);
+                return outside ? reportUnfenced(method) : null;
+            });
+            await(mistake);
+            if (mistake.join() != null) {
+                throw mistake.join();
+            }
             refuseTask(method, stage.toCompletableFuture().handle((content, failure) -> contentOf(content)).join());
         } else if (value instanceof Future<?> future && !future.isDone()) {
+            RuntimeException mistake = fenced ? reportUnfenced(method) : null; // a plain future doesn't tell where it runs
             await(future);
-            completedInside = false; // a plain future doesn't tell where it has run
+            if (mistake != null) {
+                throw mistake;
+            }
         }
-        if (fenced && !completedInside) {
-            lease.check();
-            throw LeasedMethod.misconfigured(method, "its future was completed by a thread that is not known to be fenced, "
-                    + "and that work may have committed: do the work in the method, or return a CompletableFuture "
-                    + "from an executor that has a LeaseTaskDecorator", null);
-        }
+    }
+
+    /** Logs the error, too, because the caller of an asynchronous method often drops its future. */
+    private static RuntimeException reportUnfenced(Method method) {
+        RuntimeException error = LeasedMethod.misconfigured(
+                method, "its future's thread is not known to be fenced, and that work may have committed: " + FUTURE_ADVICE, null);
+        LOG.error(error.getMessage());
+        return error;
     }
 
     private static void refuseTask(Method method, Object value) {
@@ -82,14 +107,6 @@ final class DeferredWork {
             return optional.orElse(null);
         }
         return result != null && RESPONSES.include(result.getClass()) ? new BeanWrapperImpl(result).getPropertyValue("body") : result;
-    }
-
-    /** Returns false if the stage has succeeded outside the lease. A failure reaches the caller anyway. */
-    private static boolean awaitStage(CompletionStage<?> stage, Lease lease) throws InterruptedException {
-        CompletableFuture<Boolean> inside = new CompletableFuture<>();
-        stage.whenComplete((value, failure) -> inside.complete(failure != null || Lease.allCurrent().contains(lease)));
-        await(inside);
-        return inside.join();
     }
 
     private static void await(Future<?> future) throws InterruptedException {

@@ -64,6 +64,9 @@ final class LeasedInterceptor implements MethodInterceptor {
             throw LeasedMethod.misconfigured(
                     specific, "it has resources, but no data source is fenced: set " + DataSourceFences.PROPERTY, null);
         }
+        if (!dataSources.get().isEmpty()) {
+            DeferredWork.checkFenceable(specific);
+        }
         try {
             LeaseRequest request = leased.request(client.get(), "any"); // the client checks the durations
             if (leased.oncePer() != null) {
@@ -87,7 +90,8 @@ final class LeasedInterceptor implements MethodInterceptor {
         String[] resources = method.resources().stream().map(resource -> resource.evaluate(call.getArguments())).toArray(String[]::new);
         // A shared lease may share a transaction, but a period must not be recorded before its commit.
         boolean shares = test.isUnfenced() || method.oncePer() == null && isCurrent(name);
-        try (CallerScope caller = shares ? CallerScope.share() : CallerScope.suspend(call, beans, dataSources.get())) {
+        List<FencedDataSource> fenced = dataSources.get();
+        try (CallerScope caller = shares ? CallerScope.share(call, beans, fenced) : CallerScope.suspend(call, beans, fenced)) {
             if (!shares) {
                 requireNoTransaction(name);
             }
