@@ -77,6 +77,7 @@ class MigrationsTest {
                   - changeSet:
                       id: fencepost
                       author: shop
+                      dbms: postgresql
                       runOnChange: true
                       runInTransaction: false
                       changes:
