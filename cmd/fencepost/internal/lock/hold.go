@@ -293,9 +293,11 @@ func (h *holding) finish(exited bool) error {
 		why := h.due.why
 		select {
 		case <-poll:
-			if bound == nil { // still within the grace
+			// Timers stand still while the machine sleeps, so Lost may be late.
+			if bound == nil && h.lostNow() == nil {
 				continue
 			}
+			why = "its lease is lost"
 		case <-bound:
 			return fmt.Errorf("processes that the command started have not ended %s after KILL", goneBound)
 		case s := <-h.signals:

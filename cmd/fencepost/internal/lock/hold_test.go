@@ -100,3 +100,25 @@ func TestAfterASleepTheJobGetsTermBeforeKill(t *testing.T) {
 		})
 	}
 }
+
+func TestASleepEndsTheTimeThatAShellsChildrenHaveAfterTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lease := &sleepyLease{lost: make(chan struct{})}
+		lease.leave(54 * time.Second)
+		job := &group{id: syscall.Getpgrp()} // any group that is not empty
+		h := &holding{lease: lease, group: job, messages: discard{io.Discard}}
+		h.send = func(s syscall.Signal) error {
+			job.over = s == syscall.SIGKILL
+			return nil
+		}
+		h.killIn(20*time.Second, "")
+		woke := time.Now().Add(time.Second)
+		time.AfterFunc(time.Second, func() { lease.leave(-time.Hour) })
+
+		err := h.finish(false)
+
+		if late := time.Since(woke); err != nil || late < 0 || late > lookEvery {
+			t.Errorf("the job ended %s after waking, with %v", late, err)
+		}
+	})
+}
