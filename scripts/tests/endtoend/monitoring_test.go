@@ -15,6 +15,9 @@ import (
 func TestMonitoredMetricsExist(t *testing.T) {
 	t.Parallel()
 	scrape := scrapeOfLeader(t)
+	if !strings.Contains(scrape, "\nfencepost_raft_peers 1\n") {
+		t.Error("a single node does not count itself as Raft's one peer, so FencepostQuorumAtRisk would fire")
+	}
 	found := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^(?:# TYPE )?(\w+)`).FindAllStringSubmatch(scrape, -1) {
 		found[m[1]] = true
