@@ -219,18 +219,10 @@ func introduce(ctx context.Context, env *environment, url string) (*wire.JoinReq
 	if err != nil {
 		return nil, exit.UsageError(fmt.Errorf("%q is not a URL like http://host:port: %w", url, err))
 	}
-	token, err := env.bearerToken()
+	asking, err := env.directClient(req)
 	if err != nil {
 		return nil, err
 	}
-	if token != "" {
-		req.Header.Set("Authorization", "Bearer "+token)
-	}
-	conf, err := env.clientTLS()
-	if err != nil {
-		return nil, err
-	}
-	asking := http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf, DisableKeepAlives: true}}
 	resp, err := asking.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("the node to join does not answer: %w", err)
