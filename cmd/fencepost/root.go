@@ -38,6 +38,7 @@ type environment struct {
 	sources   options.Sources
 	system    string // as runtime.GOOS, if it is not that
 
+	server  server.Config    // the flags of 'fencepost server'
 	hangups <-chan os.Signal // only for a server
 
 	patience time.Duration // for how long a command tries, though no node listens
@@ -102,8 +103,8 @@ environment overrides the file:
 			if err := configure(env, cmd, args); err != nil {
 				return err
 			}
-			if can := outputs(cmd); !slices.Contains(can, env.output) {
-				return exit.UsageError(fmt.Errorf("--output %q is not one of: %s", env.output, strings.Join(can, ", ")))
+			if err := env.checkOutput(cmd); err != nil {
+				return err
 			}
 			if cmd.Flags().Changed("timeout") {
 				env.patience = env.timeout
@@ -154,6 +155,13 @@ func configure(env *environment, cmd *cobra.Command, args []string) (err error) 
 		env.warn("%s", w)
 	}
 	return err
+}
+
+func (e *environment) checkOutput(cmd *cobra.Command) error {
+	if can := outputs(cmd); !slices.Contains(can, e.output) {
+		return exit.UsageError(fmt.Errorf("--output %q is not one of: %s", e.output, strings.Join(can, ", ")))
+	}
+	return nil
 }
 
 func (e *environment) input() stream.Input {

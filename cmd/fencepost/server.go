@@ -19,7 +19,8 @@ import (
 )
 
 func newServerCommand(env *environment) *cobra.Command {
-	s := server.Config{Node: cluster.DefaultConfig(), Limits: httpapi.DefaultLimits()}
+	env.server = server.Config{Node: cluster.DefaultConfig(), Limits: httpapi.DefaultLimits()}
+	s := &env.server
 	cfg, limits := &s.Node, &s.Limits
 	c := &cobra.Command{
 		Use:   "server --name NAME --data-dir DIR --http-addr HOST:PORT --raft-addr HOST:PORT --peers URL,URL,URL --expect N",
@@ -39,20 +40,13 @@ changes who is a member.
 SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT stop the node.`,
 		Args: arguments(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if cmd.Flags().Changed("auth-file") && s.AuthFile == "" {
-				return exit.UsageError(errors.New("--auth-file is empty: leave it out to do without permissions"))
-			}
-			// A script's empty variable must not turn a node that was to join into a cluster of its own.
-			_, inEnvironment := os.LookupEnv(options.Variable("peers"))
-			if len(cfg.Peers) == 0 && (cmd.Flags().Changed("peers") || inEnvironment) {
-				return exit.UsageError(errors.New("--peers (or FENCEPOST_PEERS) is empty: name all nodes, or leave it out for a single node"))
+			config, err := env.serverConfig(cmd.Flags())
+			if err != nil {
+				return exit.UsageError(err)
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
-			cfg.Version = describeBuild().Version
-			s.HTTPTLS.Cert, s.HTTPTLS.Key, s.HTTPTLS.CA = env.tls.Cert, env.tls.Key, env.tls.CA
-			s.Hangups = env.hangups
-			return server.Run(ctx, s, env.stderr)
+			return server.Run(ctx, config, env.stderr)
 		},
 	}
 	f := c.Flags()
@@ -94,6 +88,25 @@ SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT sto
 	f.StringVar(&s.PprofAddr, "pprof-addr", "", "host:port for 'go tool pprof', on this machine only; none by default")
 	logFlags(f, &s.Log, "info")
 	return c
+}
+
+// serverConfig returns the settings that the server's flags and the global ones have.
+func (e *environment) serverConfig(f *pflag.FlagSet) (server.Config, error) {
+	s := e.server
+	if f.Changed("auth-file") && s.AuthFile == "" {
+		return s, errors.New("--auth-file is empty: leave it out to do without permissions")
+	}
+	// A script's empty variable must not turn a node that was to join into a cluster of its own.
+	_, inEnvironment := os.LookupEnv(options.Variable("peers"))
+	if len(s.Node.Peers) == 0 && (f.Changed("peers") || inEnvironment) {
+		return s, errors.New("--peers (or FENCEPOST_PEERS) is empty: name all nodes, or leave it out for a single node")
+	}
+	s.Node.Version = describeBuild().Version
+	s.HTTPTLS.Cert = e.tls.Cert
+	s.HTTPTLS.Key = e.tls.Key
+	s.HTTPTLS.CA = e.tls.CA
+	s.Hangups = e.hangups
+	return s, nil
 }
 
 func logFlags(f *pflag.FlagSet, log *server.Log, level string) {

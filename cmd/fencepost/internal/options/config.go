@@ -270,20 +270,13 @@ func flagValue(n *yaml.Node) (string, error) {
 }
 
 // FillFromFile sets the flags of a command from a file alone, as for a process on another machine.
-// It returns the flags that the file has set to the path of an input file.
-func FillFromFile(cmd *cobra.Command, path string) (inputs []*pflag.Flag, err error) {
+func FillFromFile(cmd *cobra.Command, path string) error {
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := cmd.ParseFlags([]string{"--config", path}); err != nil {
-		return nil, err
+		return err
 	}
-	err = Sources{}.fromFile(raw, cmd, &flagReview{FlagSet: cmd.Flags()})
-	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if isPath(f.Name) && !strings.HasSuffix(f.Name, "dir") && f.Value.String() != "" {
-			inputs = append(inputs, f)
-		}
-	})
-	return inputs, err
+	return Sources{}.fromFile(raw, cmd, &flagReview{FlagSet: cmd.Flags()})
 }

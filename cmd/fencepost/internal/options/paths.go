@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
 	"fencepost/cmd/fencepost/internal/stream"
@@ -21,6 +22,16 @@ func isPath(flag string) bool {
 	return slices.Contains([]string{
 		"data-dir", "dir", "auth-file", "auth-token-file", "tls-ca", "tls-cert", "tls-key", "tls-client-ca", "raft-tls-ca", "raft-tls-cert", "raft-tls-key",
 	}, flag)
+}
+
+// ServerInputs returns the flags that are set to the path of a file that a server reads.
+func ServerInputs(flags *pflag.FlagSet) (inputs []*pflag.Flag) {
+	flags.Visit(func(f *pflag.Flag) {
+		if isPath(f.Name) && f.Name != "data-dir" && f.Name != "auth-token-file" && f.Value.String() != "" {
+			inputs = append(inputs, f)
+		}
+	})
+	return inputs
 }
 
 // takePathsKey removes pathsKey from the top of the file config, and returns its value.

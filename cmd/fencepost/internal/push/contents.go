@@ -29,9 +29,10 @@ func isSample(checksum string) bool {
 
 // serverConfig is the settings of a node that a push looks at.
 type serverConfig struct {
-	Name     string `yaml:"name"`
-	HTTPAddr string `yaml:"http-addr"`
-	DataDir  string `yaml:"data-dir"`
+	Name      string `yaml:"name"`
+	HTTPAddr  string `yaml:"http-addr"`
+	ProbeAddr string `yaml:"probe-addr"`
+	DataDir   string `yaml:"data-dir"`
 }
 
 // parseConfig leaves empty what it can't read.

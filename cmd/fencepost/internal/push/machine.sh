@@ -44,8 +44,6 @@ lock() {
 
 clock() { printf 'clock %s\n' "$(date +%s.%N)"; }
 
-require_file() { [ -f "$1" ] || fail "that file is neither in the node's folder nor on its machine"; }
-
 checksum() {
   if [ -e "$1" ]; then
     sha256sum <"$1" | cut -d ' ' -f 1

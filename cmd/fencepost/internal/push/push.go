@@ -1,8 +1,8 @@
 // Package push installs the folders of package setup on their machines, for 'fencepost init push':
 //
-//  1. It checks the nodes' settings (settings.go). It opens a root shell on each machine, and
-//     locks the node's directory there (login.go, ssh.go).
-//  2. It reads what the machines have (machine.go), and stops if any has something unexpected (refusals.go).
+//  1. It opens a root shell on each machine, and locks the node's directory there (login.go, ssh.go).
+//  2. It reads what the machines have (machine.go), and stops if any has something unexpected (refusals.go),
+//     or if a node could not start with its settings (settings.go).
 //  3. It installs as much as is safe (rotation.go), and waits until the nodes use it (observe.go).
 //     It repeats that until no node can go further.
 //  4. On request, it starts and restarts nodes (units.go).
@@ -45,7 +45,6 @@ type Options struct {
 type node struct {
 	setup.Folder
 	selected bool
-	needed   []string // the files that its settings name
 	session  *session
 	machine  machine
 	failure  error // why the push has given up on it
@@ -82,9 +81,6 @@ func Run(ctx context.Context, export *setup.Export, o Options) (*Report, error) 
 	if err := p.selectNodes(); err != nil {
 		return nil, exit.UsageError(err)
 	}
-	if err := p.checkSettings(); err != nil {
-		return nil, err
-	}
 	defer inParallel(p.nodes, func(n *node) {
 		if n.session != nil {
 			n.session.close()
@@ -96,6 +92,9 @@ func Run(ctx context.Context, export *setup.Export, o Options) (*Report, error) 
 	}
 	inParallel(p.reached(), func(n *node) { n.failure = n.inspect() })
 	if err := p.refusal(); err != nil {
+		return nil, err
+	}
+	if err := p.checkSettings(); err != nil {
 		return nil, err
 	}
 	inParallel(p.reached(), func(n *node) { n.observe(ctx) })

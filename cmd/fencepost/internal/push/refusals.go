@@ -28,7 +28,6 @@ func (p *push) refusal() error {
 			}
 			continue
 		}
-		reasons = append(reasons, n.missingFiles()...)
 		for _, name := range slices.Sorted(maps.Keys(n.Files)) {
 			why, flag := p.conflict(n, name), n.Name+"/"+name
 			switch {

@@ -25,6 +25,7 @@ func TestSettingsThatTheServerRefusesChangeNoMachine(t *testing.T) {
 	s := newSite(t, 2)
 	config, backup := s.here("nodes/n2/fencepost.yaml"), s.here("nodes/n2/backup.yaml")
 	good := read(config)
+	write(s.on("n2", "other-ca.crt"), read(s.here("nodes/n2/raft-ca.crt")))
 	for _, tt := range []struct{ file, text, says string }{
 		{config, good + "  max-data-byte: 4GiB\n", `unknown key "max-data-byte"`},
 		{config, good + "max-data-bytes: 4GiB\n", `unknown key "max-data-bytes"`},
@@ -35,6 +36,11 @@ func TestSettingsThatTheServerRefusesChangeNoMachine(t *testing.T) {
 		{config, good + "  log-level: loud\n", "log level"},
 		{config, good + "  pprof-addr: '6060'\n", "missing port"},
 		{config, good + "  tls-client-ca: raft-ca.crt\n", "the other nodes would refuse it"},
+		{config, good + "  tls-client-ca: " + s.on("n2", "etc/raft-ca.crt") + "\n", "the other nodes would refuse it"},
+		{config, good + "  tls-client-ca: ../other-ca.crt\n", "by " + s.on("n2", "other-ca.crt")},
+		{config, good + "  pprof-addr: 127.0.0.1:6060\n  probe-addr: ':6060'\n", "port 6060 twice"},
+		{config, good + "  probe-addr: 203.0.113.77:7002\n", "doesn't have the address"},
+		{config, strings.Replace(good, "auth-file: auth.yaml", "auth-file: ''", 1), "--auth-file is empty"},
 		{config, good + "  tls-client-ca: clients.crt\n", "neither in the node's folder nor on its machine"},
 		{config, strings.Replace(good, "tls-key: api.key", "tls-key: raft.key", 1), "does not match"},
 		{config, strings.Replace(good, "auth-file: auth.yaml", "auth-file: backup.yaml", 1), "backup.yaml"},
@@ -63,5 +69,40 @@ func TestSettingsMayNameAFileThatOnlyTheMachineHas(t *testing.T) {
 	}
 	if code, out := s.pushWithProgram(); code != exit.Done || !strings.Contains(read(s.on("n2", "etc/fencepost.yaml")), "4GiB") {
 		t.Errorf("exit %d:\n%s", code, out)
+	}
+}
+
+func TestSettingsMayNameAFileOfTheFolderByItsPathOnTheMachine(t *testing.T) {
+	s := newSite(t, 1)
+	config := s.here("nodes/n1/fencepost.yaml")
+	write(config, read(config)+"  tls-client-ca: "+s.on("n1", "etc/api-ca.crt")+"\nauth-token-file: only-for-clients\n")
+	if code, out := s.pushWithProgram(); code != exit.Done {
+		t.Errorf("exit %d:\n%s", code, out)
+	}
+}
+
+func TestAKeyOnTheMachineMustBeReadableByTheNode(t *testing.T) {
+	s := newSite(t, 1)
+	config, key := s.here("nodes/n1/fencepost.yaml"), s.on("n1", "own.key")
+	write(config, strings.Replace(read(config), "api.key", key, 1))
+	write(key, "a push that fetched this would refuse it")
+	if code, out := s.pushWithProgram("--dry-run", "--owner", "daemon"); code != exit.Refused || !strings.Contains(out, "may not read "+key) {
+		t.Errorf("as another user: exit %d:\n%s", code, out)
+	}
+	if code, out := s.pushWithProgram("--dry-run"); code != exit.Done {
+		t.Errorf("as its owner: exit %d:\n%s", code, out)
+	}
+}
+
+func TestTheSettingsOfAnUnreachableMachineAreCheckedWithoutItsFiles(t *testing.T) {
+	s := newSite(t, 2)
+	s.disconnect("n2")
+	config := s.here("nodes/n2/fencepost.yaml")
+	good := read(config)
+	for file, want := range map[string]int{"only-there.crt": exit.Unavailable, "raft-ca.crt": exit.Refused} {
+		write(config, good+"  tls-client-ca: "+file+"\n")
+		if code, out := s.pushWithProgram("--dry-run"); code != want {
+			t.Errorf("%s: exit %d, want %d:\n%s", file, code, want, out)
+		}
 	}
 }

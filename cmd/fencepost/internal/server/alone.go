@@ -25,7 +25,7 @@ func (c *Config) defaultAlone() {
 // ownAddress returns where a process reaches its own listener.
 func ownAddress(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
-	if err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
+	if err == nil && isWildcard(host) {
 		return net.JoinHostPort("127.0.0.1", port)
 	}
 	return listen

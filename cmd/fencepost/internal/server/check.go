@@ -16,11 +16,10 @@ import (
 
 // Check says why Run would refuse these settings on any machine. It opens no port and no data directory.
 // A file that does not exist is no error, since the node's machine may have it.
-// listeners has all addresses that the node would listen on.
-func Check(c Config, listeners []string) error {
+func Check(c Config) error {
 	c.defaultAlone()
 	_, badLog := c.Log.newLogger(io.Discard, "", nil)
-	errs := []error{badLog, checkListeners(listeners), checkProfileAddress(c.PprofAddr), c.checkPermissions()}
+	errs := []error{badLog, c.checkListeners(), checkProfileAddress(c.PprofAddr), c.checkPermissions()}
 	if c.MemoryLimit != "" {
 		_, err := parseBytes(c.MemoryLimit)
 		errs = append(errs, err)
@@ -51,20 +50,25 @@ func (c *Config) checkPermissions() error {
 }
 
 // checkListeners finds what would fail only when the node listens.
-func checkListeners(addresses []string) error {
-	used := map[string]bool{}
-	for _, address := range addresses {
-		_, port, err := net.SplitHostPort(address)
-		if err == nil {
-			_, err = net.LookupPort("tcp", port)
+func (c *Config) checkListeners() error {
+	hostsByPort := map[int][]string{}
+	for _, address := range []string{c.Node.HTTPAddr, c.Node.RaftAddr, c.ProbeAddr, c.PprofAddr} {
+		if address == "" {
+			continue
 		}
-		if err != nil {
+		host, service, badAddress := net.SplitHostPort(address)
+		port, badPort := net.LookupPort("tcp", service)
+		if err := cmp.Or(badAddress, badPort); err != nil {
 			return fmt.Errorf("can't listen on %s: %w", address, err)
 		}
-		if used[address] {
-			return fmt.Errorf("can't listen on %s twice", address)
+		for _, other := range hostsByPort[port] {
+			if port != 0 && (host == other || isWildcard(host) || isWildcard(other)) {
+				return fmt.Errorf("can't listen on port %d twice", port)
+			}
 		}
-		used[address] = true
+		hostsByPort[port] = append(hostsByPort[port], host)
 	}
 	return nil
 }
+
+func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
