@@ -52,14 +52,6 @@ final class DeferredWork {
         }
     }
 
-    /** Throws if the method's code shows that it returns a task which no fence can reach. */
-    static void checkFenceable(Method method) {
-        if (DefaultExecutorCheck.findsTaskIn(method)) {
-            throw LeasedMethod.misconfigured(
-                    method, "it returns a task of CompletableFuture's default executor, which can't be fenced: " + FUTURE_ADVICE, null);
-        }
-    }
-
     private static boolean isTask(Class<?> type) {
         return TASKS.include(type) || !FUTURES.include(type) && ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) != null;
     }

@@ -64,9 +64,6 @@ final class LeasedInterceptor implements MethodInterceptor {
             throw LeasedMethod.misconfigured(
                     specific, "it has resources, but no data source is fenced: set " + DataSourceFences.PROPERTY, null);
         }
-        if (!dataSources.get().isEmpty()) {
-            DeferredWork.checkFenceable(specific);
-        }
         try {
             LeaseRequest request = leased.request(client.get(), "any"); // the client checks the durations
             if (leased.oncePer() != null) {
