@@ -5,16 +5,17 @@ from __future__ import annotations
 import contextlib
 import functools
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import Any
 
 from . import batch, effects
 from .fence import CannotFence, Fence
 from .refusal import is_from_driver
-from .statements import Kind, classify, classify_batch
+from .statements import Kind, classify, classify_batch, first_words
 from .transaction import caller
 
 _BATCH_PARAMETERS = "vars_list", "args", "seq_of_parameters"  # the drivers' names for the rows of executemany
+_RESULT_ATTRIBUTES = "rowcount", "lastrowid", "warning_count"  # of MySQL's cursors, for a result without rows
 
 
 def fence_cursor(cursor: Any, fence: Fence, handle: object) -> FencedCursor:
@@ -42,7 +43,7 @@ class FencedCursor:
 
     _cursor: Any
     _fence: Fence
-    _batch_rowcount: int | None = None  # of an executemany that was sent in parts
+    _results: Sequence[dict[str, Any]] = ()  # the attributes of the job's current and later results, if the driver's cursor is past them
     _failed = False  # its last statement has raised
 
     def __init__(self, cursor: Any, fence: Fence, handle: object) -> None:
@@ -55,12 +56,12 @@ class FencedCursor:
 
     @property
     def rowcount(self) -> Any:
-        return self._cursor.rowcount if self._batch_rowcount is None else self._batch_rowcount
+        return self._results[0]["rowcount"] if self._results else self._cursor.rowcount
 
     def __getattr__(self, name: str) -> Any:
         attribute = getattr(self._cursor, name)
         if name not in _WRAPPERS:
-            return attribute
+            return self._results[0].get(name, attribute) if self._results else attribute
         return lambda *arguments, **options: _WRAPPERS[name](self, name, attribute, arguments, options)
 
     def __setattr__(self, name: str, value: object) -> None:
@@ -109,6 +110,12 @@ class FencedCursor:
             self._fence.explain(error)
             raise
 
+    def _next_set(self, name: str, method: Callable[..., Any], arguments: tuple[Any, ...], options: dict[str, Any]) -> Any:
+        if len(self._results) <= 1:
+            return method(*arguments, **options)
+        vars(self)["_results"] = self._results[1:]
+        return True
+
     def _execute(self, name: str, method: Callable[..., Any], arguments: tuple[Any, ...], options: dict[str, Any]) -> Any:
         fence = self._fence
         call = functools.partial(method, *arguments, **options)
@@ -120,9 +127,9 @@ class FencedCursor:
             return self if result is self._cursor else result
         sql, kind = self._classify(name, arguments, options)
         if kind in (Kind.COMMIT, Kind.ROLLBACK):
-            result = self._end_transaction(sql, kind, call)
+            result = fence.in_turn(self._end_transaction, sql, kind, call)
         elif kind is not Kind.SAVEPOINT_END or not fence.failure():  # a failed transaction has no savepoints left
-            result = self._send(sql, Kind.SETTING if self._goes_unguarded(name, sql) else kind, call)
+            result = fence.in_turn(self._send, sql, Kind.SETTING if self._goes_unguarded(name, sql) else kind, call)
         return self if result is self._cursor else result
 
     def _execute_many(self, name: str, method: Callable[..., Any], arguments: tuple[Any, ...], options: dict[str, Any]) -> Any:
@@ -135,18 +142,18 @@ class FencedCursor:
         total = 0
         for part in batch.parts(fence.link, self._text(query), rows):
             result = self._execute(name, method, (query, part), {})
-            count = self._cursor.rowcount
+            count = self.rowcount
             total = -1 if count is None or count < 0 else total + count
-        vars(self)["_batch_rowcount"] = total
+        vars(self)["_results"] = [{"rowcount": total}]
         return total if isinstance(result, int) else result
 
     def _send(self, sql: str, kind: Kind, call: Callable[[], Any]) -> Any:
         def send(alone: bool) -> Iterator[Any]:
             self._note(sql)
             vars(self)["_failed"] = alone and not self._fence.link.is_psycopg2()  # whose close fails without the fence, too
-            yield call()
-            if alone and self._fence.link.mysql:
-                self._finish_results(sql, kind)
+            yield self._fence.link.complete(call) if alone else call()
+            if alone and kind is Kind.OPAQUE and self._fence.link.mysql:
+                self._read_results(sql)
 
         (result,) = self._fence.statement(sql, kind, send)
         vars(self)["_failed"] = False
@@ -159,7 +166,7 @@ class FencedCursor:
             nonlocal result
             self._note(sql)
             try:
-                result = call()
+                result = self._fence.link.complete(call)
             finally:
                 if not self._fence.link.in_transaction():
                     self._fence.link.note_end_by_text()
@@ -170,7 +177,7 @@ class FencedCursor:
 
     def _note(self, sql: str) -> None:
         """Precedes each statement."""
-        vars(self)["_batch_rowcount"] = None
+        vars(self)["_results"] = ()
         if self._fence.has_only_read() and (not effects.only_reads(sql) or self._is_server_side()):
             self._fence.note_more_than_reading()
 
@@ -217,14 +224,18 @@ class FencedCursor:
         cursor = getattr(self._cursor, "cursor", self._cursor)  # Django has a wrapper for MySQL
         return bool(getattr(cursor, "server_side", False)) or type(cursor).__name__.startswith("SS")
 
-    def _finish_results(self, sql: str, kind: Kind) -> None:
+    def _read_results(self, sql: str) -> None:
         """MySQL takes the commit only after all results have been read, and some drivers drop them to send it."""
-        while kind is Kind.OPAQUE:
+        statements = len(first_words(sql, mysql=True))
+        results = []
+        more = True
+        while more:
             if self._cursor.description:
                 self._cursor.close()  # drops the rows, without which mysqlclient can't roll back
                 raise CannotFence(f"can't fence {sql[:60]!r} in auto-commit mode, because its rows would arrive after the commit: run it in a transaction")
-            if not self._cursor.nextset():
-                return
+            results.append({name: getattr(self._cursor, name, None) for name in _RESULT_ATTRIBUTES})
+            more = self._cursor.nextset() or len(results) < statements  # SQLAlchemy's asyncio cursors always return None
+        vars(self)["_results"] = results
 
     def _copy(self, name: str, method: Callable[..., Any], arguments: tuple[Any, ...], options: dict[str, Any]) -> Any:
         def block() -> Iterator[Any]:
@@ -234,11 +245,17 @@ class FencedCursor:
         return contextlib.contextmanager(self._stream)(name, block, (), {})
 
     def _stream(self, name: str, method: Callable[..., Any], arguments: tuple[Any, ...], options: dict[str, Any]) -> Iterator[Any]:
-        def send(alone: bool) -> Iterator[Any]:
+        """Only its start takes a turn, because the job may never finish it. While it is open, the fence refuses other statements."""
+
+        def send(alone: bool) -> Generator[Any, None, None]:
             self._note(name)
+            yield None  # it has started
             yield from method(*arguments, **options)
 
-        yield from self._fence.statement(name, Kind.PLAIN, send) if self._fence.applies() else send(False)
+        rows = self._fence.statement(name, Kind.PLAIN, send) if self._fence.applies() else send(False)
+        with contextlib.closing(rows):
+            self._fence.in_turn(next, rows)
+            yield from rows
 
 
 def hidden_diagnostics(what: str) -> RuntimeError:
@@ -253,6 +270,7 @@ _WRAPPERS: dict[str, Callable[..., Any]] = {
     **dict.fromkeys(("execute", "callproc", "copy_expert", "copy_from", "copy_to"), FencedCursor._execute),
     **dict.fromkeys(("fetchone", "fetchmany", "fetchall", "scroll"), FencedCursor._fetch),
     "executemany": FencedCursor._execute_many,
+    "nextset": FencedCursor._next_set,
     "copy": FencedCursor._copy,
     "stream": FencedCursor._stream,
 }

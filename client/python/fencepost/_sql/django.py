@@ -49,6 +49,7 @@ class AliasDatabase:
         if db.in_atomic_block or db.connection is not None and _in_manual_transaction(db):
             raise already_in_transaction()
         _close_if_tainted(db)
+        _close_if_reported_dead(db)
         if db.connection is not None and _link(db).is_closed():  # the job may begin by replacing it
             with self.connect_apart() as apart:
                 yield apart
@@ -111,6 +112,13 @@ def _close_if_tainted(db: Any) -> None:
         return
     fence = _fence_of(db)
     if fence and (fence.autocommits() or not fence.in_transaction()) and not fence.link.in_transaction():
+        _close_quietly(db)
+
+
+def _close_if_reported_dead(db: Any) -> None:
+    """Outside requests, Django never reconnects. So a worker that has lost its connection in one run would fail in all later ones."""
+    reported = db.errors_occurred and not getattr(db, "_fencepost_disconnect", None)
+    if reported and db.connection is not None and db.autocommit == db.settings_dict["AUTOCOMMIT"] and not db.is_usable():
         _close_quietly(db)
 
 
@@ -225,7 +233,7 @@ def _commit(db: Any) -> None:
         _original_commit(db)
         return
     try:
-        fence.commit(lambda: _original_commit(db))
+        fence.in_turn(fence.commit, lambda: _original_commit(db))
     except BaseException:
         db.run_on_commit = []  # Django drops them only after its own errors, and would run them after the next commit
         raise
@@ -236,7 +244,7 @@ def _rollback(db: Any) -> None:
     if fence is None:
         _original_rollback(db)
         return
-    fence.roll_back(lambda: _original_rollback(db))
+    fence.in_turn(fence.roll_back, lambda: _original_rollback(db))
 
 
 def _set_autocommit(db: Any, autocommit: bool, *arguments: Any, **options: Any) -> None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import abc
 import copy
 import os
+import threading
 import weakref
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Generator, Hashable, Iterator
 from typing import Any, TypeVar
 
 from .._errors import Error, GuardSetupError, StaleToken, log
@@ -19,6 +20,7 @@ from .refusal import causes, is_from_driver, message, mysql_number, refusal, sql
 from .scope import Scope
 from .snapshot import Snapshot
 from .statements import Kind
+from .tasklock import TaskLock
 from .transaction import Transaction, caller
 
 T = TypeVar("T")
@@ -26,6 +28,7 @@ T = TypeVar("T")
 _MYSQL_READ_ONLY = 1792
 _POSTGRES_ALREADY_FAILED = "25P02"
 _POSTGRES_NOT_IN_A_TRANSACTION = "25001", "2D000"  # such as VACUUM; a procedure that commits
+_PIPELINE_IS_NOT_ATOMIC = "The fence has committed the earlier statements of this pipeline one by one. To undo them together, run it in a transaction"
 
 _fences: weakref.WeakValueDictionary[int, Fence] = weakref.WeakValueDictionary()
 
@@ -45,6 +48,7 @@ class Fence(abc.ABC):
         self._handle = weakref.ref(handle)  # the pool takes back a handle that nobody refers to
         self._inherited = inherited
         self._transaction: Transaction | None = None
+        self._turn: threading.RLock | TaskLock = threading.RLock() if link.dbapi is link.driver else TaskLock(link.dbapi)  # see in_turn
         _fences[id(self)] = self
 
     @abc.abstractmethod
@@ -71,17 +75,29 @@ class Fence(abc.ABC):
 
     def applies(self) -> bool:
         self._resume()
-        return bool(self._transaction and self._transaction.scopes or self.scopes())
+        transaction = self._transaction
+        return bool(transaction and transaction.scopes or self.scopes())
 
     def in_transaction(self) -> bool:
         return self._transaction is not None
 
     def autocommits(self) -> bool:
-        return not (self._transaction and self._transaction.explicit) and self.link.autocommits()
+        transaction = self._transaction
+        return not (transaction and transaction.explicit) and self.link.autocommits()
 
     def failure(self) -> Exception | None:
         """Why the open transaction was rolled back, if it was."""
-        return copy.copy(self._transaction.failure) if self._transaction and self._transaction.failure else None
+        transaction = self._transaction
+        if not transaction or not transaction.failure or self.autocommits():  # there, it concerns only the statement that has failed
+            return None
+        return copy.copy(transaction.failure)
+
+    def in_turn(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Keeps the threads or tasks that share a connection in auto-commit mode out of each other's transactions."""
+        if not self.link.autocommits():
+            return function(*arguments)
+        with self._turn:
+            return function(*arguments)
 
     def note_unfenced_use(self, owner: object) -> None:
         """Remembers a transaction that begins outside the scopes. It is too late to guard that."""
@@ -126,7 +142,7 @@ class Fence(abc.ABC):
             self._handle_error(transaction, error, alone=False)
             raise
 
-    def statement(self, sql: str, kind: Kind, send: Callable[[bool], Iterator[T]]) -> Iterator[T]:
+    def statement(self, sql: str, kind: Kind, send: Callable[[bool], Iterator[T]]) -> Generator[T, None, None]:
         """Yields what send yields. That sends a statement, and is told whether it has a transaction of its own.
 
         A signal's exception can come between any two steps. So this is no context manager, whose exit could be skipped."""
@@ -179,7 +195,8 @@ class Fence(abc.ABC):
         if not as_text:
             self.link.ended_by_text = False
         if not transaction or not transaction.scopes:
-            roll_back()
+            if not self.link.abandoned or not self.link.autocommits():
+                roll_back()
             return
         if transaction.ours or not transaction.may_go_on() or transaction.explicit and not as_text:
             self._abort(transaction, RuntimeError("this fenced transaction was rolled back"))
@@ -209,8 +226,6 @@ class Fence(abc.ABC):
                 "Send COMMIT and ROLLBACK on their own, and write database.table instead of USE. "
                 "Run anything else between transactions, in 'with fencepost.unfenced():'"
             )
-        if kind not in (Kind.SETTING, Kind.BEGIN) and self.link.in_pipeline() and self.autocommits():
-            raise RuntimeError("can't fence a pipeline in auto-commit mode, because its errors would arrive after the commit: run it in a transaction")
 
     def _check_not_busy(self) -> None:
         """A second statement's COMMIT would leave the rest of the first one unguarded."""
@@ -230,6 +245,8 @@ class Fence(abc.ABC):
             except BaseException as error:
                 if alone and self._keeps_partial_work(transaction, error):
                     self._commit_ours(transaction)
+                if alone and self.link.in_pipeline():
+                    _append(error, _PIPELINE_IS_NOT_ATOMIC)
                 raise
             if alone:
                 self._commit_ours(transaction)
@@ -265,6 +282,7 @@ class Fence(abc.ABC):
 
     def _commit_ours(self, transaction: Transaction) -> None:
         self._check(transaction)
+        transaction.guarded = False
         self.link.commit()
         transaction.ours = False
 
@@ -353,6 +371,10 @@ class Fence(abc.ABC):
                     transaction.failure = copy.copy(refused)
                     raise refused from error
                 raise
+        if not self.link.mysql and self.link.in_transaction() is False:
+            failure = RuntimeError("can't fence this statement, because the driver has missed the end of a transaction, and begins no new one: roll back first")
+            self._abort(transaction, failure)
+            raise failure
         transaction.guarded = True
         transaction.guarded_at = transaction.guarded_at or started
         self.link.watch_transaction()

@@ -6,9 +6,11 @@ import contextlib
 import functools
 import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, TypeVar
 
 from .refusal import causes, is_from_driver, mysql_number, sqlstate
+
+T = TypeVar("T")
 
 _LIBPQ_ACTIVE = 1
 _LIBPQ_IN_TRANSACTION = 2, 3  # idle in a transaction, or in a failed one
@@ -35,11 +37,25 @@ class Link:
         cursor = self.dbapi.cursor()
         try:
             if parameters:
-                cursor.execute(sql, tuple(parameters))
+                self.complete(functools.partial(cursor.execute, sql, tuple(parameters)))
             else:
-                cursor.execute(sql)
+                self.complete(functools.partial(cursor.execute, sql))
         finally:
             cursor.close()
+
+    def complete(self, send: Callable[[], T]) -> T:
+        """Waits for the result of a statement, which psycopg's pipeline would only queue."""
+        if not self.in_pipeline():
+            return send()
+        if self.dbapi is self.driver:
+            with self.driver.pipeline():  # the end of a nested block synchronizes
+                return send()
+        block = self.driver.pipeline()
+        self.dbapi.run_async(lambda _: block.__aenter__())
+        with contextlib.ExitStack() as stack:
+            stack.push(lambda *error: self.dbapi.run_async(lambda _: block.__aexit__(*error)))
+            result = send()
+        return result
 
     def value(self, sql: str) -> str:
         """The result of a query for one value."""
@@ -106,7 +122,11 @@ class Link:
 
     def has_left_transaction(self) -> bool:
         """Whether the watched transaction is known to have ended."""
-        return getattr(self.driver, _ENDED, False) or self.in_transaction() is False
+        return getattr(self.driver, _ENDED, False) or self.in_transaction() is False and not self._awaits_results()
+
+    def _awaits_results(self) -> bool:
+        """Until they arrive, psycopg's status hides the transaction."""
+        return hasattr(self.driver, "pgconn") and self.driver.pgconn.transaction_status == _LIBPQ_ACTIVE
 
     def commit(self) -> None:
         """In auto-commit mode, some drivers ignore their own commit and rollback, even after a BEGIN."""
@@ -141,7 +161,7 @@ class Link:
         if self.is_closed() or error is not None and self.was_disconnected_by(error):
             return False
         if hasattr(self.driver, "pgconn"):
-            return self.driver.pgconn.transaction_status != _LIBPQ_ACTIVE or self.in_pipeline()
+            return not self._awaits_results() or self.in_pipeline()
         if error is None or is_from_driver(error):
             return True
         if self.dbapi is not self.driver and not isinstance(error, Exception):  # a cancelled task's statement may still run

@@ -300,14 +300,15 @@ def _getattr(proxy: Any, name: str) -> Any:
     if fence is None:
         return attribute
     if name == "commit":
-        return functools.partial(fence.commit, attribute)
+        return functools.partial(fence.in_turn, fence.commit, attribute)
     if name == "rollback":
-        return functools.partial(fence.roll_back, attribute)
+        return functools.partial(fence.in_turn, fence.roll_back, attribute)
     if not fence.applies():
         fence.note_more_than_reading()
         return attribute
     if name in _DIAGNOSTICS:
-        if fence.sent_last:
+        outlasts_commit = name == "show_warnings" and proxy._pool._dialect.is_mariadb
+        if fence.sent_last and not outlasts_commit:
             raise hidden_diagnostics(f"the driver's method {name}")
         return attribute
     if name == "execute":

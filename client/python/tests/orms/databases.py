@@ -13,6 +13,8 @@ import sqlalchemy
 from ..servers import ROOT, missing
 
 _EXIT_NOT_INSTALLED = 3
+_MYSQL_FOUND_ROWS = 1 << 1
+_MYSQL_MULTI_STATEMENTS = 1 << 16
 
 
 @dataclasses.dataclass(frozen=True)
@@ -24,6 +26,11 @@ class Database:
     @property
     def postgres(self):
         return self.dialect == "postgres"
+
+    @property
+    def options(self) -> dict[str, int]:
+        """They let PyMySQL send several statements in one text, as mysqlclient does by default."""
+        return {} if self.postgres else {"client_flag": _MYSQL_FOUND_ROWS | _MYSQL_MULTI_STATEMENTS}
 
     def url(self, driver):
         """Starts the server if this is its first use."""

@@ -38,6 +38,7 @@ def use(database):
     url = database.url(database.driver)
     engine = _POSTGRES if database.postgres else _MYSQL
     connections.settings["default"].update(ENGINE=engine, HOST=url.host, PORT=url.port, USER=url.username, NAME=url.database)
+    connections.settings["default"]["OPTIONS"] = database.options
     assert connection.Database.__name__ == database.driver
 
 

@@ -55,6 +55,7 @@ _MYSQL_SQL = (
     "SELECT SQL_CALC_FOUND_ROWS id FROM entries ORDER BY id LIMIT 1 | SELECT FOUND_ROWS()",
     "BEGIN | SELECT nothing FROM entries | SHOW WARNINGS | COMMIT",
     f"BEGIN | {_BUMP} | SELECT ROW_COUNT() | COMMIT",
+    f"{_BUMP}; DO 0",
     "CALL halfway()",
     "CALL cancel()",
 )
@@ -76,7 +77,7 @@ def operations_of(program: Program) -> dict[str, Operation]:
     operations: dict[str, Operation] = {function.__name__: function for function in functions}
     for text in _COMMON_SQL + (_POSTGRES_SQL if program.postgres else _MYSQL_SQL):
         operations[text] = _statements(text)
-    sources = [good_rows, no_rows, a_refused_row, a_malformed_row, a_failing_source]
+    sources = [good_rows, no_rows, a_refused_row, a_malformed_row, a_failing_source, a_reused_row, an_array]
     if program.driver in ("psycopg2", "pymysql"):  # the others would wait for themselves
         sources.append(a_querying_source)
     for sql in INSERT, _UPDATE, "INSERT INTO labels (label) VALUES (%s)":
@@ -121,7 +122,23 @@ def a_failing_source(program: Program, n: int) -> Iterator[Any]:
 
 def a_querying_source(program: Program, n: int) -> Iterator[Any]:
     for letter in "fg":
-        yield tuple(program.sql(f"SELECT '{letter}{n}'")[0][0])
+        yield tuple(program.sql(f"SELECT concat('{letter}', count(*)) FROM entries")[0][0])
+
+
+def a_reused_row(program: Program, n: int) -> Iterator[Any]:
+    row = [""]
+    for letter in "no":
+        row[0] = f"{letter}{n}"
+        yield row
+
+
+class _Array(list):
+    def __bool__(self) -> bool:
+        raise ValueError("like NumPy's, this array has no truth value")
+
+
+def an_array(program: Program, n: int) -> list[Any]:
+    return _Array(good_rows(program, n))
 
 
 def create(program: Program, n: int) -> int:
@@ -184,9 +201,25 @@ def stream(program: Program, n: int) -> Any:
 
 
 def pipeline(program: Program, n: int) -> Any:
-    with program.savepoint(), program.cursor() as cursor, cursor.connection.pipeline():
-        cursor.execute(INSERT, [f"m{n}"])
-        return cursor.execute("SELECT count(*) FROM entries").fetchall()
+    with program.cursor() as cursor:
+        cursor.execute("SELECT 1")  # in a failed transaction, timing would decide which error the pipeline gets
+        with cursor.connection.pipeline():
+            cursor.execute(INSERT, [f"m{n}"])
+            cursor.executemany(INSERT, good_rows(program, n))
+            return cursor.execute("SELECT count(*) FROM entries").fetchall()
+
+
+def several_results(program: Program, n: int) -> Any:
+    with contextlib.closing(program.cursor()) as cursor:
+        cursor.execute(f"{_BUMP.format(n=n)}; {INSERT}; DO 1 / 0", ["p"])
+        return [(cursor.rowcount, cursor.lastrowid, cursor.warning_count, cursor.nextset()) for _ in range(4)]
+
+
+def a_failing_last_result(program: Program, n: int) -> None:
+    with contextlib.closing(program.cursor()) as cursor:
+        cursor.execute(f"{_BUMP}; {_BUMP}; DELETE FROM nothing".format(n=n))
+        cursor.nextset()
+        cursor.nextset()
 
 
 def warning_count(program: Program, n: int) -> Any:
@@ -197,5 +230,7 @@ def warning_count(program: Program, n: int) -> Any:
 _HELPERS: dict[str, tuple[Operation, ...]] = {
     "psycopg2": (execute_values, execute_batch, register_type, copy_expert),
     "psycopg": (copy, composed, stream, pipeline),
-    "pymysql": (warning_count,),
+    "pymysql": (warning_count, several_results, a_failing_last_result),
+    "async aiomysql": (a_failing_last_result,),
+    "async asyncmy": (a_failing_last_result,),
 }

@@ -79,7 +79,7 @@ class SQLAlchemy(Program):
     def __init__(self, database: Database) -> None:
         self.driver = database.driver
         self.postgres = database.postgres
-        self.target = self.engine = sqlalchemy.create_engine(database.url(self.driver), pool_size=1)
+        self.target = self.engine = sqlalchemy.create_engine(database.url(self.driver), pool_size=1, connect_args=database.options)
 
     @contextlib.contextmanager
     def connected(self, atomic: bool) -> Iterator[None]:
@@ -120,7 +120,7 @@ class AsyncSQLAlchemy(SQLAlchemy):
     def __init__(self, database: Database) -> None:
         self.driver = "async " + database.async_driver
         self.postgres = database.postgres
-        self.target = create_async_engine(database.url(database.async_driver), pool_size=1)
+        self.target = create_async_engine(database.url(database.async_driver), pool_size=1, connect_args=database.options)
         self.engine = self.target.sync_engine
         self._loop = asyncio.new_event_loop()
 

@@ -47,6 +47,11 @@ def sequence(names: list[str], seed: int) -> list[Step]:
     return steps
 
 
+def is_from_garbage_collector(warning: warnings.WarningMessage) -> bool:
+    """Such a warning can come at any time, even before a filter for it is set."""
+    return warning.category is ResourceWarning or str(warning.message).startswith("The garbage collector")
+
+
 @on_each_database
 class ComparisonTest(DatabaseTest):
     def setUp(self) -> None:
@@ -69,14 +74,12 @@ class ComparisonTest(DatabaseTest):
             self.end_session(program.session_id())
         with warnings.catch_warnings(record=True) as warned:
             warnings.simplefilter("always")
-            warnings.simplefilter("ignore", ResourceWarning)  # the garbage collector decides when
-            warnings.filterwarnings("ignore", "The garbage collector")
             seen.append(outcome(work))
             if step.killed:
                 program.recover()
         with self.admin.connect() as db:
             stored = [db.exec_driver_sql(f"SELECT * FROM {table} ORDER BY 1").all() for table in ("entries", "labels")]
-        return [seen, [str(warning.message) for warning in warned], stored]
+        return [seen, [str(warning.message) for warning in warned if not is_from_garbage_collector(warning)], stored]
 
     def record(self, kind: type[Program], steps: list[Step], lease: Lease | None) -> list[Any]:
         self.administer("TRUNCATE entries RESTART IDENTITY" if self.database.postgres else "TRUNCATE entries", "DELETE FROM labels")

@@ -4,11 +4,11 @@ import contextlib
 from collections.abc import Callable
 from unittest import mock
 
-from django.db import connection
+from django.db import IntegrityError, connection
 
 from fencepost import Lease
 
-from .case import INSERT, TTL, DatabaseTest
+from .case import INSERT, TTL, DatabaseTest, add
 from .databases import Database, on_each_database, only, only_mysql, only_postgres
 from .programs import PROGRAMS, Django, Program, SQLAlchemy
 
@@ -32,15 +32,37 @@ class DifferencesTest(DatabaseTest):
             program.sql(INSERT % "'ROW_COUNT()'")
         self.assert_rows("a ROW_COUNT()")
 
+    @only(lambda database: database.dialect == "mariadb")
+    def test_the_drivers_show_warnings_works_in_mariadb(self) -> None:
+        with contextlib.closing(SQLAlchemy(self.database)) as program, self.job(program.target), program.connected(atomic=False):
+            program.sql("INSERT IGNORE INTO entries (label, token) VALUES ('a', 'no number')")
+            self.assertIn("no number", str(program.db.connection.show_warnings()))
+
     @only_postgres
     def test_a_procedure_that_commits(self) -> None:
         with self.job(connection):
             self.assertRaisesRegex(RuntimeError, "can't be fenced.*unfenced", self.program.sql, "DO $$ BEGIN COMMIT; END $$")
 
     @only_psycopg
-    def test_a_pipeline_in_autocommit(self) -> None:
-        with self.job(connection), connection.connection.pipeline():
-            self.assertRaisesRegex(RuntimeError, "can't fence.*in a transaction", self.program.create, "never")
+    def test_a_pipeline_that_fails_in_autocommit_says_what_is_committed(self) -> None:
+        with self.refused_job(connection) as lease, connection.connection.pipeline():
+            self.program.create("a")
+            self.assertRaisesRegex(IntegrityError, "The fence has committed.*in a transaction", self.program.create, None)
+            self.program.create("b")
+            self.take_over(lease)
+            self.program.create("late")
+        self.assert_rows("a b")
+
+    @only(lambda database: database.driver == "psycopg2")
+    def test_a_commit_that_neither_the_driver_nor_the_fence_has_seen(self) -> None:
+        engine = self.new_engine()
+        with self.job(engine), engine.connect() as db:
+            db.connection.driver_connection.cursor().execute("COMMIT")
+            self.assertRaisesRegex(RuntimeError, "can't fence.*roll back", add, db, "unguarded")
+            db.rollback()
+            add(db, "a")
+            db.commit()
+        self.assert_rows("a")
 
     @only_psycopg
     def test_a_statement_inside_a_stream_which_also_outlasts_the_block(self) -> None:

@@ -11,7 +11,7 @@ from types import FrameType
 from typing import Any
 from unittest import mock
 
-from django.db import connection
+from django.db import OperationalError, connection
 from sqlalchemy import text
 from sqlalchemy.ext.asyncio import create_async_engine
 
@@ -213,6 +213,17 @@ class LeftoversTest(DatabaseTest):
             self.assert_survives_each_point(program, lambda: program.run(list, lease))
         program.create("unfenced")
 
+    @only(lambda database: database.driver == "pymysql")
+    def test_a_signal_that_costs_the_connection_is_not_hidden_by_sqlalchemys_rollback(self) -> None:
+        engine = self.new_engine(isolation_level="AUTOCOMMIT")
+        with self.job(engine):
+            with self.assertRaises(TimeLimit), engine.connect() as db:
+                db.connection.driver_connection._read_query_result = mock.Mock(side_effect=TimeLimit)
+                add(db, "never")
+            with engine.connect() as db:
+                add(db, "a")
+        self.assert_rows("a")
+
     def test_a_connection_that_died_before_the_block_lets_the_job_start(self) -> None:
         for kind in PROGRAMS:
             with self.subTest(kind.__name__), Lease("payroll", ttl=TTL) as lease:
@@ -230,3 +241,12 @@ class LeftoversTest(DatabaseTest):
                 errors.append(program.run(lambda: outcome(program.create, "a")[:2], fence))
                 program.recover()
         self.assertEqual(errors, [("error", "django.db.utils.OperationalError")] * 2)
+
+    def test_djangos_next_run_replaces_a_connection_that_died_in_this_one(self) -> None:
+        program = self.start(Django)
+        with self.assertRaises(OperationalError), self.job(connection):
+            self.end_session(program.session_id())
+            program.create("never")
+        with self.job(connection):
+            program.create("a")
+        self.assert_rows("a")
