@@ -10,6 +10,10 @@ const IDLE_LIMIT =
 const NEEDS_NO_TRANSACTION = "the fence runs each statement in a transaction; run this one in unfenced()";
 const SETTING_AFTER_GUARD = "the fence's guard counts as a query; send SET TRANSACTION by itself, right after BEGIN";
 
+export const TIMEOUT_HINT =
+  "the fence rolls this statement back if its connection is closed, as by pool.query, or if the job ends first; " +
+  "use statement_timeout, which rolls it back with or without the fence";
+
 export function adviseOnIdleLimit(error: unknown): void {
   append(error, IDLE_LIMIT);
 }

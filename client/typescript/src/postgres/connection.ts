@@ -30,9 +30,10 @@ export class Connection {
     return this.#client.connection;
   }
 
-  /** The pool's query_timeout. */
-  get timeoutMs(): number | undefined {
-    return this.#client.connectionParameters?.query_timeout;
+  /** The query_timeout that the adapter has to keep. In pipeline mode, that is left to pg, which closes the connection. */
+  timeoutOf(config: QueryConfig): number | undefined {
+    if (this.#client.pipeline) return undefined;
+    return config.query_timeout || this.#client.connectionParameters?.query_timeout;
   }
 
   /** Whether the server has answered all statements, and its transaction has not failed. */

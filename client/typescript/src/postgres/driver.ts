@@ -19,12 +19,13 @@ export interface Client extends Emitter {
   connectionParameters?: { query_timeout?: number };
   /** Internal. knex sets it for the time of a transaction. Older releases leave it behind. */
   __knexTxId?: string;
+  pipeline?: boolean;
   getTransactionStatus?: () => string | null;
   /** Internal. Whether all queries have been answered. */
   readyForQuery?: boolean;
   query(config: unknown, values?: unknown, callback?: unknown): unknown;
   connect(): Promise<unknown>;
-  end(): Promise<unknown>;
+  end(...args: unknown[]): Promise<unknown>;
   /** pg.Pool sets it anew for each checkout. */
   release?: (error?: unknown) => void;
 }
@@ -56,8 +57,7 @@ export interface PgPool extends Emitter {
   waitingCount: number;
   /** Internal. It has the clients that were checked out before the first `fenced`. */
   _clients?: Client[];
-  /** Internal. Drops an idle client. The only other way is an error event, on which many programs exit. */
-  _remove?(client: Client): void;
+  query(config: string | QueryConfig | undefined, ...rest: unknown[]): unknown;
   connect(callback?: (error: unknown, client?: Client, release?: unknown) => void): Promise<Client> | undefined;
 }
 

@@ -9,14 +9,14 @@ import { Guard } from "./guard.js";
 
 /** A pool of pg clients. */
 export interface Pool {
+  /** Whether the library releases the clients, and not the program. Then a release right after BEGIN is no way to roll back. */
+  readonly releasesByItself?: boolean;
   /** How many clients are checked out. */
   inUse(): number;
   /** How many clients are idle, and not promised to a waiter. */
   spare(): number;
   /** Lends a connection that is in no transaction. The result is false if the connection turns out to be dead. */
   borrow(use: (send: Send) => Promise<void>): Promise<boolean>;
-  /** Takes an idle client out of the pool at once, and not only at its next checkout. */
-  remove?(client: Client): void;
   /** Opens a connection beside the pool. */
   connectApart(): Promise<Client>;
   /** Runs the program's set-up on such a connection, which may choose the role or the schema. */
@@ -36,6 +36,9 @@ const SERIALIZATION_FAILURE = "40001";
 const MAX_ATTEMPTS = 10;
 const PROBE_MS = 30_000;
 const CLOSE_CURSORS_MS = 30_000;
+const RELEASED =
+  "the fence rolled this transaction back when its client went back to the pool, and each later statement that succeeded has committed; " +
+  "keep one client from BEGIN to COMMIT";
 
 /** The fences of code that has left them on purpose. */
 export const UNFENCED: readonly Fence[] = [];
@@ -58,12 +61,14 @@ export class Fence {
   readonly participants = new Set<Participant>();
   /** A failure that the job could not be told of. */
   unreported: Error | undefined;
-  /** Whether the job has released a client in a transaction, which was therefore rolled back. */
-  releasedInTransaction = false;
   readonly #keeper: Keeper;
   readonly #guards: Guard[];
   readonly #used = new Set<Participant>();
   #closed = false;
+  /** Whether the job has released a client in a transaction, which was therefore rolled back. */
+  #releasedInTransaction = false;
+  /** Whether the job has sent BEGIN to the pool, and so takes its later statements for a transaction. */
+  #beganOnPool = false;
 
   constructor(keeper: Keeper, pool: Pool, resources: string[]) {
     const { name, token, slots } = keeper.granted;
@@ -156,6 +161,20 @@ export class Fence {
       const { name } = this.#keeper.granted;
       throw new FencepostError(`the fenced work of lease ${name} has ended, but this task or connection began in it; await it there`);
     }
+  }
+
+  /** Notes that the job has released a client in a transaction. */
+  released({ justBegun }: { justBegun: boolean }): void {
+    this.#releasedInTransaction = true;
+    if (justBegun && this.pool.releasesByItself) this.#beganOnPool = true;
+  }
+
+  /** For a statement that finds no transaction. `continues` says that it expects one. */
+  checkNotReleased(continues: boolean): void {
+    const refused = continues ? this.#releasedInTransaction : this.#beganOnPool;
+    if (!refused) return;
+    this.#discardConnections();
+    throw new FencepostError(RELEASED);
   }
 
   /** Like #translate, for a statement of the job. That may have called the guard with another lease's token. */

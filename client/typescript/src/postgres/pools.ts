@@ -3,10 +3,12 @@
 // A pool opens connections and serves waiters in the async context of whoever calls it. So it is always called outside
 // of all fences, or one caller's fences would pass to others.
 import { EventEmitter } from "node:events";
+import { FencepostError } from "../errors.js";
 import { hookCallbacks, hookCheckouts } from "./callbacks.js";
 import { type Client, ignore, type KnexClient, type PgPool, type TarnPool, unsupported } from "./driver.js";
 import { fencesInScope, type Pool, within } from "./fence.js";
 import { Session } from "./session.js";
+import { kindOf } from "./sqltext.js";
 
 /** A pg.Pool, a Drizzle database on a pg.Pool, or a knex instance with the client "pg". */
 export type Database =
@@ -17,6 +19,7 @@ export type Database =
 const NOT_A_POOL =
   'fenced: the database must be a pg.Pool, Drizzle on a pg.Pool, or knex with the client "pg", and not a connection or a transaction. ' +
   "Call fenced first, and begin transactions in it";
+const BEGIN_ON_POOL = "the fence can't follow a transaction through pool.query; use pool.connect(), and keep one client from BEGIN to COMMIT";
 
 const pools = new WeakMap<object, Pool>();
 const sessions = new WeakMap<Client, Session>();
@@ -58,9 +61,6 @@ function hookPgPool(pool: PgPool): Pool {
       const client = (await pool.connect()) as Client;
       return sessionOf(hooked, client).lend(use).finally(client.release);
     },
-    remove(client) {
-      if (pool._clients?.includes(client)) pool._remove?.(client);
-    },
     async connectApart() {
       const client = new pool.Client(pool.options);
       await client.connect();
@@ -79,8 +79,22 @@ function hookPgPool(pool: PgPool): Pool {
   pool.on("release", (_: unknown, client: Client) => takeBack(client));
   for (const client of pool._clients) sessionOf(hooked, client);
   skipDiscarded(pool, hooked);
+  refuseBegin(pool, hooked);
   hookCheckouts(pool, (client, context) => sessionOf(hooked, client).handOver(context), takeBack);
   return hooked;
+}
+
+/** pool.query releases its client after BEGIN, so the job's next statements would commit one by one. */
+function refuseBegin(pool: PgPool, hooked: Pool): void {
+  const query = pool.query.bind(pool);
+  pool.query = (config, ...rest) => {
+    const text = typeof config === "string" ? config : config?.text;
+    const isFenced = fencesInScope()?.some((fence) => fence.pool === hooked);
+    if (!isFenced || typeof text !== "string" || kindOf(text) !== "begin") return query(config, ...rest);
+    const error = new FencepostError(BEGIN_ON_POOL);
+    const callback = rest.find((argument) => typeof argument === "function");
+    return callback ? process.nextTick(callback, error) : Promise.reject(error);
+  };
 }
 
 /** Makes a checkout drop a client that must not be reused, and take the next one. */
@@ -113,6 +127,7 @@ function hookTarnPool(pool: TarnPool, knex: KnexClient): Pool {
   }
   hookCallbacks(knex.driver.Pool.prototype, knex.driver.Client.prototype as object);
   const hooked: Pool = {
+    releasesByItself: true,
     inUse: () => pool.numUsed(),
     spare: () => pool.numFree() - pool.numPendingAcquires(),
     async borrow(use) {
@@ -132,8 +147,10 @@ function hookTarnPool(pool: TarnPool, knex: KnexClient): Pool {
   pool.validate = async (client) => {
     const session = sessionOf(hooked, client);
     session.checkedOut = true;
+    // First, because knex drops a client whose statement has timed out, and that statement may never end.
+    if (!session.reusable || !(await validate(client))) return false;
     await session.leftovers;
-    return session.reusable && (await validate(client)) && session.reusable;
+    return session.reusable;
   };
 
   const acquire = pool.acquire.bind(pool);

@@ -1,9 +1,10 @@
 import { FencepostError } from "../errors.js";
+import { TIMEOUT_HINT } from "./advice.js";
 import { emitWithin } from "./callbacks.js";
 import { Connection } from "./connection.js";
 import { type Client, ignore, type Send } from "./driver.js";
 import { type Fence, fencesInScope, type Participant, type Pool, UNFENCED, within } from "./fence.js";
-import { needsTransaction } from "./sqltext.js";
+import { mustRunBare } from "./sqltext.js";
 import { type Sendable, type Statement, statementOf } from "./statement.js";
 import { Transaction } from "./transaction.js";
 
@@ -11,14 +12,6 @@ const UNFENCEABLE =
   "fenced can't guard a two-phase commit, or a query that has several statements and begins or ends a transaction; " +
   "send BEGIN, COMMIT and ROLLBACK by themselves, or run the query in unfenced()";
 const BEGAN_OUTSIDE = "this connection is in a transaction that began outside fenced; call fenced first, and begin the transaction in it";
-const RELEASED =
-  "the fence rolled this transaction back when its client went back to the pool, and has committed later statements one by one; " +
-  "keep one client from BEGIN to COMMIT";
-
-/** For a COMMIT or ROLLBACK that finds no transaction, as after pool.query("BEGIN"). */
-function checkNotReleased(fences: readonly Fence[]): void {
-  if (fences.some((fence) => fence.releasedInTransaction)) throw new FencepostError(RELEASED);
-}
 
 /** What pg returns for ROLLBACK. */
 const rolledBack = () => ({ command: "ROLLBACK", rowCount: null, oid: null, rows: [], fields: [] });
@@ -65,6 +58,11 @@ export class Session implements Participant {
 
     const status = client.getTransactionStatus?.bind(client);
     if (status) client.getTransactionStatus = () => (this.#transaction?.implicit || this.#needsRollback ? "I" : status());
+    const end = client.end.bind(client);
+    client.end = (...args) => {
+      this.#discarded = true;
+      return end(...args);
+    };
     client.query = (config, values, callback) => this.#query(config, values, callback);
   }
 
@@ -89,13 +87,11 @@ export class Session implements Participant {
     return Promise.all([...this.#unanswered].flatMap((statement) => statement.answered ?? []));
   }
 
-  /** Closes the connection as soon as nobody has it checked out. */
+  /** Closes the connection as soon as nobody has it checked out. The next checkout drops it from the pool. */
   discard(): void {
     if (this.#discarded) return;
     this.#discarded = true;
-    if (this.checkedOut) return;
-    within(undefined, () => this.#pool.remove?.(this.#client));
-    this.#client.end().catch(ignore);
+    if (!this.checkedOut) this.#client.end().catch(ignore);
   }
 
   /** The client goes back to the pool. */
@@ -111,8 +107,10 @@ export class Session implements Participant {
     this.#owners = context?.filter((fence) => fence.pool === this.#pool) ?? [];
     const reset = () => {
       this.#emitWithin(undefined);
-      for (const fence of this.#transaction?.fences ?? []) fence.releasedInTransaction = true;
-      if (this.#transaction) this.#abandon();
+      if (!this.#transaction) return;
+      // If the connection is closed, its transaction ends without the fence, too.
+      if (this.reusable) this.#transaction.released();
+      this.#abandon();
     };
     if (this.#queued === 0 && !this.#transaction) reset();
     else void this.#enqueue(reset);
@@ -193,23 +191,37 @@ export class Session implements Participant {
   async #run(statement: Statement, fences: readonly Fence[]): Promise<unknown> {
     const transaction = this.#transaction;
     if (!transaction && fences.length === 0) return statement.send();
-    if (!transaction && (statement.kind === "commit" || statement.kind === "rollback")) checkNotReleased(fences);
+    if (!transaction && statement.kind !== "begin") {
+      const continues = statement.kind === "commit" || statement.kind === "rollback" || !this.checkedOut;
+      for (const fence of fences) fence.checkNotReleased(continues);
+    }
     if (statement.kind === "rollback") return this.#rollBack(statement, fences);
-    if (statement.kind === "unfenceable") throw new FencepostError(UNFENCEABLE);
+    if (statement.kind === "unfenceable") {
+      this.discard(); // it may have been the clean-up
+      throw new FencepostError(UNFENCEABLE);
+    }
     if (transaction) {
       if (!fences.every((fence) => transaction.fences.includes(fence))) throw new FencepostError(BEGAN_OUTSIDE);
       return this.#continue(transaction, statement);
     }
     if (await this.#connection.inTransaction()) throw new FencepostError(BEGAN_OUTSIDE);
-    if (statement.kind === "other" && !needsTransaction(statement.text)) return this.#autoCommit(statement, fences);
+    if (statement.kind === "other" && !mustRunBare(statement.text)) return this.#autoCommit(statement, fences);
     if (statement.kind !== "begin") return new Transaction(this.#connection, fences).run({ kind: "setting", send: () => statement.send() });
-    // BEGIN is never refused, because Drizzle would then not release the client. The next statement is.
+    return this.#start(statement, fences);
+  }
+
+  /** BEGIN is never refused, because Drizzle would then not release the client. The next statement is. */
+  async #start(statement: Statement, fences: readonly Fence[]): Promise<unknown> {
     this.#begin(fences);
-    return statement.send().catch((error: unknown) => {
-      this.#abandon();
+    try {
+      return await statement.send();
+    } catch (error) {
+      // If only a setting after BEGIN has failed, the transaction stays, and the server refuses its statements.
+      const begun = await this.#connection.inTransaction().catch(() => false);
+      if (!begun) this.#abandon();
       for (const fence of fences) fence.check(); // a successor may have ended the session
       throw error;
-    });
+    }
   }
 
   async #continue(transaction: Transaction, statement: Statement): Promise<unknown> {
@@ -228,6 +240,7 @@ export class Session implements Participant {
 
   async #autoCommit(statement: Statement, fences: readonly Fence[]): Promise<unknown> {
     const transaction = this.#begin(fences, { implicit: true });
+    statement.timeoutHint = TIMEOUT_HINT;
     let result: unknown;
     try {
       result = await transaction.run(this.#watched(statement));

@@ -35,11 +35,14 @@ export function kindOf(text: string | undefined): Kind {
   return kinds.every((kind) => kind === "other" || kind === "setting" || kind === "rollbackToSavepoint") ? "other" : "unfenceable";
 }
 
-/** Whether the server refuses the query outside a transaction. One of the adapter's would hide that mistake. */
-export function needsTransaction(text = ""): boolean {
+/**
+ * Whether a query in auto-commit must get no transaction of the adapter's. Such a query changes no data.
+ * The server refuses DISCARD ALL inside a transaction, and the others outside one.
+ */
+export function mustRunBare(text = ""): boolean {
   const [first = "", ...rest] = starts(text);
   if (rest.length > 0) return false;
-  return /^(lock|savepoint|release) /.test(first) || (first.startsWith("declare ") && !/\bhold\b/i.test(text));
+  return /^(discard all|lock|savepoint|release) /.test(first) || (first.startsWith("declare ") && !/\bhold\b/i.test(text));
 }
 
 /** Tells what comes first in a query: a LOCK, or a statement that takes the transaction's snapshot. */

@@ -20,6 +20,8 @@ export interface Statement extends Sendable {
   readonly closed?: boolean;
   /** Whether query_timeout has passed. */
   readonly timedOut?: boolean;
+  /** The `hint` of that error. Its message stays pg's, because programs have nothing else to know it by. */
+  timeoutHint?: string;
   /** Resolves when `answer` has told the caller. */
   readonly answered: Promise<void> | undefined;
   /** Passes the outcome on to the caller. It returns what client.query returns. */
@@ -41,6 +43,7 @@ class Query implements Statement {
   readonly kind: Kind;
   readonly text: string | undefined;
   timedOut = false;
+  timeoutHint?: string;
   answered: Promise<void> | undefined;
   readonly #connection: Connection;
   readonly #config: unknown;
@@ -52,7 +55,7 @@ class Query implements Statement {
     this.kind = kindOf(this.text);
     this.#connection = connection;
     this.#callback = callback;
-    this.#timeoutMs = config.query_timeout || connection.timeoutMs;
+    this.#timeoutMs = connection.timeoutOf(config);
     // The statement is sent after the guard. By then, the caller may have changed its objects for the next one.
     const given = values || config.values;
     const copy = {
@@ -60,7 +63,7 @@ class Query implements Statement {
       text: config.text,
       values: Array.isArray(given) ? given.map(copyValue) : given,
       callback: undefined,
-      query_timeout: this.#timeoutMs && MAX_TIMER_MS, // pg takes 0 for the pool's limit
+      query_timeout: this.#timeoutMs ? MAX_TIMER_MS : config.query_timeout, // pg takes 0 for the pool's limit
     };
     this.#config = Object.setPrototypeOf(copy, Object.getPrototypeOf(config) as object | null);
   }
@@ -83,7 +86,9 @@ class Query implements Statement {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
         this.timedOut = true;
-        reject(new Error("Query read timeout"));
+        const error: Error & { hint?: string } = new Error("Query read timeout");
+        if (this.timeoutHint) error.hint = this.timeoutHint;
+        reject(error);
       }, this.#timeoutMs);
       void outcome.then(resolve, reject).then(() => clearTimeout(timer));
     });
@@ -99,7 +104,8 @@ function rethrowAtCaller(error: unknown): never {
 /** Returns a value that pg encodes as it would encode this one now. */
 function copyValue(value: unknown): unknown {
   if (typeof value !== "object" || value === null || "toPostgres" in value) return value;
-  if (types.isDate(value)) return new Date(value);
+  // A subclass may have a time zone of its own.
+  if (types.isDate(value)) return Object.getPrototypeOf(value) === Date.prototype ? new Date(value) : value;
   if (ArrayBuffer.isView(value)) return Buffer.from(new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
   try {
     return Array.isArray(value) ? value.map(copyValue) : JSON.stringify(value);

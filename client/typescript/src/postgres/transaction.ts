@@ -65,6 +65,11 @@ export class Transaction {
     return this.#connection.endedBy(error) && (this.failure ?? (await this.#explainEnd())) !== undefined;
   }
 
+  /** Its client has gone back to the pool. */
+  released(): void {
+    for (const fence of this.fences) fence.released({ justBegun: !this.#guarded });
+  }
+
   check(): void {
     for (const fence of this.fences) fence.check();
   }

@@ -2,13 +2,16 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import pg from "pg";
 import copy from "pg-copy-streams";
 import QueryStream from "pg-query-stream";
 import { program } from "../../dist/test/realnode.js";
-import { admin, checkedOut, connection, guarded, job, until, withKnex } from "./fixture.mjs";
+import { admin, checkedOut, connection, elsewhere, guarded, job, until, withKnex } from "./fixture.mjs";
 
 const TAKEOVER_TIMEOUT_MS = 5000;
+const ONE_CLIENT = /the fence.*keep one client/;
+const SLOW = "SELECT pg_sleep(3600)";
 
 job("a stream that the job leaves early, as its last step, is committed", {}, async ({ scope, pool, table }) => {
   const fill = `INSERT INTO ${table} (label) SELECT NULL FROM generate_series(1, 1000) RETURNING id`;
@@ -52,9 +55,46 @@ job("what can't work in the fence's transaction names the way out", {}, async ({
     await assert.rejects(pool.query(`VACUUM ${table}`), { code: "25001", message: /the fence.*unfenced/ });
     await assert.rejects(pool.query("DO 'BEGIN COMMIT; END'"), { code: "2D000", message: /the fence.*unfenced/ });
     await assert.rejects(pool.query("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; SELECT 1"), /the fence.*by itself/);
-    await pool.query("BEGIN");
-    await assert.rejects(pool.query("COMMIT"), /the fence.*keep one client/);
   });
+});
+
+job("a transaction that is sent to the pool fails before it has stored anything", {}, async ({ scope, pool, insert, rows }) => {
+  await scope(async () => {
+    await assert.rejects(pool.query("BEGIN"), ONE_CLIENT);
+    await assert.rejects(promisify(pool.query).call(pool, { text: "START TRANSACTION" }, []), ONE_CLIENT);
+    for (const text of ["BEGIN", insert("unrelated"), "COMMIT"]) await elsewhere(() => pool.query(text));
+  });
+  await withKnex({ connection }, (db) =>
+    scope(async () => {
+      await db.raw("BEGIN");
+      await assert.rejects(db.raw(insert("never")), ONE_CLIENT);
+    }, db),
+  );
+  assert.equal(await rows(), "unrelated");
+});
+
+job("a transaction can't go on after its client's release, but the job can", {}, async ({ scope, pool, insert, rows }) => {
+  await scope(async () => {
+    const client = await pool.connect();
+    await client.query("BEGIN");
+    client.release();
+    await assert.rejects(client.query(insert("never")), ONE_CLIENT);
+    await assert.rejects(pool.query("COMMIT"), ONE_CLIENT);
+    await pool.query(insert("a"));
+  });
+  assert.equal(await rows(), "a");
+});
+
+job("a statement that times out says what the fence does with it", {}, async ({ scope, pool }) => {
+  const expected = { message: "Query read timeout", hint: /the fence.*statement_timeout/ };
+  await assert.rejects(scope(() => pool.query({ text: SLOW, query_timeout: 1 })), expected);
+});
+
+job("a statement that times out doesn't block the pool's next user", { pool: { pipeline: true } }, async ({ scope, pool }) => {
+  await withKnex({ connection, pool: { min: 0, max: 1 }, log: { warn() {} } }, (db) =>
+    scope(() => assert.rejects(db.raw(SLOW).timeout(100), /timeout/).then(() => db.raw("SELECT 1")), db),
+  );
+  await scope(() => Promise.all([assert.rejects(pool.query({ text: SLOW, query_timeout: 100 }), /timeout/), pool.query("SELECT 1")]));
 });
 
 job("if another role owns the guard, a slow loop works, and an idle transaction names the grant", {}, async ({ scope, table }) => {

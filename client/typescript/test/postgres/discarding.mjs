@@ -50,6 +50,13 @@ for (const [name, withPool] of Object.entries(POOLS)) {
     }),
   );
 
+  job(`${name} discards a connection whose clean-up can't be fenced`, {}, ({ scope, pool }) =>
+    withPool(pool, async (db, query) => {
+      await assert.rejects(scope(() => query(ENTER).then(() => query(`ROLLBACK; ${LEAVE}`)), db), /several statements/);
+      await assertClean(query);
+    }),
+  );
+
   job(`${name} keeps the connection of a job that holds its lease`, {}, ({ scope, pool }) =>
     withPool(pool, async (db, query) => {
       const before = await query(PID);

@@ -27,6 +27,17 @@ const BUMP = "WITH bumped AS (UPDATE items SET n = n + 1 RETURNING id) SELECT id
 const UPSERT = "INSERT INTO items (id, label) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET label = $2 RETURNING *";
 const BLOCKED = "UPDATE items SET n = n + 100 WHERE (SELECT pg_advisory_xact_lock(7)) IS NOT NULL";
 
+/** Like the subclasses of date libraries, for times before 15:00 UTC. */
+class TokyoDate extends Date {
+  getTimezoneOffset() {
+    return -540;
+  }
+
+  getHours() {
+    return this.getUTCHours() + 9;
+  }
+}
+
 /** Reduces a result or an error to what must be equal. */
 export async function outcomeOf(/** @type {() => unknown} */ work) {
   try {
@@ -107,6 +118,7 @@ const ON_A_CLIENT = {
     inTurn(client, [step.pick(["BEGIN", "BEGIN READ ONLY"]), ...statements(step, 4), step.pick(["COMMIT", "ROLLBACK"])]),
   "statements that need a transaction": (client) => inTurn(client, ["LOCK items", "SAVEPOINT a", "DECLARE c CURSOR FOR SELECT 1"]),
   "a transaction that a setting fails": (client) => inTurn(client, ["BEGIN", "SET work_mem = 'much'", BUMP, "COMMIT"]),
+  "a BEGIN whose setting fails": (client) => inTurn(client, ["BEGIN; SET LOCAL work_mem = 'much'", BUMP, "COMMIT", "BEGIN NOW", BUMP]),
   "an empty transaction": (client) => inTurn(client, ["BEGIN", "ROLLBACK AND CHAIN", "COMMIT"]),
   async "the start of a transaction"(client) {
     await client.query("BEGIN");
@@ -126,6 +138,7 @@ const ON_A_CLIENT = {
     ]),
   "a type parser that throws": (client) => client.query({ text: BUMP, types: { getTypeParser: () => () => JSON.parse("{") } }),
   "a value that can't be encoded": (client, { id }) => client.query(UPSERT, [id, { big: 1n }]),
+  "a date with a time zone of its own": (client) => client.query("SELECT $1::timestamp::text", [new TokyoDate(0)]),
   "values that change after the call"(client, { id }) {
     const values = [{ id }, new Date(id), Buffer.from([id]), [[{ id }, null]]];
     const config = { text: "SELECT $1::json AS a, $2::timestamptz AS b, $3::bytea AS c, $4::json[] AS d", values };
@@ -179,6 +192,18 @@ export const PG = {
     Object.entries(ON_A_CLIENT).map(([name, run]) => [name, (step) => checkedOut(step.db, (client) => run(client, step))]),
   ),
   "pool.query": (step) => inTurn(step.db, statements(step, 2)),
+  async "a transaction that ends with its connection"({ db }) {
+    const client = await db.connect();
+    await inTurn(client, ["BEGIN", BUMP]);
+    client.release(true);
+    return checkedOut(db, (next) => inTurn(next, ["BEGIN", "UPDATE items SET label = 'twice'", "COMMIT", "ROLLBACK"]));
+  },
+  async "DISCARD ALL"({ db }) {
+    const client = await db.connect();
+    const seen = await inTurn(client, ["SET search_path = tenant", "DISCARD ALL", "SHOW search_path"]);
+    client.release(true); // pg doesn't know that its named statements are gone
+    return seen;
+  },
   "a session that dies in the pool": async ({ db }) => {
     await kill(await checkedOut(db, (client) => client.query("").then(() => client)));
     return db.query(BUMP);
