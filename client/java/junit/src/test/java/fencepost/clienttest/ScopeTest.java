@@ -14,6 +14,7 @@ import fencepost.client.LeaseLostException;
 import fencepost.client.OnceRequest;
 import fencepost.client.OnceResult;
 import java.io.IOException;
+import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -133,5 +134,20 @@ class ScopeTest extends NodeTest {
             thread.join();
         }
         assertEquals(Integer.toString(count), client().get(name).orElseThrow().text());
+    }
+
+    @Test
+    void aThreadWhoseBindingsOverlapForgetsTheClosedOnes() {
+        try (Lease lease = lease().acquire()) {
+            WeakReference<Lease.Binding> first = new WeakReference<>(lease.bind());
+            Lease.Binding second = lease.bind();
+            try {
+                first.get().close();
+                System.gc();
+                assertTrue(first.refersTo(null));
+            } finally {
+                second.close();
+            }
+        }
     }
 }

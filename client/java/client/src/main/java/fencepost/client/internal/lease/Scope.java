@@ -15,7 +15,8 @@ public final class Scope implements Lease.Binding {
     private static final ThreadLocal<Scope> INNERMOST = new ThreadLocal<>();
 
     private final HeldLease lease;
-    private final Scope outer;
+    /** Only the scope's own thread uses this. */
+    private Scope outer;
     /** It is false in a wrapped task, which runs beside the holder's own thread. */
     private final boolean owner;
     private volatile boolean closed;
@@ -35,7 +36,10 @@ public final class Scope implements Lease.Binding {
     @Override
     public void close() {
         closed = true;
-        top();
+        // Bindings may end in any order, so the closed one may lie below others.
+        for (Scope scope = top(); scope != null; scope = scope.outer) {
+            scope.outer = skipClosed(scope.outer);
+        }
     }
 
     /** Returns the innermost open scope of this thread, or null. It drops closed ones, which another thread may have closed. */
