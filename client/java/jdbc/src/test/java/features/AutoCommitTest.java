@@ -15,6 +15,7 @@ import java.sql.BatchUpdateException;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.SQLTransactionRollbackException;
 import java.sql.Statement;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -91,7 +92,7 @@ class AutoCommitTest extends FencedJob {
     @Test
     void whatNeedsNoTransactionNamesTheWayOut() {
         JdbcTemplate jdbc = new JdbcTemplate(dataSource);
-        String sql = postgres() ? "DO 'BEGIN COMMIT; END'" : "SET sql_log_bin = 0";
+        String sql = postgres() ? "DO 'BEGIN COMMIT; END'" : "SET sql_log_bin = (SELECT 0)";
         assertThatThrownBy(() -> jdbc.execute(sql)).hasStackTraceContaining("FencedDataSource.unfenced");
         FencedDataSource.runUnfenced(() -> jdbc.execute(sql));
     }
@@ -114,6 +115,7 @@ class AutoCommitTest extends FencedJob {
     void theSessionsIsolationLevelAppliesToTheNextStatement() throws SQLException {
         assumeTrue(!postgres(), "PostgreSQL's driver begins a transaction for any statement");
         connection.setAutoCommit(false);
+        statement.execute("SET time_zone = '+02:00'");
         statement.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
         assertThat(value(connection, "SELECT count(*) FROM entries")).isEqualTo("0");
         Databases.admin(url).update(insert("a"));
@@ -121,11 +123,54 @@ class AutoCommitTest extends FencedJob {
     }
 
     @Test
-    void aBatchCountsNothingThatADeadlockHasUndone() throws SQLException {
+    void aSerializableQueryWaitsForNoLock() throws SQLException {
+        assumeTrue(!postgres(), "PostgreSQL's queries lock no rows");
+        statement.execute("SET innodb_lock_wait_timeout = 1");
+        connection.setTransactionIsolation(Connection.TRANSACTION_SERIALIZABLE);
+        try (Connection writer = dataSource.getConnection()) {
+            writer.setAutoCommit(false);
+            execute(writer, insert("uncommitted"));
+            assertThat(value(connection, "SELECT count(*) FROM entries")).isEqualTo("0");
+            connection.setAutoCommit(false);
+            assertThatThrownBy(() -> statement.execute("SELECT * FROM entries")).hasMessageContaining("Lock wait timeout");
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void aStatementThatOnlyLooksHarmlessIsGuarded(boolean several) {
+        String inPostgres = several ? "SET LOCAL work_mem = '7MB'; SELECT 1" : "DECLARE c CURSOR WITH HOLD FOR SELECT 1";
+        String inMySql = several ? "SET @a = 1; SELECT 1" : "SET @a = (SELECT 1)";
+        replace();
+        assertStale(() -> statement.execute(postgres() ? inPostgres : inMySql));
+    }
+
+    @Test
+    void aBatchThatIsRepeatedAfterTheGuardsTimeoutIsStoredOnce() throws SQLException {
+        AtomicBoolean armed = new AtomicBoolean();
+        FencedDataSource faulty = new FencedDataSource(new Faults(pool, (event, real) -> {
+            if (event.startsWith("before prepareStatement") && armed.getAndSet(false)) {
+                throw new SQLException("statement timeout", "57014");
+            }
+        }));
+        try (Fence inner = faulty.fence(lease); Connection own = faulty.getConnection(); Statement batch = own.createStatement()) {
+            armed.set(true);
+            batch.addBatch(insert("a"));
+            assertThatThrownBy(batch::executeBatch).isInstanceOf(BatchUpdateException.class);
+            batch.addBatch(insert("a"));
+            batch.executeBatch();
+        }
+        assertThat(Databases.labels(url)).containsExactly("a");
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"UPDATE entries SET label = 'undone' WHERE id = 1", "CALL relabel()"})
+    void aBatchCountsNothingThatADeadlockHasUndone(String first) throws SQLException {
         assumeTrue(!postgres(), "PostgreSQL's batches end at their first error");
         JdbcTemplate admin = Databases.admin(url);
         admin.update("INSERT INTO entries VALUES (1, 'one', 0), (2, 'two', 0)");
-        statement.addBatch("UPDATE entries SET label = 'undone' WHERE id = 1");
+        admin.execute("CREATE PROCEDURE IF NOT EXISTS relabel() UPDATE entries SET label = 'undone' WHERE id = 1");
+        statement.addBatch(first);
         statement.addBatch("UPDATE entries SET label = 'blocked' WHERE id = 2");
         statement.addBatch(insert("later"));
         try (Connection rival = admin.getDataSource().getConnection()) {
@@ -138,8 +183,12 @@ class AutoCommitTest extends FencedJob {
                     () -> !admin.queryForList("SELECT 1 FROM information_schema.processlist WHERE info LIKE 'UPDATE%blocked%'").isEmpty());
             execute(rival, "UPDATE entries SET token = 2 WHERE id = 1");
             rival.rollback();
-            assertThat(batch.join()).hasMessageContaining("none of it is stored");
-            assertThat(((BatchUpdateException) batch.join()).getUpdateCounts()).hasSize(3).containsOnly(Statement.EXECUTE_FAILED);
+            if (first.startsWith("CALL")) {
+                assertThat(batch.join()).isInstanceOf(SQLTransactionRollbackException.class).hasMessageContaining("fence");
+            } else {
+                assertThat(batch.join()).hasMessageContaining("none of it is stored");
+                assertThat(((BatchUpdateException) batch.join()).getUpdateCounts()).hasSize(3).containsOnly(Statement.EXECUTE_FAILED);
+            }
         }
         assertThat(Databases.labels(url)).containsExactly("one", "two");
     }

@@ -98,6 +98,11 @@ class ComparisonTest {
     }
 
     @Test
+    void anEmptyBatchInAFailedTransaction() throws Exception {
+        assertThat(differences(List.of("auto-commit false", postgres ? "a copy that fails" : "duplicate", "an empty batch"))).isEmpty();
+    }
+
+    @Test
     void cancellationsAndTimeouts() throws Exception {
         String slow = postgres ? "INSERT INTO items (id) SELECT 9 FROM pg_sleep(600)" : "UPDATE items SET amount = 9 + SLEEP(600)";
         operations.put("timeout", (connection, fresh) -> {

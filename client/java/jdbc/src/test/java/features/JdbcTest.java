@@ -251,4 +251,14 @@ class JdbcTest extends FencedJob {
         replace();
         assertStale(() -> statement.execute(insert("late")));
     }
+
+    @Test
+    void aReadOnlyConnectionGoesOnAfterAnError() throws SQLException {
+        assumeTrue(!postgres(), "PostgreSQL refuses all statements after an error");
+        connection.setReadOnly(true);
+        connection.setAutoCommit(false);
+        assertThatThrownBy(() -> statement.execute("SELECT missing")).hasMessageContaining("missing");
+        assertThat(Operations.value(connection, "SELECT count(*) FROM entries")).isEqualTo("0");
+        connection.commit();
+    }
 }

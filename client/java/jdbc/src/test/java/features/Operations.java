@@ -159,6 +159,11 @@ final class Operations {
     private void addPostgres() {
         addSql("setting", "SET application_name = 'jobFRESH'", "SHOW application_name");
         addSql("a local setting", "SET LOCAL work_mem = '7MB'", "SHOW work_mem");
+        addSql("a table's lock", "LOCK items IN SHARE MODE");
+        addSql("a savepoint as text", "/* retry */ savepoint a;", "RELEASE a");
+        addSql("an unknown savepoint", "ROLLBACK TO missing");
+        addSql("deferred constraints", "SET CONSTRAINTS ALL DEFERRED");
+        addSql("a cursor without hold", "DECLARE cFRESH CURSOR FOR SELECT id AS holder FROM items");
         addSql("search path", "SET search_path = information_schema, public");
         addSql("a read-only session", "SET default_transaction_read_only = on", "SELECT 1", "SET default_transaction_read_only = off");
         addSql("lock", "SELECT pg_try_advisory_lock(pg_backend_pid())");
@@ -232,7 +237,7 @@ final class Operations {
                 seen.add(isRows ? rows(statement.getResultSet()) : statement.getUpdateCount());
             }
             SQLWarning warnings = statement.getWarnings();
-            if (warnings != null && !sql.startsWith("SET LOCAL")) { // outside a transaction, that only warns unfenced
+            if (warnings != null) {
                 warnings.forEach(warning -> seen.add(warning.getMessage()));
             }
         }

@@ -63,6 +63,8 @@ class RoutingTest {
         Databases.admin(url).execute("CREATE DATABASE tenant");
         JdbcTemplate admin = Databases.admin(url.replace("/shop", "/tenant"));
         admin.execute("CREATE TABLE orders (id int)");
+        admin.execute("CREATE USER reader");
+        admin.execute("GRANT SELECT ON orders TO reader");
         List<String> command = new ArrayList<>(
                 List.of(System.getenv("FENCEPOST_BIN"), "guard", "sql", "--dialect", server.name().toLowerCase(Locale.ROOT)));
         String port = String.valueOf(URI.create(url.substring("jdbc:".length())).getPort());
@@ -212,6 +214,36 @@ class RoutingTest {
             assertThatThrownBy(() -> jdbc.update("INSERT INTO orders VALUES (1)")).hasMessageContaining("READ ONLY");
         } finally {
             Databases.admin(url).execute("SET GLOBAL read_only = 0");
+        }
+    }
+
+    @Test
+    void aTargetWhoseUserMayOnlyReadCanBeReadButNotWrittenAfterwards() throws SQLException {
+        tenant.setUsername("reader");
+        try (Fence fence = dataSource.fence(lease, "orders")) {
+            router.setTargetDataSource(tenant);
+            try (Connection connection = dataSource.getConnection()) {
+                read(connection, "read-only");
+            }
+            router.setTargetDataSource(Databases.admin(tenant.getJdbcUrl()).getDataSource());
+            for (int attempt = 0; attempt < 2; attempt++) {
+                assertThatThrownBy(() -> new JdbcTemplate(dataSource).update("INSERT INTO orders VALUES (1)"))
+                        .hasMessageContaining("may not call the guard");
+            }
+        }
+    }
+
+    @Test
+    void aTargetWhereTheResourceHasAnotherLeaseCanOnlyBeRead() throws SQLException {
+        try (Lease other = FENCEPOST.client().lease("other").ttl(Databases.LONG).waitUpTo(Databases.LONG).acquire()) {
+            new FencedDataSource(tenant).fence(other, "reports").close();
+        }
+        try (Fence fence = dataSource.fence(lease, "reports")) {
+            router.setTargetDataSource(tenant);
+            try (Connection connection = dataSource.getConnection()) {
+                read(connection, "read-only");
+            }
+            assertThat(Refusal.of(catchThrowable(() -> new JdbcTemplate(dataSource).execute("SELECT 1")))).contains(Refusal.WRONG_LEASE);
         }
     }
 }

@@ -8,6 +8,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import fencepost.client.Fencepost;
 import fencepost.client.Lease;
+import fencepost.client.LeaseLostException;
 import fencepost.jdbc.FencedDataSource;
 import fencepost.junit.FencepostExtension;
 import fencepost.shedlock.FencepostLockProvider;
@@ -143,6 +144,17 @@ class LockProviderTest {
         };
         assertThatThrownBy(() -> new DefaultLockingTaskExecutor(provider).executeWithLock(job, config(Duration.ofMillis(2), ZERO)))
                 .isInstanceOf(LockException.class);
+    }
+
+    @Test
+    void aJobThatRunsForTooLongCannotGoOnUnderAnotherLease() {
+        Runnable job = () -> {
+            Databases.await("the lock is free", this::isFree);
+            try (Lease other = FENCEPOST.client().lease(name + "-other").ttl(LONG).acquire()) {
+                assertThatThrownBy(() -> dataSource.fence(other).close()).isInstanceOf(LeaseLostException.class);
+            }
+        };
+        new DefaultLockingTaskExecutor(provider).executeWithLock(job, config(Duration.ofMillis(2), ZERO));
     }
 
     @Test

@@ -2,6 +2,7 @@ package fencepost.jdbc;
 
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.SQLTransactionRollbackException;
 import java.util.List;
 
 /** Gives a statement in auto-commit mode a transaction with the guard, and leaves what auto-commit would have left. */
@@ -10,6 +11,9 @@ record AutoCommit(Pool.Loan loan, Transaction transaction) {
         Connection driver = loan.handle();
         boolean ended = false;
         try {
+            if (isMySql() && MySqlText.isQuery(texts) && driver.getTransactionIsolation() == Connection.TRANSACTION_SERIALIZABLE) {
+                transaction.useRepeatableRead(); // InnoDB's SERIALIZABLE adds locks to a query only outside auto-commit
+            }
             driver.setAutoCommit(false);
             T result = executeOrCommitRest(texts, effect, statement);
             transaction.commit();
@@ -24,6 +28,10 @@ record AutoCommit(Pool.Loan loan, Transaction transaction) {
         }
     }
 
+    private boolean isMySql() {
+        return transaction.dialect() != Dialect.POSTGRES;
+    }
+
     /**
      * A failure doesn't undo everything: MySQL keeps the good part of a batch or a procedure,
      * and a driver may complain about a result only after the write. The database has undone the rest.
@@ -32,6 +40,10 @@ record AutoCommit(Pool.Loan loan, Transaction transaction) {
         try {
             return transaction.execute(texts, effect, statement);
         } catch (SQLException e) {
+            if (isMySql() && SqlErrors.isSerializationFailure(e) && hasSeveralSteps(texts, effect)) {
+                throw new SQLTransactionRollbackException(e.getMessage() + ": the fence runs the whole call in one transaction, so only "
+                        + "what a procedure has committed itself is stored; repeat the rest", e.getSQLState(), e.getErrorCode(), e);
+            }
             try {
                 transaction.commitIfUsable();
             } catch (SQLException notCommitted) {
@@ -40,6 +52,11 @@ record AutoCommit(Pool.Loan loan, Transaction transaction) {
             }
             throw e;
         }
+    }
+
+    /** Recognizes a procedure, or a text with several statements. {@link Batch} reports on a batch of plain statements. */
+    private static boolean hasSeveralSteps(List<String> texts, Effect effect) {
+        return effect == Effect.MAY_END || texts.size() == 1 && SqlTokens.statements(texts.get(0), Dialect.MYSQL).size() > 1;
     }
 
     /** If auto-commit stayed off, later writes would never commit. So the connection either gets it back, or is closed. */

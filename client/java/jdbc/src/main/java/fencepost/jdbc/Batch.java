@@ -10,13 +10,15 @@ import java.util.List;
 /** What a statement has queued. If the batch fails, its update counts must tell what was stored. */
 final class Batch {
     private final Session session;
+    private final Statement statement;
     private final List<String> prepared;
     private final List<String> texts = new ArrayList<>();
     private int size;
     private boolean driverFailed;
 
-    Batch(Session session, List<String> prepared) {
+    Batch(Session session, Statement statement, List<String> prepared) {
         this.session = session;
+        this.statement = statement;
         this.prepared = prepared;
     }
 
@@ -45,7 +47,22 @@ final class Batch {
             if (driverFailed || SqlErrors.isOurs(e) || e.getSQLState() == null) {
                 throw e;
             }
-            throw allFailed(e.getMessage(), count, e); // the guard or the commit has met what the batch would have met
+            if (count == 0 && SqlErrors.isFailedTransaction(e)) {
+                return driver.call(); // it sends nothing, so it doesn't meet that error
+            }
+            // The guard or the commit has met what the batch would have met.
+            clearAfter(e);
+            throw allFailed(e.getMessage(), count, e);
+        }
+    }
+
+    /** A driver forgets a batch that has failed, so the program queues it again. */
+    private void clearAfter(SQLException failure) {
+        try {
+            statement.clearBatch();
+            clear();
+        } catch (SQLException closed) {
+            failure.addSuppressed(closed);
         }
     }
 

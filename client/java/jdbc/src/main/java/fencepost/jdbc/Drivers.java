@@ -1,5 +1,6 @@
 package fencepost.jdbc;
 
+import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -8,12 +9,13 @@ import java.util.Objects;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 
-/** The public calls of drivers and pools that JDBC lacks. They are found by name, because this module depends on none of them. */
+/** The public calls of drivers, pools and ShedLock. They are found by name, because this module depends on none of them. */
 final class Drivers {
     private final Class<?> postgres = find("org.postgresql.PGConnection");
     private final Class<?> autosave = find("org.postgresql.jdbc.AutoSave");
     private final Class<?> hikari = find("com.zaxxer.hikari.HikariDataSource");
     private final Class<?> tomcat = find("org.apache.tomcat.jdbc.pool.PooledConnection");
+    private final Class<?> lockAssert = find("net.javacrumbs.shedlock.core.LockAssert");
     private final List<Class<?>> connectionTypes =
             Stream.of(postgres, find("org.mariadb.jdbc.Connection"), find("com.mysql.cj.jdbc.JdbcConnection"))
                     .filter(Objects::nonNull).toList();
@@ -95,6 +97,21 @@ final class Drivers {
             }
         } catch (ReflectiveOperationException e) {
             throw new IllegalStateException("the fence can't call PGConnection.setAutosave", e);
+        }
+    }
+
+    /** Tells whether ShedLock is running a job on this thread. */
+    boolean isInShedLockJob() {
+        if (lockAssert == null) {
+            return false;
+        }
+        try {
+            lockAssert.getMethod("assertLocked").invoke(null);
+            return true;
+        } catch (InvocationTargetException notLocked) {
+            return false;
+        } catch (ReflectiveOperationException e) {
+            throw new IllegalStateException("the fence can't call LockAssert.assertLocked", e);
         }
     }
 }

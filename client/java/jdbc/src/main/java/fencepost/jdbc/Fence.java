@@ -32,6 +32,8 @@ public final class Fence implements AutoCloseable {
     private final AtomicReference<SQLException> staleRefusal = new AtomicReference<>();
     /** Where former holders have been shut out. */
     private final Set<Target> entered = ConcurrentHashMap.newKeySet();
+    /** The databases where that failed, because the user may not call the guard. */
+    private final Set<String> denied = ConcurrentHashMap.newKeySet();
     /** The connections that may have the job's settings and locks. Its monitor guards it. */
     private final Set<Pool.Member> used = Collections.newSetFromMap(new WeakHashMap<>());
     private final long openedAt = EVENTS.incrementAndGet();
@@ -106,9 +108,15 @@ public final class Fence implements AutoCloseable {
         return closedElsewhere && leaseWasCurrent && Thread.currentThread() == owner && !Lease.allCurrent().contains(lease);
     }
 
-    /** An expired fence goes on refusing the thread that opened it, but lets it open another. */
-    boolean mayBeSuperseded() {
-        return expiredAt != Long.MAX_VALUE && Thread.currentThread() == owner;
+    /**
+     * An expired fence goes on refusing the thread that opened it, but lets it open another.
+     * If its job is known to be still running, another lease must not let that job write again.
+     */
+    boolean mayBeSupersededFor(Lease next) {
+        if (expiredAt == Long.MAX_VALUE || Thread.currentThread() != owner) {
+            return false;
+        }
+        return next.name().equals(lease.name()) || !dataSource.drivers().isInShedLockJob();
     }
 
     boolean isSupersededBy(Fence later) {
@@ -130,7 +138,10 @@ public final class Fence implements AutoCloseable {
         entered.add(target);
     }
 
-    /** Shuts out former holders on a target, through a connection that is in no transaction of the job. */
+    /**
+     * Shuts out former holders on a target, through a connection that is in no transaction of the job.
+     * If the job can't write there, this does nothing: it may read, and the guard of a writable transaction fails.
+     */
     void enter(Connection connection, Target target) throws SQLException {
         if (hasEntered(target)) {
             return;
@@ -138,8 +149,23 @@ public final class Fence implements AutoCloseable {
         Target reached;
         try {
             reached = Guard.enter(connection, target.schemas(), resources, lease.name(), lease.token(), true).target();
+        } catch (GuardSetupException e) {
+            if (e.getCause() instanceof SQLException cause && SqlErrors.isGuardDenied(cause)) {
+                denied.add(target.database());
+            }
+            return;
         } catch (SQLException e) {
-            throw Refusal.of(e).map(refusal -> SqlErrors.nonTransient(refused(refusal, e))).orElse(e);
+            Refusal refusal = Refusal.of(e).orElse(null);
+            if (SqlErrors.isGuardDenied(e)) {
+                denied.add(target.database());
+            } else if (refusal != Refusal.WRONG_LEASE) {
+                throw refusal == null ? e : SqlErrors.nonTransient(refused(refusal, e));
+            }
+            return;
+        }
+        if (denied.contains(target.database())) {
+            throw SqlErrors.misuse("the job has read this database before the fence could shut out former holders, as a user who "
+                    + "may not call the guard: grant that, or send the job's first statement there as the user who writes");
         }
         if (!reached.database().equals(target.database())) {
             throw SqlErrors.misuse("the fence can't shut out former holders in this connection's database, because the data source "

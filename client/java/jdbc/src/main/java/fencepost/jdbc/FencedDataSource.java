@@ -75,7 +75,7 @@ public final class FencedDataSource implements DataSource, AutoCloseable {
                     "lease " + lease.name() + " has slots, whose holders would refuse each other: use an exclusive lease");
         }
         for (Fence outer : Scopes.current().on(this)) {
-            if (outer.mayBeSuperseded()) {
+            if (outer.mayBeSupersededFor(lease)) {
                 continue;
             }
             RuntimeException ended = outer.ended();

@@ -15,7 +15,7 @@ final class FencedStatement extends Forwarder<Statement> {
         super(connection.session, type, target);
         this.connection = connection;
         this.prepared = sql == null ? List.of() : List.of(sql);
-        this.batch = new Batch(session, prepared);
+        this.batch = new Batch(session, target, prepared);
     }
 
     @Override

@@ -7,8 +7,10 @@ import java.util.regex.Pattern;
 final class MySqlText {
     private static final Pattern DIAGNOSTICS = Pattern.compile("\\b(ROW_COUNT|FOUND_ROWS)\\s*\\(\\s*\\)"
             + "|@@(SESSION\\.)?(WARNING|ERROR)_COUNT\\b|\\bSHOW\\s+(COUNT\\(\\*\\)\\s+)?(WARNINGS|ERRORS)\\b", Pattern.CASE_INSENSITIVE);
-    private static final Pattern SESSION_MODE = Pattern.compile("\\s*SET\\s+(SESSION\\s+TRANSACTION\\s[A-Z\\s]+"
-            + "|(SESSION\\s+|@@SESSION\\.|@@)?(TX|TRANSACTION)_ISOLATION\\s*=\\s*'[A-Z-]+')[\\s;]*", Pattern.CASE_INSENSITIVE);
+    private static final Pattern SET = Pattern.compile("\\s*SET\\s", Pattern.CASE_INSENSITIVE);
+    /** What lets a SET reach beyond its session: a function, a subquery, a sequence, another statement, or the server's settings. */
+    private static final Pattern BEYOND_SESSION = Pattern.compile("\\(|\\bFOR\\b|NEXTVAL|GLOBAL|PERSIST|/\\*", Pattern.CASE_INSENSITIVE);
+    private static final Pattern QUERY = Pattern.compile("[\\s(]*(SELECT|WITH)\\b", Pattern.CASE_INSENSITIVE);
 
     private MySqlText() {
     }
@@ -18,8 +20,13 @@ final class MySqlText {
         return !texts.isEmpty() && DIAGNOSTICS.matcher(SqlTokens.firstMySqlStatement(texts.get(0))).find();
     }
 
-    /** Tells whether the text only configures the transactions that have not yet begun. */
+    /** Tells whether the text only changes the session. That begins no transaction, so the job can still set its isolation level. */
     static boolean configuresSession(List<String> texts) {
-        return texts.size() == 1 && SESSION_MODE.matcher(texts.get(0)).matches();
+        return SqlTokens.isSingle(texts) && SET.matcher(texts.get(0)).lookingAt()
+                && !BEYOND_SESSION.matcher(texts.get(0)).find() && !readsDiagnostics(texts);
+    }
+
+    static boolean isQuery(List<String> texts) {
+        return !texts.isEmpty() && QUERY.matcher(SqlTokens.firstMySqlStatement(texts.get(0))).lookingAt();
     }
 }

@@ -9,6 +9,10 @@ import java.util.List;
 
 /** Asks the database about a connection's transaction. No question takes a snapshot, unless it says so. */
 record ServerState(Connection driver, Dialect dialect) {
+    /** The variable for read-only shows only the session's default. This needs no privilege, and neither changes nor commits anything. */
+    private static final String MYSQL_EMPTY_WRITE = "DROP TEMPORARY TABLE IF EXISTS fencepost_no_such_table";
+    private static final String CONNECTOR_J_REFUSAL = "S1009";
+
     /** Tells whether PostgreSQL uses one snapshot for the whole transaction. */
     boolean isAboveReadCommitted() throws SQLException {
         String level = show("transaction_isolation");
@@ -45,8 +49,22 @@ record ServerState(Connection driver, Dialect dialect) {
         if (dialect == Dialect.POSTGRES) {
             return show("transaction_read_only").equals("on");
         }
-        // Their variable shows only the session's default. This statement needs no privilege, and neither changes nor commits anything.
-        return failsWith(SqlErrors.READ_ONLY_TRANSACTION, "DROP TEMPORARY TABLE IF EXISTS fencepost_no_such_table");
+        try {
+            return failsWith(SqlErrors.READ_ONLY_TRANSACTION, MYSQL_EMPTY_WRITE);
+        } catch (SQLException e) {
+            if (!CONNECTOR_J_REFUSAL.equals(e.getSQLState())) {
+                throw e;
+            }
+        }
+        // MySQL's driver sends no DROP on a read-only connection.
+        if (failsWith(SqlErrors.READ_ONLY_TRANSACTION, "PREPARE fencepost_probe FROM '" + MYSQL_EMPTY_WRITE + "'")) {
+            return true;
+        }
+        try {
+            return failsWith(SqlErrors.READ_ONLY_TRANSACTION, "EXECUTE fencepost_probe");
+        } finally {
+            Guard.execute(driver, "DEALLOCATE PREPARE fencepost_probe");
+        }
     }
 
     private String show(String setting) throws SQLException {

@@ -111,8 +111,8 @@ final class Session {
         return wrapping != null;
     }
 
-    boolean isWrappingInMySql() throws SQLException {
-        return wrapping != null && dialect(wrapping.fences()) != Dialect.POSTGRES;
+    boolean isWrappingInMySql() {
+        return wrapping != null && wrapping.dialect() != Dialect.POSTGRES;
     }
 
     <T> T withReprepare(SqlCall<T> statement) throws SQLException {
@@ -153,7 +153,7 @@ final class Session {
         if (transaction == null) {
             return statement.call();
         }
-        return transaction.execute(texts, effect.apply(dialect(transaction.fences())), statement);
+        return transaction.execute(texts, effect.apply(transaction.dialect()), statement);
     }
 
     private Dialect dialect(List<Fence> fences) throws SQLException {
@@ -195,6 +195,9 @@ final class Session {
 
     /** Gives a statement in auto-commit mode a transaction with the guard. */
     private <T> T executeAlone(List<Fence> fences, List<String> texts, Effect effect, SqlCall<T> statement) throws SQLException {
+        if (dialect(fences) == Dialect.POSTGRES && PostgresText.needsTransaction(texts)) {
+            return statement.call();
+        }
         Transaction alone = new Transaction(loan, fences, readOnly);
         if (effect.precedesGuard()) {
             if (dialect(fences) != Dialect.POSTGRES) {

@@ -10,6 +10,7 @@ final class SqlErrors {
     static final String ACTIVE_TRANSACTION = "25001";
     static final String READ_ONLY_TRANSACTION = "25006";
     private static final String INVALID_TRANSACTION_STATE = "25000";
+    private static final int MYSQL_NO_SUCH_PROCEDURE = 1305;
     /** These refuse a statement or a setting, such as sql_log_bin, during a transaction. */
     private static final Set<Integer> MYSQL_NOT_IN_TRANSACTION = Set.of(1179, 1192, 1679, 1685, 1694, 1766, 1929, 1953);
 
@@ -68,6 +69,11 @@ final class SqlErrors {
 
     static boolean isReadOnlyTransaction(SQLException error) {
         return READ_ONLY_TRANSACTION.equals(error.getSQLState());
+    }
+
+    static boolean isGuardDenied(SQLException error) {
+        return "42501".equals(error.getSQLState())
+                || "42000".equals(error.getSQLState()) && error.getErrorCode() != MYSQL_NO_SUCH_PROCEDURE;
     }
 
     static boolean isConnectionFailure(SQLException error) {

@@ -22,6 +22,15 @@ final class SqlTokens {
         return new SqlTokens(text, dialect).split();
     }
 
+    /** Tells whether this is one statement, however the server reads its quotes. */
+    static boolean isSingle(List<String> texts) {
+        if (texts.size() != 1) {
+            return false;
+        }
+        int semicolon = texts.get(0).indexOf(';');
+        return semicolon < 0 || texts.get(0).substring(semicolon + 1).isBlank();
+    }
+
     /** Returns the first statement, with a space in place of each comment and quoted text. */
     static String firstMySqlStatement(String text) {
         SqlTokens tokens = new SqlTokens(text, Dialect.MYSQL);

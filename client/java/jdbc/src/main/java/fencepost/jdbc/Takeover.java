@@ -10,8 +10,6 @@ import java.util.List;
  * the job's transaction may be read-only, or roll back after the job has read in it.
  */
 record Takeover(Connection driver, ServerState server, List<Fence> fences) {
-    private static final int MYSQL_NO_SUCH_PROCEDURE = 1305;
-
     boolean isNeeded(Target target) {
         return !target.replica() && !isDone(target);
     }
@@ -43,7 +41,7 @@ record Takeover(Connection driver, ServerState server, List<Fence> fences) {
     /**
      * Takes over although PostgreSQL's transaction has begun. It must go on, since its settings may be what selects the tenant.
      *
-     * @return whether the transaction must call the guard itself, because its snapshot would miss another's call
+     * @return whether the transaction must call the guard itself, because another's call has failed, or its snapshot would miss it
      */
     boolean duringTransaction() throws SQLException {
         Target target = Target.of(driver, Dialect.POSTGRES);
@@ -59,7 +57,7 @@ record Takeover(Connection driver, ServerState server, List<Fence> fences) {
             throw new SQLTransactionRollbackException("the transaction has a snapshot from before the fence shut out former holders here: "
                     + "retry it, or select the schema before it begins", "40001");
         }
-        return false;
+        return !isDone(target);
     }
 
     private boolean hasSameWatermarks(Target target) throws SQLException {
@@ -90,16 +88,8 @@ record Takeover(Connection driver, ServerState server, List<Fence> fences) {
     }
 
     private void enter(Connection connection, Target target) throws SQLException {
-        try {
-            for (Fence fence : fences) {
-                fence.enter(connection, target);
-            }
-        } catch (GuardSetupException e) {
-            if (server.dialect() == Dialect.POSTGRES
-                    || e.getCause() instanceof SQLException cause && cause.getErrorCode() == MYSQL_NO_SUCH_PROCEDURE) {
-                return; // no holder can write a database without a guard, so the job may read it
-            }
-            throw SqlErrors.nonTransient(e);
+        for (Fence fence : fences) {
+            fence.enter(connection, target);
         }
     }
 }

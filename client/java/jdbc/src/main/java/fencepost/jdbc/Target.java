@@ -18,9 +18,9 @@ record Target(String database, String schemas, boolean replica) {
             + "pg_catalog.date_part('epoch', pg_catalog.pg_postmaster_start_time()), pg_catalog.current_database()), "
             + "pg_catalog.current_schemas(false)::text, pg_catalog.pg_is_in_recovery()";
 
-    // It uses no table, so it begins no transaction.
-    private static final String MYSQL_QUERY =
-            "SELECT CONCAT_WS(' ', @@hostname, @@port, @@server_id, HEX(DATABASE())), '', @@read_only OR @@innodb_read_only LIMIT 1";
+    // It uses no table, so it begins no transaction. Newer versions of MariaDB give read_only as a word.
+    private static final String MYSQL_QUERY = "SELECT CONCAT_WS(' ', @@hostname, @@port, @@server_id, HEX(DATABASE())), '', "
+            + "CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only LIMIT 1";
 
     static Target of(Connection connection, Dialect dialect) throws SQLException {
         if (dialect == Dialect.POSTGRES) {

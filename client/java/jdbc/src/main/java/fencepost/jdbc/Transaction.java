@@ -34,6 +34,8 @@ final class Transaction {
     private boolean mayLock;
     /** The search path may have changed since the guard. */
     private boolean moved;
+    /** The transaction is to run at REPEATABLE READ in MariaDB or MySQL, whatever the session's level. */
+    private boolean repeatableRead;
     /** The limit on idle time that the guard has imposed, or null. */
     private String idleLimit;
     private long lastUsed = System.nanoTime();
@@ -51,6 +53,14 @@ final class Transaction {
 
     List<Fence> fences() {
         return fences;
+    }
+
+    Dialect dialect() {
+        return dialect;
+    }
+
+    void useRepeatableRead() {
+        repeatableRead = true;
     }
 
     void markExposed() {
@@ -233,6 +243,9 @@ final class Transaction {
         if (dialect != Dialect.POSTGRES) {
             Target target = takeover.beforeTransaction();
             readOnly |= target.replica() && !takeover.isDone(target);
+            if (repeatableRead) {
+                Guard.execute(driver, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ");
+            }
         } else if (!untouched) {
             takeover.duringTransaction();
         } else {

@@ -104,9 +104,6 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
             if (minimum.isEarlierOneRunning()) {
                 return Optional.empty();
             }
-            if (!dataSources.isEmpty()) {
-                threadLocks.get().checkRunningJob(configuration.getName());
-            }
             held.fence(dataSources, resources.getOrDefault(configuration.getName(), List.of()));
             SimpleLock lock = held.start(configuration);
             threadLocks.get().add(held);
