@@ -20,6 +20,9 @@ type boundConn struct {
 	single *boundTx // that of a statement in auto-commit mode, until the statement finishes
 	used   bool     // the session may have state, so no other can replace it
 	valid  bool     // database/sql has given it back as usable since its last use
+
+	statements int  // of the program
+	dirty      bool // a refused statement may have been the clean-up of an earlier one
 }
 
 // A resettableConn is for a driver whose connections database/sql keeps after a cancelled transaction.
@@ -56,7 +59,7 @@ func (c *boundConn) Close() error {
 	if c.single != nil {
 		c.single.Rollback()
 	}
-	c.lender.takeBack(c.conn, c.valid)
+	c.lender.takeBack(c.conn, c.valid && !c.dirty)
 	return nil
 }
 
@@ -160,7 +163,16 @@ func (c *boundConn) start(ctx context.Context, queries ...string) (tx *boundTx, 
 		}
 		c.single = tx
 	}
+	c.statements++
+	defer c.noteRefusal(tx)
 	return tx, tx.guarded.Before(ctx, queries...)
+}
+
+// noteRefusal spares the connection of a lone statement, because the job may go on and need its session.
+func (c *boundConn) noteRefusal(tx *boundTx) {
+	if c.statements > 1 && tx.guarded.Refused() {
+		c.dirty = true
+	}
 }
 
 func (c *boundConn) exec(ctx context.Context, query string, statement func(context.Context) (sql.Result, error)) (driver.Result, error) {

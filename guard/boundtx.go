@@ -42,6 +42,7 @@ func send[T any](ctx context.Context, t *boundTx, statement func(context.Context
 
 // finish takes the outcome of a statement, and returns the error for the program.
 func (t *boundTx) finish(ctx context.Context, err error) error {
+	defer t.conn.noteRefusal(t)
 	if t.autoCommit {
 		t.conn.single = nil
 		return t.guarded.Finish(ctx, err)

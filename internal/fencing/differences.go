@@ -32,7 +32,7 @@ func (needsTransactionError) SQLState() string { return "25P01" }
 
 // checkAlone checks a text that PostgreSQL gets in auto-commit mode. Several statements form a transaction of their own.
 func checkAlone(text string) error {
-	if isPlainStatement(text) {
+	if isPlainStatement(text) || !strings.ContainsAny(text, " \t\r\n") { // pgx also takes a prepared statement's name
 		return nil
 	}
 	all := slices.Collect(statements(text, true))
@@ -40,10 +40,23 @@ func checkAlone(text string) error {
 		return nil
 	}
 	verb := all[0][0]
-	if verb == "LOCK" || verb == "SAVEPOINT" || verb == "DECLARE" && !strings.Contains(strings.ToUpper(text), "HOLD") {
+	if verb == "LOCK" || verb == "SAVEPOINT" || verb == "DECLARE" && !isWithHold(text) {
 		return needsTransactionError(verb)
 	}
 	return nil
+}
+
+// isWithHold reports whether a DECLARE makes a cursor that outlives its transaction.
+func isWithHold(text string) bool {
+	for previous, word := range wordPairs(text) {
+		if isOneOf(word, "FOR") {
+			break
+		}
+		if isOneOf(previous, "WITH") && isOneOf(word, "HOLD") {
+			return true
+		}
+	}
+	return false
 }
 
 // diagnostics are a set of the things that MariaDB and MySQL remember of the previous statement.
@@ -105,7 +118,7 @@ func (t *Tx) explain(err error) error {
 	state := SQLState(err)
 	switch {
 	case t.autoCommit && (state == activeTransaction || state == invalidTermination):
-		t.scope.sessions.refused.Store(true)
+		t.noteRefusal()
 		return fmt.Errorf("%w: the fence gives each statement a transaction: run it unfenced on the original pool", err)
 	case state == activeTransaction && t.scope.isPostgres() && t.fenceQueried && !t.mayLock:
 		return fmt.Errorf("%w: the fence has sent the transaction's first query: pass the options to BeginTx", err)
@@ -148,7 +161,7 @@ func (s *Scope) guardFailed(resource string, err error) error {
 		s.sessions.discard() // the job can't even undo its setting
 		return fmt.Errorf("guard %s: %w: the fence needs a session that may write: "+
 			"use a read-only transaction, or change the role inside a transaction", resource, err)
-	case state != serializationFailure:
+	case !isTransient(state):
 		s.sessions.refused.Store(true)
 	}
 	return fmt.Errorf("guard %s: %w", resource, err)

@@ -20,7 +20,7 @@ var ErrSetup = errors.New("the guard's set-up is wrong")
 var errClosed = errors.New("the fenced handle is closed")
 
 const (
-	// beginAttempts limits how often a transaction is begun, if its guard meets a serialization failure.
+	// beginAttempts limits how often a transaction is begun, if its guard meets a transient error.
 	beginAttempts = 6
 	// CleanupTimeout limits each call that follows an error: a rollback, or finding out what has happened.
 	CleanupTimeout = 30 * time.Second
@@ -225,10 +225,16 @@ func (s *Scope) begin(ctx context.Context, begin BeginFunc, template Tx) (*Tx, e
 			return &tx, nil
 		}
 		err = tx.abort(ctx, err)
-		if SQLState(err) != serializationFailure || attempt == beginAttempts {
+		if !isTransient(SQLState(err)) || attempt == beginAttempts {
 			return nil, err
 		}
 	}
+}
+
+// isTransient reports whether the guard's call may succeed in a new transaction.
+func isTransient(state string) bool {
+	const unknownStatement = "26000" // after DEALLOCATE ALL; pgx then prepares the call again
+	return state == serializationFailure || state == unknownStatement
 }
 
 // enter sends a transaction's first statements.

@@ -22,6 +22,14 @@ func (s *sessions) discard() {
 	}
 }
 
+func (t *Tx) noteRefusal() {
+	t.refused = true
+	t.scope.sessions.refused.Store(true)
+}
+
+// Refused reports whether the fence has refused a statement of the transaction, although the job may go on.
+func (t *Tx) Refused() bool { return t.refused }
+
 // Admit is Err for a call of the job, which the error refuses. It then discards the job's connections.
 func (s *Scope) Admit() error {
 	err := s.Err()

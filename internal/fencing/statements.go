@@ -169,6 +169,25 @@ func statements(text string, postgres bool) iter.Seq[[]string] {
 	}
 }
 
+// wordPairs yields each word of a text for PostgreSQL, after the word that precedes it.
+func wordPairs(text string) iter.Seq2[string, string] {
+	return func(yield func(previous, word string) bool) {
+		var previous string
+		for rest := text; rest != ""; {
+			length, isWord := nextToken(rest, true)
+			word := rest[:length]
+			rest = rest[length:]
+			if !isWord {
+				continue
+			}
+			if !yield(previous, word) {
+				return
+			}
+			previous = word
+		}
+	}
+}
+
 // nextToken returns the length of the comment, quoted text, word or other byte with which text starts.
 func nextToken(text string, postgres bool) (length int, isWord bool) {
 	var special int

@@ -30,20 +30,13 @@ var errWaitsForStream = errors.New("the statement is stuck behind a result of mo
 
 // probablyLocks reports whether a text for PostgreSQL writes or locks rows, judging by its keywords.
 func probablyLocks(text string) bool {
-	var previous string
-	for rest := text; rest != ""; {
-		length, isWord := nextToken(rest, true)
-		word := rest[:length]
-		rest = rest[length:]
+	for previous, word := range wordPairs(text) {
 		switch {
-		case !isWord:
-			continue
 		case isOneOf(word, "INSERT", "UPDATE", "DELETE", "MERGE"),
 			isOneOf(word, "SHARE") && isOneOf(previous, "FOR", "KEY"),
 			isOneOf(word, "CALL", "EXECUTE") && previous == "":
 			return true
 		}
-		previous = word
 	}
 	return false
 }

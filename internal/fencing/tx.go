@@ -26,6 +26,7 @@ type Tx struct {
 	failure    error // why it was rolled back; every later statement and the commit fail with this
 	lastUsed   time.Time
 	autoCommit bool        // it is there for one statement
+	refused    bool        // the fence has kept a statement from running
 	replaced   diagnostics // by a statement of the fence, since the job's last one
 
 	// These describe the running statement.
@@ -45,7 +46,7 @@ type Tx struct {
 // unless it is the program's own, and the statement only asks about the previous one.
 func (t *Tx) Before(ctx context.Context, queries ...string) error {
 	if t.failure != nil {
-		t.scope.sessions.refused.Store(true)
+		t.noteRefusal()
 		return t.failure
 	}
 	if err := t.scope.Admit(); err != nil {
@@ -62,7 +63,7 @@ func (t *Tx) Before(ctx context.Context, queries ...string) error {
 	for _, query := range queries {
 		switch effectOf(query, t.scope.isPostgres()) {
 		case endsTransaction:
-			t.scope.sessions.refused.Store(true)
+			t.noteRefusal()
 			return t.abort(ctx, errors.New("a fenced handle can't run a statement that begins or ends a transaction, or that commits implicitly: "+
 				"use Begin and Commit, or run it unfenced on the original pool"))
 		case mayEndTransaction:

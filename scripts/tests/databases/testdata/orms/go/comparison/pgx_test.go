@@ -3,8 +3,10 @@ package comparison
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"maps"
+	"slices"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -157,6 +159,12 @@ func pgxOperations() map[string]func(pgxJob) {
 			j.read(j.rows("SHOW search_path"))
 			j.exec("RESET ALL")
 		},
+		"bad local setting": func(j pgxJob) { j.exec("SET LOCAL lock_timeout = 'soon'") },
+		"reused buffers": func(j pgxJob) {
+			rows := j.rows("SELECT repeat(i::text, 5000)::bytea FROM generate_series(1, 30) i")
+			values, err := pgx.CollectRows(rows, pgx.RowTo[[]byte])
+			j.note(crc32.ChecksumIEEE(slices.Concat(values...)), err)
+		},
 		"panic": func(j pgxJob) {
 			defer func() { j.note(recover()) }()
 			j.exec(addToFirst, panickingValue{})
@@ -198,6 +206,14 @@ func openPgx(w *world, v variant, mode string) subject {
 	}
 	steps["cancelled statement"] = func(int) {
 		w.note(w.cancelDuring(func(ctx context.Context, text string) error { return db.QueryRow(ctx, text).Scan(nil) }))
+	}
+	steps["a statement's name begins with LOCK"] = func(n int) {
+		w.want(pool.Ping(w.ctx))
+		for _, conn := range pool.AcquireAllIdle(w.ctx) {
+			must(conn.Conn().Prepare(w.ctx, "lock-order", w.sql(addToFirst)))
+			conn.Release()
+		}
+		pgxJob{w, db, n}.exec("lock-order", n)
 	}
 	steps["dead idle connection"] = func(n int) {
 		w.want(pool.Ping(w.ctx))

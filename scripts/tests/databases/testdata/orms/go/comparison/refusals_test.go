@@ -26,6 +26,9 @@ func TestARemainingDifferenceNamesTheFenceAndTheWayOut(t *testing.T) {
 			"LOCK #":                        "call Begin",
 			"SAVEPOINT a":                   "call Begin",
 			"DECLARE c CURSOR FOR SELECT 1": "call Begin",
+
+			"DECLARE c CURSOR FOR SELECT 1 AS threshold": "call Begin",
+			"DECLARE c CURSOR WITHOUT HOLD FOR SELECT 1": "call Begin",
 		}
 	}
 	eachAdapter(t, func(t *testing.T, open opener) {
@@ -36,6 +39,9 @@ func TestARemainingDifferenceNamesTheFenceAndTheWayOut(t *testing.T) {
 		}
 		w.want(db.exec("SELECT 'ROW_COUNT()' AS row_count, 1 AS warning_count"))
 		w.want(db.exec(either("LOCK #; SELECT 1", "DO 1; SHOW WARNINGS")))
+		if isPostgres {
+			w.want(db.exec("declare c binary no scroll cursor with /* for later */ hold for select 1"))
+		}
 	})
 }
 

@@ -70,6 +70,59 @@ func TestASessionIsDiscardedIfItsCleanUpMayNotHaveRun(t *testing.T) {
 	}
 }
 
+func TestAConnWithARefusedCleanUpIsDiscardedWhileTheJobGoesOn(t *testing.T) {
+	for _, cleanUp := range []string{either("DISCARD ALL", "UNLOCK TABLES"), either("ROLLBACK; RESET ALL", "ROLLBACK; SET @tenant = NULL")} {
+		w := newWorld(t)
+		pool := w.sqlPool()
+		nextUser := w.nextSQLUser(pool)
+		want := must(nextUser())
+		conn := must(w.bindSQL(pool).Conn(w.ctx))
+		must(conn.ExecContext(w.ctx, setTenant))
+
+		w.want(errorOf(conn.ExecContext(w.ctx, cleanUp)), "original pool")
+		must(conn.ExecContext(w.ctx, "SELECT 1"))
+		w.want(conn.Close())
+
+		if got := must(nextUser()); got != want {
+			t.Errorf("after %s, the pool's next user finds %q, want %q", cleanUp, got, want)
+		}
+	}
+}
+
+func TestAJobKeepsItsSettingsAfterARefusedStatement(t *testing.T) {
+	eachAdapter(t, func(t *testing.T, open opener) {
+		w := newWorld(t)
+		db := open(w, 1)
+		w.want(db.exec(setTenant))
+		w.want(db.exec(either("VACUUM #", "TRUNCATE #")), "original pool")
+		w.wantRows(db.query("SELECT 1 FROM # WHERE id = 1 AND "+either("current_setting('search_path')", "@tenant")+" LIKE 'tenant%'"), 1)
+	})
+}
+
+func TestAJobGoesOnAfterDeallocateAll(t *testing.T) {
+	needPostgres(t)
+	eachAdapter(t, func(t *testing.T, open opener) {
+		w := newWorld(t)
+		db := open(w, 1)
+		w.want(db.exec("DEALLOCATE ALL"))
+		w.want(db.exec(addToFirst, 1))
+		w.want(db.exec("DEALLOCATE ALL"))
+		w.want(db.begin()())
+		w.wantSum(1)
+	})
+}
+
+func TestADeadIdleConnectionIsReplaced(t *testing.T) {
+	eachAdapter(t, func(t *testing.T, open opener) {
+		w := newWorld(t)
+		db := open(w, 1)
+		w.endSessions("true")
+		db.exec("SELECT 1") // as without the fence, the driver decides whether this fails
+		w.want(db.exec(addToFirst, 1))
+		w.wantSum(1)
+	})
+}
+
 var lockIsFree = either("SELECT pg_try_advisory_xact_lock(hashtext('#'))::int", "SELECT IS_FREE_LOCK('#')")
 
 func TestANormalEndCostsNoConnection(t *testing.T) {

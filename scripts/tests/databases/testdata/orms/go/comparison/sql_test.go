@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/stdlib"
@@ -128,6 +129,10 @@ func sqlOperations() map[string]func(sqlJob) {
 			j.query(either("SHOW search_path", sessionState))
 			j.exec(either("RESET ALL", "SET time_zone = DEFAULT, innodb_lock_wait_timeout = DEFAULT, sql_safe_updates = 0"))
 		},
+		"bad local setting": func(j sqlJob) { j.exec("SET LOCAL lock_timeout = 'soon'") },
+		"reused buffers": func(j sqlJob) {
+			j.query("SELECT " + either("repeat(id::text, 3000)::bytea", "repeat(id, 3000)") + " FROM # ORDER BY id LIMIT 5")
+		},
 		"cancelled before": func(j sqlJob) { j.noteResult(j.on.ExecContext(j.cancelled(), j.sql(addToFirst), j.n)) },
 		"panic": func(j sqlJob) {
 			defer func() { j.note(recover()) }()
@@ -176,6 +181,16 @@ func copyRow(w *world, conn *sql.Conn, value any) error {
 	})
 }
 
+// rowCounts returns the count of each statement in a text, for MariaDB and MySQL.
+func rowCounts(w *world, conn *sql.Conn, text string) []int64 {
+	var result driver.Result
+	w.want(guard.Raw(w.ctx, conn, func(driverConn any) (err error) {
+		result, err = driverConn.(driver.ExecerContext).ExecContext(w.ctx, w.sql(text), nil)
+		return err
+	}))
+	return result.(mysql.Result).AllRowsAffected()
+}
+
 var setTenant = either("SET search_path = tenant, public", "SET @tenant = 'tenant'")
 
 // connOperations need a connection.
@@ -207,6 +222,7 @@ func connOperations(pool *sql.DB) map[string]func(sqlJob, *sql.Conn) {
 				j.note(copyRow(j.world, conn, j.n))
 				return
 			}
+			j.note(rowCounts(j.world, conn, "UPDATE # SET n = n + 1; DO 1; UPDATE # SET n = n + 1 WHERE id < 3"))
 			j.exec("INSERT IGNORE INTO # (id, n) VALUES (1, 0)")
 			j.scan("SHOW COUNT(*) WARNINGS", new(int))
 			j.exec(addToFirst, j.n)
