@@ -89,7 +89,7 @@ record Guard(Dialect dialect, String call, List<String> resources, String lease,
                 useSchemas(connection, schemas);
             }
             Report report = run(connection);
-            Target target = dialect == Dialect.POSTGRES ? report.target() : Target.of(connection, dialect);
+            Target target = dialect == Dialect.POSTGRES ? report.target() : Target.ofMySql(connection, Target.addressOf(connection));
             if (commit) {
                 connection.commit();
             } else {

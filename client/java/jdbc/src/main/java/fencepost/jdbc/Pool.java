@@ -68,7 +68,7 @@ final class Pool {
         }
     }
 
-    /** A physical connection. Its monitor guards its fields. */
+    /** A physical connection. Its monitor guards the fields that are not volatile. */
     final class Member {
         private final WeakReference<Connection> physical;
         private int loans;
@@ -76,6 +76,7 @@ final class Pool {
         private boolean closed;
         /** The last handle that was returned, if the pool can evict by it. */
         private Connection evictable;
+        private volatile String address;
 
         private Member(Connection physical) {
             this.physical = new WeakReference<>(physical);
@@ -173,6 +174,15 @@ final class Pool {
                 member.lend();
             }
             return member;
+        }
+
+        /** Asks once for each physical connection, because MariaDB's driver reads its jar for each answer. */
+        String address() throws SQLException {
+            identify();
+            if (member.address == null) {
+                member.address = Target.addressOf(handle);
+            }
+            return member.address;
         }
 
         Connection physical() {

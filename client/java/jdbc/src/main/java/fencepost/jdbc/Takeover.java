@@ -9,7 +9,7 @@ import java.util.List;
  * Shuts out former holders on a connection's target, when the job first gets there. That needs a commit of its own:
  * the job's transaction may be read-only, or roll back after the job has read in it.
  */
-record Takeover(Connection driver, ServerState server, List<Fence> fences) {
+record Takeover(Connection driver, Pool.Loan loan, ServerState server, List<Fence> fences) {
     boolean isNeeded(Target target) {
         return !target.replica() && !isDone(target);
     }
@@ -21,7 +21,7 @@ record Takeover(Connection driver, ServerState server, List<Fence> fences) {
     /** Takes over before the job's transaction begins. In PostgreSQL, no transaction may be running. */
     Target beforeTransaction() throws SQLException {
         boolean postgres = server.dialect() == Dialect.POSTGRES;
-        Target target = Target.of(driver, server.dialect());
+        Target target = postgres ? Target.ofPostgres(driver) : Target.ofMySql(driver, loan.address());
         if (postgres && !driver.getAutoCommit()) {
             driver.rollback();
         }
@@ -44,7 +44,7 @@ record Takeover(Connection driver, ServerState server, List<Fence> fences) {
      * @return whether the transaction must call the guard itself, because another's call has failed, or its snapshot would miss it
      */
     boolean duringTransaction() throws SQLException {
-        Target target = Target.of(driver, Dialect.POSTGRES);
+        Target target = Target.ofPostgres(driver);
         if (!isNeeded(target) || hasSameWatermarks(target)) {
             return false;
         }

@@ -22,13 +22,20 @@ record Target(String database, String schemas, boolean replica) {
     private static final String MYSQL_QUERY = "SELECT CONCAT_WS(' ', @@hostname, @@port, @@server_id, HEX(DATABASE())), '', "
             + "CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only LIMIT 1";
 
-    static Target of(Connection connection, Dialect dialect) throws SQLException {
-        if (dialect == Dialect.POSTGRES) {
-            return query(connection, "SELECT " + POSTGRES_COLUMNS);
-        }
+    static Target ofPostgres(Connection connection) throws SQLException {
+        return query(connection, "SELECT " + POSTGRES_COLUMNS);
+    }
+
+    /** Needs the connection's address, because two containers may have one host name. */
+    static Target ofMySql(Connection connection, String address) throws SQLException {
         Target reported = query(connection, MYSQL_QUERY);
-        String address = String.valueOf(connection.getMetaData().getURL()).split("\\?")[0]; // two containers may have one host name
         return new Target(address + " " + reported.database, reported.schemas, reported.replica);
+    }
+
+    /** Returns the connection's URL without its options. */
+    static String addressOf(Connection connection) throws SQLException {
+        String url = String.valueOf(connection.getMetaData().getURL());
+        return url.split("\\?")[0];
     }
 
     static Target query(Connection connection, String sql) throws SQLException {
