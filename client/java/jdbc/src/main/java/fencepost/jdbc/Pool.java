@@ -176,7 +176,7 @@ final class Pool {
             return member;
         }
 
-        /** Asks once for each physical connection, because MariaDB's driver reads its jar for each answer. */
+        /** Returns the connection's address. It is cached, because MariaDB's driver reads its jar in every call of getURL. */
         String address() throws SQLException {
             identify();
             if (member.address == null) {

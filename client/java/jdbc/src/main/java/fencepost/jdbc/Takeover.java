@@ -9,7 +9,7 @@ import java.util.List;
  * Shuts out former holders on a connection's target, when the job first gets there. That needs a commit of its own:
  * the job's transaction may be read-only, or roll back after the job has read in it.
  */
-record Takeover(Connection driver, Pool.Loan loan, ServerState server, List<Fence> fences) {
+record Takeover(Pool.Loan loan, ServerState server, List<Fence> fences) {
     boolean isNeeded(Target target) {
         return !target.replica() && !isDone(target);
     }
@@ -20,6 +20,7 @@ record Takeover(Connection driver, Pool.Loan loan, ServerState server, List<Fenc
 
     /** Takes over before the job's transaction begins. In PostgreSQL, no transaction may be running. */
     Target beforeTransaction() throws SQLException {
+        Connection driver = loan.handle();
         boolean postgres = server.dialect() == Dialect.POSTGRES;
         Target target = postgres ? Target.ofPostgres(driver) : Target.ofMySql(driver, loan.address());
         if (postgres && !driver.getAutoCommit()) {
@@ -44,7 +45,7 @@ record Takeover(Connection driver, Pool.Loan loan, ServerState server, List<Fenc
      * @return whether the transaction must call the guard itself, because another's call has failed, or its snapshot would miss it
      */
     boolean duringTransaction() throws SQLException {
-        Target target = Target.ofPostgres(driver);
+        Target target = Target.ofPostgres(loan.handle());
         if (!isNeeded(target) || hasSameWatermarks(target)) {
             return false;
         }
@@ -73,6 +74,7 @@ record Takeover(Connection driver, Pool.Loan loan, ServerState server, List<Fenc
 
     /** MySQL's driver sends no call on a read-only connection. */
     private void enterWritable(Target target) throws SQLException {
+        Connection driver = loan.handle();
         boolean readOnly = driver.isReadOnly();
         if (readOnly) {
             driver.setReadOnly(false);

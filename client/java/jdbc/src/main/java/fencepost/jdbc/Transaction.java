@@ -112,7 +112,7 @@ final class Transaction {
     }
 
     private Takeover takeover() {
-        return new Takeover(driver, loan, server, fences);
+        return new Takeover(loan, server, fences);
     }
 
     /** Shuts out former holders on this target now, because the transaction can't begin again after what comes next. */
