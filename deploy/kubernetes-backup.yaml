@@ -49,7 +49,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
-              image: fencepost:0.4.0-dev
+              image: fencepost:0.5.0-dev
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true

@@ -91,7 +91,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: fencepost
-          image: fencepost:0.4.0-dev
+          image: fencepost:0.5.0-dev
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

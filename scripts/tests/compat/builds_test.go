@@ -35,8 +35,9 @@ var (
 	v010    = &version{name: "28f7d6a", commit: "28f7d6ae82104d1a4321868c75f1c198bb43e082", logFormat: 1}
 	v020    = &version{name: "90f1772", commit: "90f177254a181252384ae801ca39ac292c09df70", logFormat: 3}
 	v030    = &version{name: "98bb882", commit: "98bb882d60084bee5ac8953b986692328e863ef6", logFormat: 4}
+	v040    = &version{name: "a55bfa3", commit: "a55bfa317274706ea7e3fb50bd0ddac69959a905", logFormat: 4}
 	// releases are upgraded node by node. The oldest comes first.
-	releases = []*version{v010, v020, v030}
+	releases = []*version{v010, v020, v030, v040}
 	older    = append([]*version{format1}, releases...)
 	current  = &version{name: "current"}
 )
