@@ -104,9 +104,11 @@ sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000; a few minut
 chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (NODES=5 NEMESIS=N1,N6 HITS=20)
 	NODES=$(NODES) scripts/chaos.sh
 
-# This is no suite of its own: it repeats one test of 'make test' more often.
-cuts: ## 50 times: a host under 'fencepost lock' is cut off, and the next takes over
-	FENCEPOST_TEST_CUTS=50 $(GO) test -count 1 -v -run 'P7_CutOff' ./scripts/tests/endtoend
+overload: build ## flood three nodes that share a processor: no holder may lose its lease (three minutes; needs two idle processors)
+	scripts/overload.sh
+
+soak: build ## ten minutes of load: the nodes' memory must stop growing
+	$(GO) run ./scripts/cmd/soak
 
 planted: ## put known bugs into a copy of the sources: each must be found (about half an hour; PLANT=NAME)
 	scripts/planted.sh
@@ -204,9 +206,6 @@ bench: build ## speed, memory with 100,000 leases, and outage after kill -9: thr
 bench-peers: build ## all four clients beside ZooKeeper and etcd, as Markdown tables (about twenty minutes; BENCHFLAGS=-help)
 	env -u GOFLAGS $(GO) build -C scripts/peers -tags etcd -o ../../bin/peers/peers
 	exec env -u GOFLAGS GO=$(GO) bin/peers/peers $(BENCHFLAGS)
-
-java-bench: ## the Java rows of bench-peers: the client beside Curator on ZooKeeper (four minutes)
-	$(MAKE) bench-peers BENCHFLAGS="-rows Java -ranges -warm-up $${WARM_UP:-30}s -rounds $${ROUNDS:-9}"
 
 ### Release
 
