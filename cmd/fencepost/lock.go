@@ -68,6 +68,7 @@ func newLockCommand(env *environment) *cobra.Command {
 	f.StringVar(&k.Once.For, "once-for", "", "run once for this value, such as the scheduled time or the month (at most 128 bytes)")
 	f.StringVar(&k.Once.Name, "once-name", "", "name of the job, if several share the lease: each name has its own record of runs")
 	f.BoolVar(&k.Once.AtMostOnce, "at-most-once", false, "record the run before it starts, so that a failed one is not repeated")
+	f.BoolVar(&k.Quiet, "quiet", false, "print only warnings and failures: nothing about a wait, or about a skip that exits with 0")
 	fence.add(f)
 	return c
 }

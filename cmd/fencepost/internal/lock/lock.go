@@ -53,6 +53,7 @@ type Config struct {
 	KillAfter    time.Duration  // from TERM to KILL
 	Timeout      time.Duration  // of each call, beyond Wait
 	ConflictCode int            // the exit code if somebody else holds the lease
+	Quiet        bool           // print only warnings and failures
 	Stderr       io.Writer      // for messages
 	Connect      func(...client.Option) (*client.Client, error)
 }

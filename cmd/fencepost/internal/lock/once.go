@@ -53,7 +53,7 @@ func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 func (k *lock) check(ctx context.Context, c *client.Client, turn *client.OnceTurn) (client.OnceRun, bool, error) {
 	bounded, cancel := WaitBound(ctx, k.Wait, k.Timeout)
 	defer cancel()
-	defer TellWaiting(bounded, k.Stderr, c, k.Name, k.Wait)()
+	defer tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)()
 	var told time.Time
 	for {
 		run, due, err := turn.Check(bounded)
@@ -87,7 +87,7 @@ func (k *lock) notRun(run client.OnceRun, err error) error {
 	if k.Once.Name != "" {
 		job = fmt.Sprintf("job %s of %s", k.Once.Name, k.Name)
 	}
-	say(k.Stderr, "%s", display.Printable(fmt.Sprintf("%s %s for %s: by %s with token %d, at %s",
+	say(k.progress(), "%s", display.Printable(fmt.Sprintf("%s %s for %s: by %s with token %d, at %s",
 		job, verb, subjectOf(run), run.Holder, run.Token, run.Started.Format(time.RFC3339))))
 	return nil
 }
@@ -111,7 +111,7 @@ func subjectOf(run client.OnceRun) string { return cmp.Or(run.Value, run.Period.
 // tellBoundary points out a run whose period is not the obvious one.
 func (k *lock) tellBoundary(run client.OnceRun) {
 	if early := run.Period.Sub(run.Started); early > 0 {
-		say(k.Stderr, "this run is %s early, and counts for the period from %s", early.Round(time.Millisecond), subjectOf(run))
+		say(k.progress(), "this run is %s early, and counts for the period from %s", early.Round(time.Millisecond), subjectOf(run))
 	}
 	if k.Once.Zone == nil && k.Once.Per > time.Hour && changesPeriod(run, k.Once.Per, time.Local) {
 		say(k.Stderr, "warning: daylight saving moves this time of day into another UTC period, which would skip a run: give your scheduler's time zone with --once-zone")

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -67,14 +68,14 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 	defer cancel()
 	var l *client.Lease
 	var err error
-	began, told := time.Now(), TellWaiting(bounded, k.Stderr, c, k.Name, k.Wait)
+	began, told := time.Now(), tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
 	ended := k.untilSignal(cancel, func() { l, err = c.Acquire(bounded, k.Name, k.Options()...) })
 	if ended == nil && ctx.Err() == nil {
 		if told() && err == nil {
-			say(k.Stderr, "got lease %s with token %d after %s", k.Name, l.Token(), time.Since(began).Round(time.Second))
+			say(k.progress(), "got lease %s with token %d after %s", k.Name, l.Token(), time.Since(began).Round(time.Second))
 		}
 		if errors.Is(err, client.ErrHeld) {
-			return nil, exit.With(k.ConflictCode, NotStarted("not acquired", err))
+			return nil, k.conflict(err)
 		}
 		return l, NotStarted("not acquired", err)
 	}
@@ -86,6 +87,22 @@ func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, er
 		return nil, exit.With(ExitNotAcquired, fmt.Errorf("lease %s not acquired: %w", k.Name, context.Cause(ctx)))
 	}
 	return nil, exit.With(ExitNotAcquired, fmt.Errorf("lease %s not acquired: %s while waiting for it", k.Name, ended))
+}
+
+// conflict is the result if somebody else holds the lease. With exit code 0, that is no failure.
+func (k *lock) conflict(held error) error {
+	if k.Quiet && k.ConflictCode == 0 {
+		return exit.With(0, nil)
+	}
+	return exit.With(k.ConflictCode, NotStarted("not acquired", held))
+}
+
+// progress returns the writer for messages that are neither warnings nor failures.
+func (k *lock) progress() io.Writer {
+	if k.Quiet {
+		return io.Discard
+	}
+	return k.Stderr
 }
 
 // NotStarted gives an error that keeps the command from starting its exit code, and a prefix.

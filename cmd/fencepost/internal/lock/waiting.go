@@ -19,6 +19,11 @@ const tellAfter = time.Second
 // caller calls stop when it is over: nothing is printed afterwards, and told says whether
 // anything was.
 func TellWaiting(ctx context.Context, w io.Writer, c *client.Client, name string, wait time.Duration) (stop func() (told bool)) {
+	return tellWaiting(ctx, w, w, c, name, wait)
+}
+
+// tellWaiting is TellWaiting with a separate writer for outages.
+func tellWaiting(ctx context.Context, progress, warnings io.Writer, c *client.Client, name string, wait time.Duration) (stop func() (told bool)) {
 	ctx, cancel := context.WithCancel(ctx)
 	told, over := false, make(chan struct{})
 	go func() {
@@ -34,9 +39,11 @@ func TellWaiting(ctx context.Context, w io.Writer, c *client.Client, name string
 			case ctx.Err() != nil:
 				return
 			case err == nil && !told:
-				say(w, "waiting for lease %s, %s, %s", name, who, limitOf(wait))
-			case err != nil && !told, err != nil && !timedOut(err):
-				say(w, "%s", whyNoAnswer(name, err))
+				say(progress, "waiting for lease %s, %s, %s", name, who, limitOf(wait))
+			case timedOut(err) && !told: // the cluster may only be slow
+				say(progress, "%s", whyNoAnswer(name, err))
+			case err != nil && !timedOut(err):
+				say(warnings, "%s", whyNoAnswer(name, err))
 			}
 			told = true
 			if !timedOut(err) { // a timeout may hide the cause, so ask again
