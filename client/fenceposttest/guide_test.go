@@ -19,7 +19,7 @@ func TestTheGuidesExamplePassesInAnotherModule(t *testing.T) {
 	s := clienttest.NewShell(t)
 	s.Env = append(os.Environ(), "GOWORK=off", "GOPROXY=off", "FENCEPOST_BIN="+testtools.SharedProgram(t))
 	s.Write("go.mod", "module example.com/report\n\ngo 1.26.0\n\nrequire fencepost v0.0.0\n\nreplace fencepost => "+checkout.Root(t)+"\n")
-	s.WriteExamples("../../docs/guide/testing.md", "go", "report_test.go")
+	s.WriteExamples("docs/guide/testing.md", "go", "report_test.go")
 	if out := s.Run("go", "test", "-v", "-vet=off", "-ldflags=-w"); !strings.Contains(out, "--- PASS: TestALateWriteIsRefused") {
 		t.Errorf("got:\n%s", out)
 	}

@@ -52,7 +52,7 @@ func garbage(ctx context.Context, lease *client.Lease) ([]string, error) {
 func TestThePageShowsTheTestedCode(t *testing.T) {
 	source, err := os.ReadFile("objects_test.go")
 	must(t, err)
-	if !bytes.Contains(source, []byte(shown(t, "go"))) {
+	if !bytes.Contains(source, []byte(shown(t, "Object storage", "go"))) {
 		t.Error("the Go code of the page differs from objects_test.go")
 	}
 }

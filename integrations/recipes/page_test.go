@@ -3,23 +3,16 @@ package recipes
 import (
 	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"testing"
+
+	"fencepost/scripts/testkit/testdocs"
 )
 
-// shown is the page's block of code in this language.
-func shown(t *testing.T, language string) string {
+// shown is the page's block of code under this heading.
+func shown(t *testing.T, heading, language string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/guide/storage.md")
-	must(t, err)
-	_, recipes, _ := strings.Cut(string(page), "\n## Object storage\n")
-	_, code, found := strings.Cut(recipes, "```"+language+"\n")
-	if !found {
-		t.Fatalf("the page has no %s block", language)
-	}
-	code, _, _ = strings.Cut(code, "```")
-	return code
+	return testdocs.Blocks(t, "docs/guide/storage.md", heading, language)[0].Text
 }
 
 func must(t *testing.T, err error) {

@@ -24,7 +24,7 @@ type redis struct {
 func startRedis(t *testing.T) *redis {
 	testtools.Need(t, "redis-server", "redis-cli")
 	r := &redis{t: t, dir: t.TempDir(), port: fmt.Sprint(testtools.Ports(t, 1)[0])}
-	must(t, os.WriteFile(filepath.Join(r.dir, "fence.lua"), []byte(shown(t, "lua")), 0o600))
+	must(t, os.WriteFile(filepath.Join(r.dir, "fence.lua"), []byte(shown(t, "Redis", "lua")), 0o600))
 	r.run()
 	return r
 }

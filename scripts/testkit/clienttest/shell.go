@@ -5,9 +5,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testkit/testdocs"
 )
 
 // A Shell runs programs in a directory outside the checkout.
@@ -54,12 +55,11 @@ func (s *Shell) Write(name, text string) {
 // WriteExamples saves a page's code blocks in one language, which must be as many as the names.
 func (s *Shell) WriteExamples(page, language string, names ...string) {
 	s.T.Helper()
-	text, err := os.ReadFile(page)
-	examples := regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllStringSubmatch(string(text), -1)
-	if err != nil || len(examples) != len(names) {
-		s.T.Fatalf("%s has %d examples, want %d; error: %v", page, len(examples), len(names), err)
+	examples := testdocs.Blocks(s.T, page, "", language)
+	if len(examples) != len(names) {
+		s.T.Fatalf("%s has %d examples, want %d", page, len(examples), len(names))
 	}
 	for i, name := range names {
-		s.Write(name, examples[i][1])
+		s.Write(name, examples[i].Text)
 	}
 }

@@ -1,5 +1,5 @@
 // Package testdocs is for tests of the documentation. It checks that generated files are up to
-// date, and finds the commands on a page.
+// date, and finds the code blocks on a page.
 package testdocs
 
 import (

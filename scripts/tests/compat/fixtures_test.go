@@ -3,7 +3,6 @@
 package compat
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -13,16 +12,16 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testkit/testdocs"
 )
 
 // example returns the first code block in a release's guide that contains the marker. Users have copied those.
 func example(t *testing.T, release *version, guide, language, marker string) []byte {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(release.source, "docs/guide", guide))
-	must(t, err)
-	for _, block := range regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllSubmatch(page, -1) {
-		if bytes.Contains(block[1], []byte(marker)) {
-			return block[1]
+	for _, block := range testdocs.Blocks(t, filepath.Join(release.source, "docs/guide", guide), "", language) {
+		if strings.Contains(block.Text, marker) {
+			return []byte(block.Text)
 		}
 	}
 	t.Fatalf("%s of %s has no %s example with %q", guide, release.name, language, marker)

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"fencepost/scripts/testkit/checkout"
+	"fencepost/scripts/testkit/testdocs"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -63,7 +64,7 @@ func TestServiceInCI(t *testing.T) {
 			Services map[string]struct{ Env map[string]string }
 		}
 	}
-	recipe := regexp.MustCompile("(?s)```yaml(.*?)```").FindStringSubmatch(checkout.Read(t, "docs/guide/recipes/ci.md"))[1]
+	recipe := testdocs.Blocks(t, "docs/guide/recipes/ci.md", "", "yaml")[0].Text
 	if err := yaml.Unmarshal([]byte(recipe), &workflow); err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,6 +15,7 @@ import (
 
 	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testdocs"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -66,10 +66,10 @@ func (o *operator) write(name, text string) {
 // blocks returns the code under a heading of the page, without prompts.
 func (o *operator) blocks(heading, language string) (blocks []string) {
 	o.t.Helper()
-	_, section, _ := strings.Cut(checkout.Read(o.t, "docs/operations/kubernetes.md"), "# "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n#")
-	for _, m := range regexp.MustCompile("(?s)```"+language+"(\n.*?)```").FindAllStringSubmatch(section, -1) {
-		blocks = append(blocks, strings.ReplaceAll(m[1], "\n$ ", "\n"))
+	for _, block := range testdocs.Blocks(o.t, "docs/operations/kubernetes.md", heading, language) {
+		if block.Heading == heading {
+			blocks = append(blocks, strings.ReplaceAll("\n"+block.Text, "\n$ ", "\n"))
+		}
 	}
 	if blocks == nil {
 		o.t.Fatalf("the page has no %s block under %q", language, heading)

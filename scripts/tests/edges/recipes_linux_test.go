@@ -26,6 +26,7 @@ import (
 	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testdocs"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -124,10 +125,12 @@ func (r *recipeCopy) want(code int, said string) {
 // recipePart returns the groups of the one match in a recipe.
 func recipePart(t *testing.T, page, pattern string) []string {
 	t.Helper()
-	text, err := os.ReadFile("../../../docs/guide/recipes/" + page + ".md")
-	found := regexp.MustCompile(pattern).FindAllStringSubmatch(string(text), -1)
-	if err != nil || len(found) != 1 {
-		t.Fatalf("%s has %d matches of %s: %v", page, len(found), pattern, err)
+	var found [][]string
+	for _, block := range testdocs.Blocks(t, "docs/guide/recipes/"+page+".md", "", "") {
+		found = append(found, regexp.MustCompile(pattern).FindAllStringSubmatch(block.Text, -1)...)
+	}
+	if len(found) != 1 {
+		t.Fatalf("%s has %d matches of %s", page, len(found), pattern)
 	}
 	return found[0][1:]
 }
@@ -135,7 +138,7 @@ func recipePart(t *testing.T, page, pattern string) []string {
 // recipeCron reads the table as cron does: a shell gets the line, with the table's PATH.
 func recipeCron(t *testing.T, dir string) []string {
 	// Cron would turn a % into a newline.
-	m := recipePart(t, "cron", "```crontab\n(PATH=.*)\n(?:FENCEPOST_\\w+=.*\n)+(?:\\S+ +){5}root +(fencepost [^%\n]*)\n```")
+	m := recipePart(t, "cron", "^(PATH=.*)\n(?:FENCEPOST_\\w+=.*\n)+(?:\\S+ +){5}root +(fencepost [^%\n]*)\n$")
 	return []string{"env", strings.ReplaceAll(m[0], "/usr/local/bin", dir), "/bin/sh", "-c", "exec " + m[1]}
 }
 
@@ -157,7 +160,7 @@ func recipePod(t *testing.T, dir string) (argv []string) {
 			} `yaml:"jobTemplate"`
 		}
 	}
-	if err := yaml.Unmarshal([]byte(recipePart(t, "kubernetes", "(?s)```yaml\n(.*?)```")[0]), &cronJob); err != nil {
+	if err := yaml.Unmarshal([]byte(testdocs.Blocks(t, "docs/guide/recipes/kubernetes.md", "", "yaml")[0].Text), &cronJob); err != nil {
 		t.Fatal(err)
 	}
 	variable := recipePart(t, "kubernetes", `- name: (\w+)\s+valueFrom:\s+fieldRef: .*batch.kubernetes.io/job-name`)[0]

@@ -66,8 +66,8 @@ func (o *operator) withPorts(line string) string {
 // setUp follows "Init, copy, start".
 func (o *operator) setUp() {
 	o.t.Helper()
-	lines := consoleLines(o.t, "../../../docs/operations/install.md", "Init, copy, start")
-	byHand := consoleLines(o.t, "../../../docs/operations/push.md", "Copy by hand")
+	lines := consoleLines(o.t, "docs/operations/install.md", "Init, copy, start")
+	byHand := consoleLines(o.t, "docs/operations/push.md", "Copy by hand")
 	got := []string{lines[1], byHand[0], lines[3]}
 	want := []string{"$ cd fencepost-cluster", "$ scp -r nodes/n1 10.0.0.1:", "$ export FENCEPOST_CONFIG=$PWD/admin/fencepost.yaml"}
 	if !slices.Equal(got, want) {

@@ -47,7 +47,7 @@ func TestEveryCredentialAndNodeIsReplacedWhileJobsRun(t *testing.T) {
 	old := t.TempDir()
 	o.sh(o.file(""), `cp -p nodes/n1/* payroll.token "$OLD"`, "OLD="+old)
 
-	section := func(page, name string) []string { return consoleLines(t, "../../../docs/operations/"+page, name) }
+	section := func(page, name string) []string { return consoleLines(t, "docs/operations/"+page, name) }
 	token := section("rotation.md", "A token")
 	finish := slices.IndexFunc(token, func(line string) bool { return strings.Contains(line, "--finish") })
 	o.follow(token[:finish]...) // the jobs have until the end to take up the new token

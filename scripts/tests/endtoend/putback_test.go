@@ -33,7 +33,7 @@ func TestP1_P3_AfterVMSnapshotsWerePutBack(t *testing.T) {
 	}
 	t.Parallel()
 	const ttl = 15 * time.Second // longer than the other steps take, so that the wait is needed
-	lines := consoleLines(t, "../../../docs/operations/recovery.md", "After VM snapshots were put back")
+	lines := consoleLines(t, "docs/operations/recovery.md", "After VM snapshots were put back")
 	c := testtools.StartNodes(t, 3, "--disk-bound", "2m")
 	c.AwaitHealthy()
 	nodes.Expect(t, "write", c.API.Put("k", c.API.Acquire("earlier", time.Hour), "in the snapshot", "Fencing-Open", "true"), 200, "", "")

@@ -6,30 +6,21 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testdocs"
 	"fencepost/scripts/testkit/testtools"
 )
 
 // consoleLines are the commands of a section of a document, as "host$ command".
 func consoleLines(t *testing.T, file, section string) (lines []string) {
 	t.Helper()
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, text, found := strings.Cut(string(b), "\n## "+section+"\n")
-	if !found {
-		t.Fatalf("%s has no section %q", file, section)
-	}
-	text, _, _ = strings.Cut(text, "\n## ")
-	for _, block := range regexp.MustCompile("(?s)```console\n(.*?)```").FindAllStringSubmatch(text, -1) {
-		lines = append(lines, strings.Split(strings.TrimSpace(block[1]), "\n")...)
+	for _, block := range testdocs.Blocks(t, file, section, "console") {
+		lines = append(lines, strings.Split(strings.TrimSpace(block.Text), "\n")...)
 	}
 	return lines
 }
@@ -76,7 +67,7 @@ func asWritten(c *nodes.TestCluster, line string) (output string) {
 // wiped gets in nowhere; wiped ones join, and any two of the three serve.
 func TestP1_P5_RecoverFromASurvivorThatLagged(t *testing.T) {
 	t.Parallel()
-	lines := consoleLines(t, "../../../docs/operations/recovery.md", "Steps")
+	lines := consoleLines(t, "docs/operations/recovery.md", "Steps")
 	c := testtools.StartNodes(t, 3)
 	lagged := c.Nodes[2]
 	poll.Eventually(t, "the survivor knows all members", func() bool {

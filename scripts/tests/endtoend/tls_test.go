@@ -26,7 +26,7 @@ func documentedCertificates(t *testing.T, dir string) {
 	t.Helper()
 	testtools.Need(t, "openssl")
 	var script []string
-	for _, line := range consoleLines(t, "../../../docs/operations/tls.md", "Your own CA") {
+	for _, line := range consoleLines(t, "docs/operations/tls.md", "Your own CA") {
 		script = append(script, strings.TrimPrefix(line, "ca$ "))
 	}
 	text := regexp.MustCompile(`10\.0\.0\.\d`).ReplaceAllString(strings.Join(script, "\n"), "127.0.0.1")
@@ -41,7 +41,7 @@ func documentedCertificates(t *testing.T, dir string) {
 // same lines, and puts each in its place.
 func replaceCertificates(t *testing.T, dir string) {
 	t.Helper()
-	lines := consoleLines(t, "../../../docs/operations/tls.md", "Your own CA")
+	lines := consoleLines(t, "docs/operations/tls.md", "Your own CA")
 	next := t.TempDir()
 	script := []string{"cp '" + dir + "'/*-ca.* ."}
 	for _, line := range lines {

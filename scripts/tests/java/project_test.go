@@ -60,12 +60,12 @@ func TestANewProjectRunsTheGuidesExamples(t *testing.T) {
 	repository := "-Dmaven.repo.local=" + privateRepository(t)
 	s.Run("mvn", "-B", "-q", repository, "-f", filepath.Join(checkout.Root(t), "client/java"), "-pl", ".,client,junit", "-Dmaven.test.skip", "install")
 
-	const guide = "../../../docs/guide/java.md"
+	const guide = "docs/guide/java.md"
 	s.Run("mkdir", "-p", "src/main/java", "src/test/java")
 	s.WriteExamples(guide, "xml", "dependencies")
 	s.Write("pom.xml", fmt.Sprintf(userPOM, s.Run("cat", "dependencies")))
 	s.WriteExamples(guide, "java", "src/main/java/Export.java", "src/main/java/Report.java", "src/main/java/Move.java", "src/main/java/Observe.java")
-	s.WriteExamples("../../../docs/guide/testing.md", "java", "src/test/java/ReportTest.java")
+	s.WriteExamples("docs/guide/testing.md", "java", "src/test/java/ReportTest.java")
 	out := s.Run("mvn", "-B", repository, "-DincludeScope=runtime", "-Dmdep.outputFile=classpath", "test", "dependency:build-classpath")
 	if !strings.Contains(out, "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0") {
 		t.Errorf("the testing guide's two tests have not passed:\n%s", out)

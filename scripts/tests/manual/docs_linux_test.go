@@ -65,7 +65,7 @@ func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
 	var pages int
 	err := fs.WalkDir(os.DirFS(checkout.Root(t)), "docs", func(page string, _ fs.DirEntry, err error) error {
-		if err != nil || filepath.Ext(page) != ".md" || len(pasted(t, page)) == 0 {
+		if err != nil || filepath.Ext(page) != ".md" || !strings.Contains(checkout.Read(t, page), "\n```sh\n") {
 			return err
 		}
 		pages++
@@ -85,7 +85,7 @@ func TestDocumentedCommands(t *testing.T) {
 func prepareFor(t *testing.T, page string) string {
 	t.Helper()
 	name := filepath.Base(page)
-	ownCluster := slices.ContainsFunc(pasted(t, page), func(b testdocs.Block) bool { return strings.Contains(b.Commands, "make cluster") })
+	ownCluster := slices.ContainsFunc(pasted(t, page), func(b testdocs.Block) bool { return strings.Contains(b.Text, "make cluster") })
 	slow := []string{"databases.md", "fence.md", "database-life.md", "django.md", "terraform.md", "go.md", "partitions.md"}
 	if testing.Short() && (ownCluster || slices.Contains(slow, name)) {
 		t.Skip("slow: starts several servers, or the compiler")
@@ -142,10 +142,10 @@ func copyTerraform(t *testing.T) string {
 	return fmt.Sprintf("\nexport PATH=\"%s:$PATH\" CHECKPOINT_DISABLE=1 TF_CLI_CONFIG_FILE=/dev/null\n", dir)
 }
 
-// pasted are the blocks of a page that readers can paste.
+// pasted are the blocks of a page that readers can paste. Those for other machines are marked as console.
 func pasted(t *testing.T, page string) []testdocs.Block {
 	t.Helper()
-	return testdocs.Blocks(checkout.Read(t, page))
+	return testdocs.Blocks(t, page, "", "sh")
 }
 
 // runPage pastes all commands of a page into a shell, in a copy of the sources. Each command must succeed, unless the page shows its error.
@@ -154,7 +154,7 @@ func runPage(t *testing.T, dir, page, prepare string) {
 	all := pasted(t, page)
 	script := "trap 'echo \"@failed $BASH_COMMAND@\"' ERR\n" + shellSetup + prepare + "\n"
 	for i, b := range all {
-		script += fmt.Sprintf("echo @block%d@\n%s", i, b.Commands)
+		script += fmt.Sprintf("echo @block%d@\n%s", i, b.Text)
 	}
 	// What reads the terminal by mistake swallows the commands behind it, and this one.
 	out := checkout.RunIsolated(t, dir, script+"echo @end@\n")
@@ -165,16 +165,16 @@ func runPage(t *testing.T, dir, page, prepare string) {
 			printed, _, ended = strings.Cut(printed, "@end@")
 		}
 		if !ran || !ended {
-			t.Fatalf("%s: these commands did not end:\n%s\n%s", page, b.Commands, out)
+			t.Fatalf("%s: these commands did not end:\n%s\n%s", page, b.Text, out)
 		}
 		if !strings.Contains(b.Output, "waiting for lease") {
 			printed = progress.ReplaceAllString(printed, "")
 		}
 		if b.Output != "" && !shown(b.Output).MatchString(failures.ReplaceAllString(printed, "")) {
-			t.Errorf("%s:\n%sprinted\n%s\nand not, as the page shows,\n%s", page, b.Commands, printed, b.Output)
+			t.Errorf("%s:\n%sprinted\n%s\nand not, as the page shows,\n%s", page, b.Text, printed, b.Output)
 		}
 		if strings.Contains(printed, "@failed") && !strings.Contains(b.Output, "fencepost: ") {
-			t.Errorf("%s:\n%sfailed:\n%s", page, b.Commands, printed)
+			t.Errorf("%s:\n%sfailed:\n%s", page, b.Text, printed)
 		}
 	}
 	if t.Failed() {

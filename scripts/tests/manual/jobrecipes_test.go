@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"fencepost/scripts/testkit/checkout"
+	"fencepost/scripts/testkit/testdocs"
 )
 
 func TestJobRecipesGiveTimeToStopWithinTheLease(t *testing.T) {
@@ -34,8 +35,8 @@ func TestJobRecipesGiveTimeToStopWithinTheLease(t *testing.T) {
 
 func TestCrontabsEscapePercentSigns(t *testing.T) {
 	for _, page := range []string{"docs/guide/once.md", "docs/guide/recipes/cron.md"} {
-		table := regexp.MustCompile("(?s)```crontab.*?```").FindString(checkout.Read(t, page))
-		if table == "" || regexp.MustCompile(`[^\\]%`).MatchString(table) {
+		table := testdocs.Blocks(t, page, "", "crontab")[0].Text
+		if regexp.MustCompile(`[^\\]%`).MatchString(table) {
 			t.Errorf("%s has the crontab %q", page, table)
 		}
 	}

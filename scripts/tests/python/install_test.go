@@ -74,7 +74,7 @@ func install(s *clienttest.Shell, source string) {
 }
 
 func runExamples(s *clienttest.Shell) {
-	s.WriteExamples("../../../docs/guide/python.md", "python", "pay.py", "report.py")
+	s.WriteExamples("docs/guide/python.md", "python", "pay.py", "report.py")
 	cluster := nodes.Start(s.T, nodes.Config{Program: testtools.Program(s.T), Flags: nodes.StableFlags()})
 	s.Env = append(s.Env, "FENCEPOST_ENDPOINTS="+strings.Join(cluster.URLs(), ","))
 	s.Pay("venv/bin/python", "pay.py")
@@ -88,7 +88,7 @@ func runTestingGuide(s *clienttest.Shell) {
 	s.Run(append(pytest, "test_other.py")...) // without the program
 
 	s.Env = append(s.Env, "FENCEPOST_BIN="+testtools.Program(s.T))
-	s.WriteExamples("../../../docs/guide/testing.md", "python", "test_report.py")
+	s.WriteExamples("docs/guide/testing.md", "python", "test_report.py")
 	s.Run(append(pytest, "test_report.py")...)
 
 	s.Run("sed", "-i", "s/WHERE token <= ?/WHERE 0 <= ?/", "test_report.py")

@@ -59,7 +59,7 @@ func TestTheHooksFeedPrometheusAndOpenTelemetry(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Env = append(s.Env, "PYTHONPATH=libraries:"+library, "FENCEPOST_ENDPOINTS="+clienttest.NodeThatNeverRenews(t, testtools.Program(t)))
-	s.WriteExamples("../../../docs/guide/observing.md", "python", "with_prometheus.py", "with_opentelemetry.py")
+	s.WriteExamples("docs/guide/observing.md", "python", "with_prometheus.py", "with_opentelemetry.py")
 	s.CountsAllHooks(systemPython, "-B", "-c", meetAllHooks, "with_prometheus")
 	s.CountsAllHooks(systemPython, "-B", "-c", meetAllHooks, "with_opentelemetry")
 }

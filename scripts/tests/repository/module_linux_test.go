@@ -46,11 +46,8 @@ func TestModuleIsRenamedEverywhere(t *testing.T) {
 	}
 	// The example on the page about Go, which still needs the replace until there is a release.
 	script := filepath.Join(t.TempDir(), "example")
-	page, err := os.ReadFile(filepath.Join(dir, "docs/guide/go.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	commands := strings.Replace(testdocs.Blocks(string(page))[0].Commands, "\ngo run .", "\ngo build .", 1)
+	example := testdocs.Blocks(t, filepath.Join(dir, "docs/guide/go.md"), "", "sh")[0]
+	commands := strings.Replace(example.Text, "\ngo run .", "\ngo build .", 1)
 	if err := os.WriteFile(script, []byte("set -e\n"+commands), 0o600); err != nil {
 		t.Fatal(err)
 	}

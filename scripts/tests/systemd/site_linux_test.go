@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"fencepost/scripts/testkit/checkout"
+	"fencepost/scripts/testkit/testdocs"
 )
 
 // initFolder is where the first node of a site keeps what 'fencepost init' wrote.
@@ -131,7 +132,13 @@ func excerpt(t *testing.T, file, pattern string) string {
 // blockAfter returns the first code block that follows a text on a page.
 func blockAfter(t *testing.T, page, text string) string {
 	t.Helper()
-	return excerpt(t, page, "(?s)"+regexp.QuoteMeta(text)+".*?```\\w+\n(.*?)```")
+	for _, block := range testdocs.Blocks(t, page, "", "") {
+		if strings.Contains(block.Intro, text) {
+			return block.Text
+		}
+	}
+	t.Fatalf("%s has no code block after %q", page, text)
+	return ""
 }
 
 // commandsAfter returns the commands behind this prompt in such a block, as a script.

@@ -46,7 +46,7 @@ func feedsMetricsLibraries(t *testing.T, built string) {
 	installer := &clienttest.Shell{T: t, Dir: s.Dir, Env: os.Environ()} // with the machine's settings for npm
 	installer.Run("npm", "install", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--no-update-notifier",
 		built+"/package.tgz", "prom-client@15.1.3", "@opentelemetry/api@1.10.0", "@opentelemetry/sdk-metrics@3.1.2")
-	s.WriteExamples("../../../docs/guide/observing.md", "ts", "prometheus.ts", "opentelemetry.ts")
+	s.WriteExamples("docs/guide/observing.md", "ts", "prometheus.ts", "opentelemetry.ts")
 	s.Run(built+"/node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "--lib", "es2022",
 		"--typeRoots", built+"/node_modules/@types", "--types", "node", "prometheus.ts", "opentelemetry.ts")
 	s.Write("main.js", meetAllHooks)

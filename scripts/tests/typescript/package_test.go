@@ -57,7 +57,7 @@ func TestThePackage(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		s.WriteExamples("../../../docs/guide/typescript.md", "ts", "pay.ts", "report.ts", "move.ts", "hooks.ts")
+		s.WriteExamples("docs/guide/typescript.md", "ts", "pay.ts", "report.ts", "move.ts", "hooks.ts")
 		s.Write("required.cts", `
 			import fencepost = require("fencepost");
 			// @ts-expect-error: the package has types
@@ -78,7 +78,7 @@ func TestThePackage(t *testing.T) {
 	t.Run("the testing guide's example", func(t *testing.T) {
 		s := install(t)
 		s.Env = append(s.Env, "FENCEPOST_BIN="+testtools.Program(t))
-		s.WriteExamples("../../../docs/guide/testing.md", "ts", "report.test.ts")
+		s.WriteExamples("docs/guide/testing.md", "ts", "report.test.ts")
 		s.Run(built.Dir+"/node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "--lib", "es2022",
 			"--typeRoots", built.Dir+"/node_modules/@types", "--types", "node", "report.test.ts")
 		if out := s.Run("node", "--test", "--test-reporter=tap", "report.test.js"); !strings.Contains(out, "# pass 2") {

@@ -6,12 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"fencepost/guard"
 	"fencepost/guard/outbox"
+	"fencepost/scripts/testkit/testdocs"
 	"fencepost/scripts/tests/databases/internal/dbserver"
 	"fencepost/scripts/tests/databases/internal/must"
 	"fencepost/scripts/tests/databases/internal/shop"
@@ -94,8 +94,8 @@ func alembicInstallsAndCompares(p *shop.Shop) {
 	if p.IsMySQL() { // the page's third block replaces the first
 		blocks, scheme, watermarks = 3, "mysql+pymysql", "fencepost_watermarks"
 	}
-	for _, block := range regexp.MustCompile("(?s)```python\n(.*?)```").FindAllSubmatch(must.Get(os.ReadFile("../../../../docs/guide/database-life.md")), blocks) {
-		program += string(block[1])
+	for _, block := range testdocs.Blocks(p.T, "docs/guide/database-life.md", "", "python")[:blocks] {
+		program += block.Text
 	}
 	plain := d.Plain(must.Get(d.Schema()), must.Get(d.Protect(p.Table)), must.Get(outbox.Schema(d)))
 	p.Want(os.WriteFile(filepath.Join(dir, "fencepost.sql"), []byte(plain), 0o600), "")

@@ -5,16 +5,26 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
-	"fencepost/scripts/testkit/checkout"
+	"fencepost/scripts/testkit/testdocs"
 )
 
-// example matches a whole file on a page: a block of code whose first line is a comment with its name.
-var example = regexp.MustCompile("(?ms)^```\\w+\n((?:#|//) ([\\w.]+\\.(?:py|mjs|go))\n.*?)^```\n")
+// filesOn returns the whole files on a page that have one of these extensions.
+func filesOn(t *testing.T, page string, extensions ...string) (files []testdocs.Block) {
+	t.Helper()
+	for _, block := range testdocs.Blocks(t, page, "", "") {
+		if slices.Contains(extensions, filepath.Ext(block.File())) {
+			files = append(files, block)
+		}
+	}
+	if len(files) == 0 {
+		t.Fatalf("%s shows no file that ends in one of %q", page, extensions)
+	}
+	return files
+}
 
 // Guide runs the files on the adapters' pages, on PostgreSQL. Each program must pay order 7. Then it runs
 // again, after a newer token has reached the database, and must fail without a change.
@@ -100,10 +110,9 @@ func runExample(t *testing.T, tools *Tools, server *Server, command []string, en
 // saveExamples saves the files of a page, and returns the paths of those that can be run.
 func saveExamples(t *testing.T, tools *Tools, page string) (paths []string) {
 	dir := t.TempDir()
-	for _, match := range example.FindAllStringSubmatch(checkout.Read(t, page), -1) {
-		source, name := match[1], match[2]
-		path := saveExample(t, tools, dir, name, source)
-		if !strings.HasPrefix(name, "jobs.") {
+	for _, file := range filesOn(t, page, ".py", ".mjs", ".go") {
+		path := saveExample(t, tools, dir, file.File(), file.Text)
+		if !strings.HasPrefix(file.File(), "jobs.") {
 			paths = append(paths, path)
 		}
 	}

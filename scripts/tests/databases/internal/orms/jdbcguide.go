@@ -30,8 +30,8 @@ func jdbcGuide(t *testing.T, tools *Tools, server *Server) {
 	page := checkout.Read(t, "docs/guide/jdbc.md")
 	dependencies := regexp.MustCompile(`(?s)<dependency>.*?</dependency>`).FindAllString(page, -1)
 	files := map[string]string{"pom.xml": fmt.Sprintf(readersPOM, Boot4, strings.Join(dependencies, "\n"))}
-	for _, match := range projectFile.FindAllStringSubmatch(page, -1) {
-		files[match[2]] = match[1]
+	for _, file := range filesOn(t, "docs/guide/jdbc.md", ".java") {
+		files[file.File()] = file.Text
 	}
 	dir := t.TempDir()
 	for name, text := range files {

@@ -3,8 +3,6 @@ package orms
 import (
 	"strings"
 	"testing"
-
-	"fencepost/scripts/testkit/checkout"
 )
 
 // endSession stalls a job until its session has been ended, in the way that a successor's guard does it.
@@ -19,12 +17,9 @@ console.log("the job has", "survived");
 // The program must survive that, and must die without the listener that the page shows.
 func listenerGuide(t *testing.T, tools *Tools, server *Server) {
 	t.Parallel()
-	match := example.FindStringSubmatch(checkout.Read(t, "docs/guide/databases.md"))
-	if match == nil {
-		t.Fatal("the page has no program")
-	}
+	program := filesOn(t, "docs/guide/databases.md", ".mjs")[0].Text
 	const commit, listener = `await client.query("COMMIT")`, `pool.on("connect"`
-	stalled := strings.NewReplacer(commit, endSession+commit, "waitMs:", "ttlMs: 600_000, waitMs:").Replace(match[1])
+	stalled := strings.NewReplacer(commit, endSession+commit, "waitMs:", "ttlMs: 600_000, waitMs:").Replace(program)
 	node := tools.StartNode(t)
 	db := newShop(t, tools, server)
 	for _, c := range []struct{ name, source, want string }{

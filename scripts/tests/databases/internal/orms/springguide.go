@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -16,9 +15,6 @@ import (
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
 )
-
-// projectFile matches a file on a page: a block of code whose first line is a comment with its path.
-var projectFile = regexp.MustCompile("(?ms)^```\\w+\n((?:<!--|//|#|--) ([\\w/]+\\.(?:xml|java|properties|sql))(?: -->)?\n.*?)^```\n")
 
 // SpringGuide builds the project of docs/guide/spring.md from the page's text, and runs it on PostgreSQL.
 // It must pay the order once. When its record in fencepost is gone, it must not pay that period again.
@@ -108,18 +104,14 @@ func stopWhileWaiting(t *testing.T, app *nodes.Process, api *client.Client) {
 // buildSpringGuide also runs the guide's tests, on testDB.
 func buildSpringGuide(t *testing.T, tools *Tools, testDB *database) (dir string) {
 	tools.installJars(t)
-	page, err := os.ReadFile(filepath.Join(tools.root, "docs/guide/spring.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir = t.TempDir()
-	text := strings.ReplaceAll(string(page), "jdbc:postgresql://localhost/shop_test", testDB.jdbcURL()+"?user=postgres")
-	for _, match := range projectFile.FindAllStringSubmatch(text, -1) {
-		if match[2] == "schema.sql" {
-			testDB.exec(t, match[1])
+	for _, file := range filesOn(t, "docs/guide/spring.md", ".xml", ".java", ".properties", ".sql") {
+		text := strings.ReplaceAll(file.Text, "jdbc:postgresql://localhost/shop_test", testDB.jdbcURL()+"?user=postgres")
+		if file.File() == "schema.sql" {
+			testDB.exec(t, text)
 		}
-		path := filepath.Join(dir, match[2])
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(match[1]), 0o600)); err != nil {
+		path := filepath.Join(dir, file.File())
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 	}
