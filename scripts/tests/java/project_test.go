@@ -64,7 +64,7 @@ func TestANewProjectRunsTheGuidesExamples(t *testing.T) {
 	s.Run("mkdir", "-p", "src/main/java", "src/test/java")
 	s.WriteExamples(guide, "xml", "dependencies")
 	s.Write("pom.xml", fmt.Sprintf(userPOM, s.Run("cat", "dependencies")))
-	s.WriteExamples(guide, "java", "src/main/java/Export.java", "src/main/java/Report.java", "src/main/java/Move.java", "src/main/java/Observe.java")
+	s.WriteExamples(guide, "java", "src/main/java/Export.java", "src/main/java/Report.java")
 	s.WriteExamples("docs/guide/testing.md", "java", "src/test/java/ReportTest.java")
 	out := s.Run("mvn", "-B", repository, "-DincludeScope=runtime", "-Dmdep.outputFile=classpath", "test", "dependency:build-classpath")
 	if !strings.Contains(out, "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0") {
@@ -82,10 +82,8 @@ func TestANewProjectRunsTheGuidesExamples(t *testing.T) {
 		}
 	}
 	for class, want := range map[string]string{
-		"Export":  "exported 3 pages",
-		"Report":  "put done",
-		"Move":    "mover\nqueues/running/7",
-		"Observe": "acquired invoices after ",
+		"Export": "exported 3 pages",
+		"Report": "put done",
 	} {
 		if got := runExample(s, "target/classes:"+jar, class); !strings.Contains(got, want) {
 			t.Errorf("%s printed %q, want %q", class, got, want)

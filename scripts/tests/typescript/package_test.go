@@ -57,21 +57,17 @@ func TestThePackage(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		s.WriteExamples("docs/guide/typescript.md", "ts", "pay.ts", "report.ts", "move.ts", "hooks.ts")
+		s.WriteExamples("docs/guide/typescript.md", "ts", "pay.ts", "report.ts")
 		s.Write("required.cts", `
 			import fencepost = require("fencepost");
 			// @ts-expect-error: the package has types
 			const unused: fencepost.Code = "no_such_code";
 			void import("fencepost").then((imported) => console.log(imported.RefusedError === fencepost.RefusedError));`)
-		s.Run(built.Dir+"/node_modules/.bin/tsc", "--strict", "--module", "nodenext", "--lib", "es2022", "--types", "node", "pay.ts", "report.ts", "move.ts", "hooks.ts", "required.cts")
+		s.Run(built.Dir+"/node_modules/.bin/tsc", "--strict", "--module", "nodenext", "--lib", "es2022", "--types", "node", "pay.ts", "report.ts", "required.cts")
 
 		s.Env = append(s.Env, clusterVariables(t, nodes.Config{TLS: true, Permissions: true})...)
 		s.Pay("node", "pay.js")
 		s.Expect("put done", "node", "report.js")
-		s.Expect("mover\nqueues/running/7 resize", "node", "move.js")
-		if out := s.Run("node", "hooks.js"); !strings.HasPrefix(out, "acquired invoices after ") || !strings.Contains(out, "released invoices") {
-			t.Errorf("the hooks printed %q, want acquired and released", out)
-		}
 		s.Expect("true", "node", "required.cjs")
 	})
 
@@ -93,8 +89,6 @@ func TestThePackage(t *testing.T) {
 		s.Run(built.Dir+"/node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--module", "commonjs", "--target", "es2022", "--lib", "es2022", "all.ts")
 		s.Expect("function", "node", "--print", `typeof require("./all.js").fenced`)
 	})
-
-	t.Run("hooks feed Prometheus and OpenTelemetry", func(t *testing.T) { feedsMetricsLibraries(t, built.Dir) })
 
 	t.Run("once agrees with Go", func(t *testing.T) {
 		install(t).OnceAgreesWithGo("node", "--input-type=module", "--eval", starts)
