@@ -16,7 +16,7 @@ import (
 )
 
 // takeOverAfter is how long a member must be silent before a leader sends its entries to a stale
-// copy. It outlasts a restart of the member.
+// copy. It outlasts a restart of the member. Safety does not depend on it.
 const takeOverAfter = 10 * time.Second
 
 // forgetEvery is how often a locator drops what is outdated.

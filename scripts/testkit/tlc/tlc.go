@@ -1,5 +1,3 @@
-// Package tlc checks the modules in docs/internals/spec with the model checker TLC, and replays
-// their transitions through the code. docs/internals/specification.md has the conventions.
 package tlc
 
 import (
