@@ -1,5 +1,5 @@
 // Command peers measures fencepost beside ZooKeeper and etcd, and prints the tables of
-// docs/reference/benchmarks.md. Run it with 'make bench-peers'. README.md explains the method.
+// docs/operations/performance.md. Run it with 'make bench-peers'. README.md explains the method.
 package main
 
 import (
