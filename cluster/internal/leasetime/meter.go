@@ -11,6 +11,9 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
+// accuracy ends the help text of both histograms.
+const accuracy = " A time may be 2% too long, and leaves out periods without a leader. Some are missed after a failover or a restart."
+
 // Meter is a Prometheus collector. Record and Forget must not be called concurrently.
 type Meter struct {
 	starts timeline
@@ -26,11 +29,11 @@ func New() *Meter {
 	m := &Meter{
 		waited: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "fencepost_lease_wait_seconds", Buckets: buckets,
-			Help: "Time that a granted request spent in the queue; 0 if the lease was free. Only the leader counts, so sum over the nodes.",
+			Help: "Time that a granted request spent in the queue; 0 if the lease was free. Only the leader counts, so sum over the nodes." + accuracy,
 		}),
 		held: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "fencepost_lease_held_seconds", Buckets: buckets,
-			Help: "Time from a grant until the lease was released or expired. Only the leader counts, so sum over the nodes.",
+			Help: "Time from a grant until the lease was released or expired. Only the leader counts, so sum over the nodes." + accuracy,
 		}, []string{"end"}),
 	}
 	m.released = m.held.WithLabelValues("released")

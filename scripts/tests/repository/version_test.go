@@ -92,7 +92,7 @@ func TestVersionsThatAreReleasedHaveUpgradeNotesAndChecks(t *testing.T) {
 			t.Errorf("CHANGELOG.md does not name the commit of %s in the first line of its section", r.version)
 			continue
 		}
-		wantInFile(t, "docs/operations/upgrades.md", "\n## From "+r.version+"\n")
+		wantInFile(t, "CHANGELOG.md", "\n### Upgrading from "+r.version+"\n")
 		wantInFile(t, "scripts/tests/compat/builds_test.go", `"`+r.commit)
 		wantInFile(t, "scripts/tests/databases/compat/compat_test.go", `"`+r.commit)
 	}
