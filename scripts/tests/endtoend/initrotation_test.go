@@ -48,10 +48,10 @@ func TestEveryCredentialAndNodeIsReplacedWhileJobsRun(t *testing.T) {
 	o.sh(o.file(""), `cp -p nodes/n1/* payroll.token "$OLD"`, "OLD="+old)
 
 	section := func(page, name string) []string { return consoleLines(t, "docs/operations/"+page, name) }
-	token := section("rotation.md", "A token")
+	token := section("security.md", "A token")
 	finish := slices.IndexFunc(token, func(line string) bool { return strings.Contains(line, "--finish") })
 	o.follow(token[:finish]...) // the jobs have until the end to take up the new token
-	o.follow(section("rotation.md", "The node secret")...)
+	o.follow(section("security.md", "The node secret")...)
 	o.follow(section("tls.md", "Replace certificates")...)
 	o.follow(section("tls.md", "Replace the CA")...)
 	j.awaitRenewals()
@@ -60,7 +60,7 @@ func TestEveryCredentialAndNodeIsReplacedWhileJobsRun(t *testing.T) {
 
 	for i := 1; i <= 3; i++ {
 		names := strings.NewReplacer("n1", fmt.Sprint("n", i), "n4", fmt.Sprint("n", i+3), "10.0.0.1", fmt.Sprint("10.0.0.", i), "10.0.0.4", fmt.Sprint("10.0.0.", i+3))
-		o.follow(strings.Split(names.Replace(strings.Join(section("install.md", "Replace a node"), "\n")), "\n")...)
+		o.follow(strings.Split(names.Replace(strings.Join(section("members.md", "Replace a node"), "\n")), "\n")...)
 		j.awaitRenewals()
 	}
 	o.awaitVoters()

@@ -33,7 +33,7 @@ func TestP1_P3_AfterVMSnapshotsWerePutBack(t *testing.T) {
 	}
 	t.Parallel()
 	const ttl = 15 * time.Second // longer than the other steps take, so that the wait is needed
-	lines := consoleLines(t, "docs/operations/recovery.md", "After VM snapshots were put back")
+	lines := consoleLines(t, "docs/operations/recovery.md", "Steps")
 	c := testtools.StartNodes(t, 3, "--disk-bound", "2m")
 	c.AwaitHealthy()
 	nodes.Expect(t, "write", c.API.Put("k", c.API.Acquire("earlier", time.Hour), "in the snapshot", "Fencing-Open", "true"), 200, "", "")
@@ -52,9 +52,11 @@ func TestP1_P3_AfterVMSnapshotsWerePutBack(t *testing.T) {
 	stopped := time.Now()
 
 	copyDirs(c, ".snapshot", "")
+	time.Sleep(ttl - time.Since(stopped)) // the manual's wait, which counts from when the last node stopped
 	for _, line := range lines {
-		// The manual counts the wait from when the last node stopped.
-		asWritten(c, strings.Replace(line, "sleep 300", fmt.Sprintf("sleep %.1f", max(0, ttl-time.Since(stopped)).Seconds()+0.1), 1))
+		if !strings.HasSuffix(line, "cluster status") { // which may fail during an election, and is polled below
+			asWritten(c, line)
+		}
 	}
 	token := c.API.Acquire("db", time.Minute)
 	if early := time.Until(heldUntil); token <= last || early > 0 {

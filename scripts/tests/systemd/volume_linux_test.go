@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-const volumesPage = "docs/operations/volumes.md"
+const volumesPage = "docs/operations/install.md"
 
 // attachVolume gives the machine a new ext4 file system at /volume. A machine may not mount a
 // device itself, so the tests bind /volume where an operator would mount the device.
@@ -37,7 +37,7 @@ func TestDataOnAVolumeFromFstab(t *testing.T) {
 	m.write("/etc/systemd/system/late-disk.service", "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nRemainAfterExit=yes\n"+
 		"ExecStart=sh -c 'until test -e /root/disk-is-there; do sleep 0.2; done'\n")
 	m.write("/etc/fstab", "/volume /var/lib/fencepost none bind,nofail,x-systemd.requires=late-disk.service 0 0\n")
-	m.run("touch disk-is-there\n" + commandsAfter(t, volumesPage, "## Move a node's data to a volume", "n1$"))
+	m.run("touch disk-is-there\n" + commandsAfter(t, volumesPage, "### Move a node's data to a volume", "n1$"))
 	s.awaitHealthy()
 	m.want("stat -c '%U %a' /volume; ls -d /volume/lost+found /volume/node.json", "fencepost 700\n/volume/lost+found\n/volume/node.json")
 
@@ -60,7 +60,7 @@ func TestDataOnAVolumeThatAScriptMounts(t *testing.T) {
 	m := s.nodes[0]
 	s.attachVolume(m)
 	s.runInit()
-	m.write("/etc/systemd/system/fencepost.service.d/override.conf", blockAfter(t, volumesPage, "## A volume that a script mounts"))
+	m.write("/etc/systemd/system/fencepost.service.d/override.conf", blockAfter(t, volumesPage, "### A volume that a script mounts"))
 	m.run("mkdir /var/lib/fencepost; systemctl enable fencepost; ! systemctl start fencepost")
 
 	for boot := range 2 {
@@ -81,7 +81,7 @@ func TestDataInADirectoryOfAnotherDisk(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, current, 1)
 	m := s.nodes[0]
-	m.write("/etc/fstab", blockAfter(t, volumesPage, "## A directory on another disk"))
+	m.write("/etc/fstab", blockAfter(t, volumesPage, "### A directory on another disk"))
 	m.run("mkdir -p /srv/fencepost; systemctl daemon-reload")
 	s.runInit()
 	s.enable()
