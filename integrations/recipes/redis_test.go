@@ -44,7 +44,7 @@ func (r *redis) cli(command string) string {
 
 // fenced runs the page's command with another lease, token and command.
 func (r *redis) fenced(arguments string) string {
-	command, _, _ := strings.Cut(strings.TrimPrefix(shown(r.t, "console"), "$ redis-cli"), " , ")
+	command, _, _ := strings.Cut(strings.TrimPrefix(shown(r.t, "Redis", "console"), "$ redis-cli"), " , ")
 	return r.cli(strings.ReplaceAll(command, "'", "") + " , " + arguments)
 }
 
