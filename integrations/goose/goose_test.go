@@ -19,9 +19,9 @@ import (
 	"fencepost/client"
 	"fencepost/guard"
 	"fencepost/httpapi/wire"
-	"fencepost/integrations/internal/testpostgres"
 	"fencepost/integrations/trial"
 	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/testpostgres"
 )
 
 func TestMain(m *testing.M) { trial.Main(m, map[string]trial.Program{"migrate": migrate}) }

@@ -13,8 +13,8 @@ import (
 
 	"fencepost/client"
 	"fencepost/guard"
-	"fencepost/integrations/internal/testpostgres"
 	"fencepost/integrations/trial"
+	"fencepost/scripts/testkit/testpostgres"
 )
 
 // nothing is a migration that can run in any schema, any number of times.

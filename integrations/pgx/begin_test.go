@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"fencepost/guard"
-	"fencepost/integrations/internal/testpostgres"
 	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testpostgres"
 )
 
 // A countingConn counts its writes. pgx makes one for each round trip.

@@ -14,8 +14,8 @@ import (
 	"fencepost/client"
 	"fencepost/guard"
 	"fencepost/httpapi/wire"
-	"fencepost/integrations/internal/testpostgres"
 	"fencepost/integrations/trial"
+	"fencepost/scripts/testkit/testpostgres"
 )
 
 // The ORM scenarios in scripts/tests/databases test what all adapters share. These tests are about pgx's own calls.

@@ -2,12 +2,10 @@ package clienttest
 
 import (
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
+	"net/url"
 	"strings"
-	"testing"
 
+	"fencepost/scripts/testkit/testpostgres"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -16,8 +14,12 @@ import (
 func (s *Shell) Pay(command ...string) {
 	testtools.Need(s.T, "psql")
 	program := testtools.Program(s.T)
-	s.Env = append(s.Env, "PGUSER=postgres", "PGHOST="+startPostgres(s.T))
-	s.Run("psql", "-c", "CREATE DATABASE shop")
+	server, err := url.Parse(testpostgres.Start(s.T))
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	s.Env = append(s.Env, "PGUSER=postgres", "PGHOST="+server.Hostname(), "PGPORT="+server.Port())
+	s.Run("psql", "-c", "DROP DATABASE shop", "-c", "CREATE DATABASE shop") // the server's own already has a guard
 	sql := func(statement string) []string { return []string{"psql", "-qtA", "shop", "-c", statement} }
 	s.Run(sql("CREATE TABLE orders (id int PRIMARY KEY, state text); INSERT INTO orders VALUES (7, 'new')")...)
 	s.Write("guard.sql", s.Run(program, "guard", "sql", "--dialect", "postgres", "--protect", "orders"))
@@ -33,36 +35,4 @@ func (s *Shell) Pay(command ...string) {
 	}
 	s.Expect("sent", sql("SELECT state FROM orders")...)
 	s.Run(program, "acquire", "payroll") // it was released
-}
-
-// startPostgres starts a server that has only a Unix socket, and returns the socket's directory.
-func startPostgres(t *testing.T) string {
-	t.Helper()
-	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
-	if len(servers) == 0 {
-		testtools.Missing(t, "needs PostgreSQL")
-	}
-	dir, err := os.MkdirTemp("", "postgres") // t.TempDir is too long for a socket, and closed to other users
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	var asOwner []string
-	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root
-		asOwner = []string{"setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"}
-		NewShell(t).Run("chown", "postgres", dir)
-	}
-	run := func(program string, args ...string) {
-		t.Helper()
-		line := append(append(asOwner, filepath.Join(filepath.Dir(servers[len(servers)-1]), program), "-D", dir+"/data"), args...)
-		cmd := exec.Command(line[0], line[1:]...)
-		cmd.Dir = dir
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", program, err, out)
-		}
-	}
-	run("initdb", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--no-sync")
-	run("pg_ctl", "-l", dir+"/log", "-t", "300", "-o", "-k "+dir+" -c listen_addresses= -c fsync=off", "start")
-	t.Cleanup(func() { run("pg_ctl", "-m", "immediate", "stop") })
-	return dir
 }
