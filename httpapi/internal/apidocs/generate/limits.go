@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"fencepost/cluster"
@@ -24,6 +25,9 @@ func limitsReference(src *source) (string, error) {
 	listRequestLimits(p, service.DefaultLimits())
 	listQuotas(p, service.DefaultLimits(), cluster.DefaultConfig())
 	listNodeLimits(p, server, cluster.DefaultConfig())
+	if err := listClientLimits(p); err != nil {
+		return "", err
+	}
 	return p.String(), nil
 }
 
@@ -106,6 +110,28 @@ func listNodeLimits(p *markdown.Page, s serverLimits, c cluster.Config) {
 	p.Row("a stream that reads nothing, or sends nothing", showTime(multiplex.WriteBound)+", "+showTime(multiplex.IdleBound))
 	p.Row("in-flight bytes in Raft", showBytes(c.MaxInFlightBytes))
 	p.Row("concurrent uploads of backups", showCount(admission.Uploads))
+}
+
+func listClientLimits(p *markdown.Page) error {
+	p.Text("## Clients")
+	p.Table("what", "limit")
+	module := strings.TrimSuffix(apiPackage, "httpapi")
+	for _, limit := range []struct{ what, dir, constant string }{
+		{"a result that a [Go adapter](go-adapters.md#open-results) reads ahead; a larger one keeps its transaction open", "internal/fencing", "readAheadBytes"},
+		{"an auth token in a file", "client/internal/credentials", "maxTokenBytes"},
+		{"a TLS file", "client/internal/credentials", "maxFileBytes"},
+	} {
+		pkg, _, err := checkTypes(module + limit.dir)
+		if err != nil {
+			return err
+		}
+		size, err := integerConstant(pkg, limit.constant)
+		if err != nil {
+			return err
+		}
+		p.Row(limit.what, showBytes(size))
+	}
+	return nil
 }
 
 func showCount[T int | int64 | uint64](n T) string {

@@ -128,6 +128,15 @@ func lastName(expr ast.Expr) (name string) {
 	return name
 }
 
+func integerConstant(pkg *types.Package, name string) (int64, error) {
+	if c, ok := pkg.Scope().Lookup(name).(*types.Const); ok {
+		if n, exact := constant.Int64Val(constant.ToInt(c.Val())); exact {
+			return n, nil
+		}
+	}
+	return 0, fmt.Errorf("package %s has no integer constant %s", pkg.Name(), name)
+}
+
 // serverLimits are the constants of these names in package httpapi.
 type serverLimits struct {
 	maxHeaderBytes, leastBytesPerSecond                    int64
@@ -137,13 +146,9 @@ type serverLimits struct {
 func (s *source) serverLimits() (serverLimits, error) {
 	var errs []error
 	number := func(name string) int64 {
-		if c, ok := s.api.Scope().Lookup(name).(*types.Const); ok {
-			if n, exact := constant.Int64Val(constant.ToInt(c.Val())); exact {
-				return n
-			}
-		}
-		errs = append(errs, fmt.Errorf("package httpapi has no integer constant %s", name))
-		return 0
+		n, err := integerConstant(s.api, name)
+		errs = append(errs, err)
+		return n
 	}
 	limits := serverLimits{
 		maxHeaderBytes:      number("maxHeaderBytes"),
