@@ -16,7 +16,9 @@ import (
 // accepted before. The watermark is in path.fence, beside the file.
 //
 // The file gets exactly these permissions, whatever the umask. It keeps its owner and group, as far
-// as the process may set them. If path is a link, the file that it leads to is replaced.
+// as the process may set them, unless it is setuid or setgid, or in a sticky directory such as /tmp.
+// Access control lists and other extended attributes are not kept.
+// If path is a link, the file that it leads to is replaced.
 // A process that is paused in WriteFile delays no newer WriteFile or [ReadFile], and a [Hold] for
 // two seconds.
 //
