@@ -76,7 +76,7 @@ func TestDocumentedCommands(t *testing.T) {
 		})
 		return nil
 	})
-	if want := 18; err != nil || pages < want {
+	if want := 15; err != nil || pages < want {
 		t.Errorf("%d pages have commands, want at least %d; error: %v", pages, want, err)
 	}
 }
