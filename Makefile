@@ -1,7 +1,6 @@
 # Everything that is done with this repository. `make help` lists it.
 GO ?= go
 BIN := bin/fencepost
-NODES ?= 3
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # The build tags that keep code out of 'go test ./...'.
 TAGS := suite,conformance,etcd
@@ -10,6 +9,9 @@ PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 # The test of .git keeps a source archive from taking the commit of a repository around it.
 SOURCE_COMMIT ?= $(shell test -e .git && commit=$$(git rev-parse -q --verify HEAD 2>/dev/null) && \
 	if test -z "$$(git status --porcelain)"; then echo $$commit; else echo $$commit.modified; fi)
+
+# With CDPATH, a script's cd prints its target, or goes to another directory of that name.
+unexport CDPATH
 
 # All targets compile alike, and so do the builds that tests start. So each package is compiled once,
 # also if a test builds a copy of it in another directory. Nothing here needs debug information.
@@ -31,6 +33,11 @@ run cluster kill-leaders docs: PGO_PROFILE := off
 suite = FENCEPOST_TEST_TOOLS=all $(GO) test -C $(1) -tags suite -count 1 -timeout 60m $(TESTFLAGS)
 DATABASES := scripts/tests/databases
 
+THREE_NODES := $(filter bench bench-peers overload soak pgo,$(MAKECMDGOALS))
+ifneq ($(and $(THREE_NODES),$(filter-out 3,$(NODES))),)
+$(warning NODES=$(NODES) does not apply to: $(THREE_NODES))
+endif
+
 # No target is a file.
 .PHONY: $(shell grep -oE '^[a-z-]+:' $(MAKEFILE_LIST) | tr -d :)
 
@@ -39,8 +46,8 @@ help:
 
 ### Every day
 
-run: build ## run a three-node cluster in one process, on 127.0.0.1:7001 to 7003
-	$(BIN) dev
+run: build ## run a three-node cluster in one process, on 127.0.0.1:7001 to 7003 (NODES=5)
+	$(BIN) dev $(if $(NODES),--nodes $(NODES))
 
 test: ## the short tests of the server, the command line, the Go client and the guards (TESTFLAGS=-count=1: uncached)
 	GO=$(GO) scripts/test.sh short $(TESTFLAGS)
@@ -71,14 +78,14 @@ source-commit: # for scripts/version.sh
 cluster: build ## start three processes on the same ports (NODES=5; stop: scripts/cluster.sh stop)
 	@scripts/cluster.sh start $(NODES)
 
-kill-leaders: build ## kill one leader after the other for a minute, and see what clients notice
-	@$(GO) run ./scripts/cmd/killleaders
+kill-leaders: build ## kill one leader after the other for a minute, and see what clients notice (NODES=5 KILL_FOR=10s)
+	@$(GO) run ./scripts/cmd/killleaders $(if $(NODES),-nodes $(NODES)) $(if $(KILL_FOR),-for $(KILL_FOR))
 
 generate: ## regenerate fsm/fsmpb; needs protoc (Debian: protobuf-compiler)
 	$(GO) install $(PROTOC_GEN_GO)
 	PATH="$$PATH:$$($(GO) env GOPATH)/bin" protoc --go_out=. --go_opt=paths=source_relative --go_opt=Mfsm/fsmpb/fsm.proto=fsm/fsmpb fsm/fsmpb/fsm.proto
 
-manifests: ## regenerate deploy/kubernetes*.yaml from the Helm chart; needs helm
+manifests: ## regenerate deploy/kubernetes*.yaml and the chart's copy of the alerts; needs helm
 	scripts/manifests.sh
 
 clean: ## remove what the targets above made
@@ -101,7 +108,7 @@ race: ## the tests with the race detector (TESTFLAGS=-short=false: at full size)
 sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000; a few minutes)
 	NODES=$(NODES) scripts/sim.sh
 
-chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (NODES=5 NEMESIS=N1,N6 HITS=20)
+chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (needs Linux; NODES=5 NEMESIS=N1,N6 HITS=20)
 	NODES=$(NODES) scripts/chaos.sh
 
 overload: build ## flood three nodes that share a processor: no holder may lose its lease (three minutes; needs two idle processors)
@@ -170,7 +177,7 @@ database-versions: ## the guard's rules and life on PostgreSQL 14 and 18 and on 
 orms: ## the ORM adapters on PostgreSQL, MySQL and MariaDB, and their workers paused and killed 50 times each (FAULTS=5)
 	FENCEPOST_TEST_FAULTS=$${FAULTS:-50} $(call suite,$(DATABASES)/orms) -parallel 4
 
-fence: ## programs in five languages under 'lock --fence', paused and killed 50 times in all (FAULTS=12)
+fence: ## dbt, pandas and other programs under 'lock --fence-login' and '--fence', paused and killed 50 times (FAULTS=12)
 	FENCEPOST_TEST_FAULTS=$${FAULTS:-50} $(call suite,$(DATABASES)/fence) -parallel 4
 
 partitions: ## 256 partitions with PostgreSQL through 100 joins, kills and pauses (FAULTS=20)
@@ -178,12 +185,18 @@ partitions: ## 256 partitions with PostgreSQL through 100 joins, kills and pause
 
 ### Test installations
 
+readme: ## the README's commands, run by an ordinary user in a source archive (needs root, and PostgreSQL 17 in PATH)
+	$(call suite,scripts/tests/manual) -run '^TestReadme'
+
 packaging: ## the release's archives and Debian packages, and the Go modules as users install them
 	$(call suite,scripts/tests/packaging)
 
 deployments: ## the Helm chart, the manifests and compose.yaml, with the real Helm, control plane and Compose (needs root)
 	$(call suite,deploy/schemas)
 	$(call suite,scripts/tests/deployments)
+
+kubelet: build ## the chart and the image under a real kubelet, in an emulated machine (needs root)
+	scripts/tests/kubelet/test.sh $(BIN)
 
 systemd: ## the Debian package, its units, the recipes and the proxies on machines with a real systemd (needs root)
 	$(call suite,scripts/tests/systemd) -parallel 4

@@ -7,6 +7,7 @@
 # if missing), BENCH_DIR: where the data goes (a temporary directory; it decides
 # which disk is measured).
 set -euo pipefail
+unset CDPATH
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 work=$(mktemp -d "${BENCH_DIR:-${TMPDIR:-/tmp}}/fencepost-bench-XXXXXX")

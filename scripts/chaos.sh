@@ -19,6 +19,7 @@
 # e2fsprogs and util-linux for those of disks; as root it installs what is missing where
 # apt-get can.
 set -euo pipefail
+unset CDPATH
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 bin=${FENCEPOST_BIN:-$root/bin/fencepost}
@@ -37,6 +38,7 @@ need() { # command, package
   command -v "$1" >/dev/null || fail "$1 is missing: install $2"
 }
 
+[[ $(uname -s) == Linux ]] || fail "this needs Linux, and root for most faults; on $(uname -s), try 'make kill-leaders'"
 nodes=${NODES:-3}
 [[ $nodes == [35] ]] || fail "NODES must be 3 or 5, not '$nodes'"
 arguments=(-nodes "$nodes")

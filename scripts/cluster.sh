@@ -14,8 +14,10 @@
 # directory from the first start on; FENCEPOST_BIN (bin/fencepost, built if missing);
 # READY_SECONDS (30).
 set -euo pipefail
+unset CDPATH
 
-root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+script=$(readlink -f "${BASH_SOURCE[0]}")
+root=${script%/*/*}
 bin=${FENCEPOST_BIN:-$root/bin/fencepost}
 dir=${FENCEPOST_DIR:-$PWD/.cluster}
 ready_seconds=${READY_SECONDS:-30}
@@ -56,10 +58,14 @@ peers() {
 # pid_of prints the pid of a node that exists as a process. A number in a file is
 # not enough: it may have become some other program's since.
 pid_of() {
-  local pid args
+  local pid args data
   [[ -r $dir/$1.pid ]] && read -r pid <"$dir/$1.pid" && [[ $pid =~ ^[0-9]+$ ]] || return 1
-  args=$(ps -o args= -p "$pid" 2>/dev/null) || return 1
-  [[ $args == *" server --name $1 --data-dir $dir/$1 "* ]] || return 1
+  args=$(ps -ww -o args= -p "$pid" 2>/dev/null) || return 1
+  [[ $args == *" server --name $1 --data-dir "* ]] || return 1
+  data=${args#* --data-dir }
+  data=${data% --http-addr *}
+  # The path in ps is wrong if the folder has moved, or has letters that the locale lacks.
+  [[ $data -ef $dir/$1 || /proc/$pid/fd/1 -ef $dir/$1.log ]] || return 1
   [[ $(ps -o stat= -p "$pid" 2>/dev/null) != Z* ]] || return 1
   echo "$pid"
 }
@@ -81,7 +87,10 @@ gone() {
   return 1
 }
 
-ready() { curl -fs -o /dev/null --max-time 2 "$(url "$1")/readyz"; }
+# ask is curl without the user's .curlrc and proxy, which curl would use even for 127.0.0.1.
+ask() { curl -q --noproxy '*' "$@"; }
+
+ready() { ask -fs -o /dev/null --max-time 2 "$(url "$1")/readyz"; }
 
 wait_ready() {
   local end=$((SECONDS + ready_seconds))
@@ -92,7 +101,7 @@ wait_ready() {
 $(tail -n 5 "$dir/$1.log")"
     sleep 0.1
   done
-  fail "$1 is not ready after ${ready_seconds}s: $(curl -s --max-time 2 "$(url "$1")/readyz" || echo 'no answer'); see $dir/$1.log"
+  fail "$1 is not ready after ${ready_seconds}s: $(ask -s --max-time 2 "$(url "$1")/readyz" || echo 'no answer'); see $dir/$1.log"
 }
 
 launch() {
@@ -141,7 +150,7 @@ start() {
   count=${1:-3}
   [[ $count =~ ^[1-9]$ ]] || fail "start takes a number of nodes from 1 to 9, not '$count'"
   mkdir -p "$dir"
-  dir=$(cd "$dir" && pwd)
+  dir=$(cd "$dir" && pwd -P)
   if [[ -r $dir/layout ]]; then
     read -r before http raft <"$dir/layout"
     [[ $before == "$count" ]] || fail "$dir has a cluster of $before nodes: start $before, or delete it first ('make clean')"
@@ -189,8 +198,11 @@ stop() {
   local i
   layout
   # In one go, so that the last ones are not left waiting for a quorum.
-  for ((i = 1; i <= count; i++)); do stop_node "n$i" & done
-  wait
+  # The subshell keeps wait from waiting for nodes that we have started.
+  (
+    for ((i = 1; i <= count; i++)); do stop_node "n$i" & done
+    wait
+  )
   for ((i = 1; i <= count; i++)); do
     if pid_of "n$i" >/dev/null; then fail "n$i is still running"; fi
   done
@@ -201,7 +213,7 @@ leader_url() {
   local i found
   for ((i = 1; i <= count; i++)); do
     pid_of "n$i" >/dev/null || continue
-    found=$(curl -fs -o /dev/null -D - --max-time 1 "$(url "n$i")/livez" |
+    found=$(ask -fs -o /dev/null -D - --max-time 1 "$(url "n$i")/livez" |
       tr -d '\r' | sed -n 's/^[Ff]encepost-[Ll]eader: *//p') || continue
     if [[ -n $found ]]; then
       echo "$found"
@@ -243,7 +255,10 @@ status() {
   done
 }
 
-[[ ! -d $dir ]] || dir=$(cd "$dir" && pwd)
+for tool in ps curl; do
+  command -v "$tool" >/dev/null || fail "$tool is missing: install it"
+done
+[[ ! -d $dir ]] || dir=$(cd "$dir" && pwd -P)
 command=${1:-}
 case $command in
   start) (($# <= 2)) || usage; start "${2:-3}" ;;

@@ -5,6 +5,7 @@
 #
 # With QUICK=1 it only checks the types, which takes seconds.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 go=${GO:-go}
 product=(./client/... ./cluster/... ./cmd/... ./fsm/... ./guard/... ./httpapi/...)

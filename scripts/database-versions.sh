@@ -4,6 +4,7 @@
 #
 #   database-versions.sh [postgres14] [postgres18] [mysql80]
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/tests/databases"
 
 work=$(mktemp -d)

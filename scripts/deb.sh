@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Makes a Debian package of a fencepost program for Linux, in dist/: scripts/deb.sh bin/fencepost
 set -euo pipefail
+unset CDPATH
 program=$(realpath "${1:?deb.sh: name the program: deb.sh bin/fencepost}")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 umask 022

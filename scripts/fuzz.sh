@@ -5,6 +5,7 @@
 #
 # With QUICK=1 the inputs are not guided by coverage. That saves compiling everything again, and a short run gains little from it.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 time=${1:-60s}
 work=$(mktemp -d)

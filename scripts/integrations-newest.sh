@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Tests the integrations with the newest versions of their libraries. Their go.mod has the oldest.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/../integrations"
 go=${GO:-go}
 work=$(mktemp -d)

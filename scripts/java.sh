@@ -5,6 +5,7 @@
 #
 # Environment: FENCEPOST_BIN (built from the checkout), SAMPLE_SEED.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 FENCEPOST_BIN=$(scripts/test-program.sh)
 export FENCEPOST_BIN

@@ -2,6 +2,7 @@
 # The linters beyond 'make lint': shellcheck, ruff, mypy, eslint, and vet and staticcheck in the
 # other Go modules. They look at the files that release 0.1.0 did not have. .ci/run installs them.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 staticcheck=${STATICCHECK:?run this with make lint-all}
 # A file that has only moved is not new, however many others have moved too.

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Copies the manual and the files in deploy/ to a directory, for readers without the sources: scripts/manual.sh DIR
 set -euo pipefail
+unset CDPATH
 mkdir -p "${1:?manual.sh: name the directory: manual.sh DIR}"
 manual=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

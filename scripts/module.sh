@@ -8,6 +8,7 @@
 # Under a new name none does yet. So it requires none, which gives users the latest, and a go.work
 # serves the checkout until the first release.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export GOWORK=off
 old=$(go list -m)

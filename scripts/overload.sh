@@ -9,6 +9,7 @@
 #
 # Environment: FENCEPOST_BIN (bin/fencepost, built if missing). Needs two processors and taskset.
 set -euo pipefail
+unset CDPATH
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 bin=${FENCEPOST_BIN:-$root/bin/fencepost}

@@ -4,6 +4,7 @@
 #
 # Environment: BASE_PPROF (6061), the first of three free ports.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 work=$(mktemp -d)
@@ -15,7 +16,7 @@ endpoints=$(BASE_HTTP=auto cluster start 3)
 for i in 1 2 3; do
   address=127.0.0.1:$((${BASE_PPROF:-6061} + i - 1))
   FENCEPOST_PPROF_ADDR=$address cluster restart "n$i"
-  curl -fsS --max-time 120 -o "$work/n$i.pprof" "http://$address/debug/pprof/profile?seconds=100" &
+  curl -q --noproxy '*' -fsS --max-time 120 -o "$work/n$i.pprof" "http://$address/debug/pprof/profile?seconds=100" &
   pids+=($!)
 done
 bench() { bin/fencepost bench --endpoints "$endpoints" --works acquire-release,renew,write,read --duration 8s "$@"; }

@@ -7,6 +7,7 @@
 # Environment: FAILOVERS (500), how many the simulator may take to find one; PLANT, the
 # names of some bugs, with spaces between them. The patches of the others must still apply.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 work=$(mktemp -d)

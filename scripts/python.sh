@@ -5,6 +5,7 @@
 #
 #   python.sh [VERSION...]
 set -euo pipefail
+unset CDPATH
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cd "$root/client/python"
 versions=("$@")

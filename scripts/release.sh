@@ -4,6 +4,7 @@
 #
 #   release.sh [ARCH...]   by default amd64 and arm64
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 umask 022
 version=$(scripts/version.sh program)

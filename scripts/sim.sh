@@ -6,6 +6,7 @@
 # Environment: NODES (3 or 5); FAILOVERS; SEED (of the time), the first one; SIM_DIR (a new directory),
 # where the evidence of a failure is left.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 failovers=${FAILOVERS:-2000}

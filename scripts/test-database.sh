@@ -4,6 +4,7 @@
 #
 #   test-database.sh postgres|mysql|mariadb
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 mkdir -p bin/test
 # The lock keeps one caller from starting a program that another is still writing.

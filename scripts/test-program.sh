@@ -2,6 +2,7 @@
 # Prints the absolute path of the fencepost program for the tests of the clients: $FENCEPOST_BIN if that is set,
 # or else bin/test/fencepost, which it builds from this checkout first.
 set -euo pipefail
+unset CDPATH
 if [[ -n ${FENCEPOST_BIN:-} ]]; then
   realpath "$(command -v "$FENCEPOST_BIN" || echo "$FENCEPOST_BIN")"
   exit 0

@@ -4,6 +4,7 @@
 #
 #   test-typescript.sh TREE DIRECTORY
 set -euo pipefail
+unset CDPATH
 tree=$(realpath "${1:?name the source tree}")
 destination=${2:?name the directory to fill}
 build=$tree/bin/test/typescript

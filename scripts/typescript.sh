@@ -7,6 +7,7 @@
 #
 # Environment: FENCEPOST_BIN (built from the checkout).
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 FENCEPOST_BIN=$(scripts/test-program.sh)
 export FENCEPOST_BIN

@@ -7,6 +7,7 @@
 #
 # For dpkg, "~" sorts before the release, and the commit's time puts two builds in order.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 version=$(sed -n 's/^const version = "\(.*\)"$/\1/p' cmd/fencepost/version.go)

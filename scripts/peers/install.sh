@@ -6,6 +6,7 @@
 #
 # Environment: ETCD (another server program), ZOOKEEPER_CLASSPATH (Debian's jar), GO (go).
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 root=$PWD
 downloads=$root/bin/peers
