@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/url"
 	"strconv"
 	"strings"
@@ -55,7 +56,8 @@ func (q *query) parse(raw, known string, l *service.Limits) error {
 			return problem.Invalid("query", "has a parameter without a name")
 		}
 		if !strings.Contains(known, " "+name+" ") {
-			return problem.Invalid(name, "is not a parameter of this call")
+			names := strings.Join(strings.Fields(known), ", ")
+			return problem.Invalid(name, "is not a parameter of this call, which takes "+cmp.Or(names, "none"))
 		}
 		value, err := url.QueryUnescape(rawValue)
 		if err != nil || !utf8.ValidString(value) {

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 
@@ -81,6 +82,16 @@ func (p *place) allowed() string {
 	return strings.Join(all, ", ")
 }
 
+// calls lists the methods and paths of a place, with their verbs, for an error.
+func (p *place) calls() string {
+	var all []string
+	for _, route := range p.routes {
+		all = append(all, route.method+" "+route.path)
+	}
+	slices.Sort(all)
+	return strings.Join(all, ", ")
+}
+
 // find returns the route of a request and the name in its path. With an error, the route may be unrouted.
 func (rt *router) find(r *http.Request, answer http.Header, l *service.Limits) (_ *route, name string, _ error) {
 	var match mux.RouteMatch
@@ -108,10 +119,10 @@ func (rt *router) find(r *http.Request, answer http.Header, l *service.Limits) (
 	route, ok := p.routes[call]
 	switch {
 	case !ok && call != r.Method && r.Method == http.MethodPost:
-		return rt.unrouted, "", problem.New(wire.CodeNotFound, "no such call: the last segment of a POST is the verb")
+		return rt.unrouted, "", problem.New(wire.CodeNotFound, "no such call; the calls here are: "+p.calls())
 	case !ok:
 		answer["Allow"] = []string{p.allowed()}
-		return rt.unrouted, "", problem.New(wire.CodeMethod, "allowed here: "+p.allowed())
+		return rt.unrouted, "", problem.New(wire.CodeMethod, "allowed here: "+p.calls())
 	case p.field == "":
 		return route, "", nil
 	}

@@ -7,7 +7,9 @@ import (
 	"cmp"
 	"errors"
 	"reflect"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
@@ -113,7 +115,7 @@ func notDecoded(document []byte, err error) error {
 	}
 	field := fieldAt(value.JSONPointer)
 	if errors.Is(value.Err, json.ErrUnknownName) {
-		return problem.Invalid(field, "is not a field of this request")
+		return problem.Invalid(field, "is not a field of this request; the fields are: "+strings.Join(fieldNames(value.GoType), ", "))
 	}
 	want := map[reflect.Kind]string{
 		reflect.Uint64: "a whole number", reflect.Uint32: "a whole number", reflect.String: "a string", reflect.Bool: "true or false", reflect.Slice: "an array",
@@ -123,6 +125,21 @@ func notDecoded(document []byte, err error) error {
 		jsontext.KindString: "a string", jsontext.KindBeginObject: "an object", jsontext.KindBeginArray: "an array",
 	}[value.JSONKind]
 	return problem.Invalid(field, "must be "+cmp.Or(want, "a JSON object")+", not "+cmp.Or(is, value.JSONKind.String()))
+}
+
+// fieldNames returns the JSON names of a struct's fields, including those of embedded structs.
+func fieldNames(object reflect.Type) (names []string) {
+	if object == nil || object.Kind() != reflect.Struct {
+		return nil
+	}
+	for _, field := range reflect.VisibleFields(object) {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		if name != "" && name != "-" {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // fieldAt is a place in a document as people write it: leases[2].token.
