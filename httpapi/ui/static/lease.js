@@ -2,7 +2,7 @@
 
 import { html, useEffect, useRef, useState } from './preact/htm-preact.js'
 import { Refusal, change, clusterNow, path, read } from './api.js'
-import { Action, Detail, Facts, Gaps, Left, Time, count, keyOf, link, plural, refusalID, span, whyRefused } from './parts.js'
+import { Action, Detail, Facts, Gaps, Left, Time, count, elapsed, keyOf, link, plural, refusalID, span, whyRefused } from './parts.js'
 import { LastRuns, readJobs } from './runs.js'
 import { away, may, mayLookBack, store } from './store.js'
 
@@ -110,7 +110,7 @@ function History({ tenures, refusals, gaps, loaded }) {
 				</li>` : html`
 				<li class=${i.how ? '' : 'now'} key=${i.token}>
 					<p><span class="token">${i.token}</span> <strong>${i.holder}</strong></p>
-					<p class="muted">${i.since ? html`<${Time} at=${i.since} />` : 'earlier'} – ${i.how ? html`<${Time} at=${i.until} />${i.until && ', '}${i.how}` : 'now'}${i.since && i.until && ' after ' + span(new Date(i.until) - new Date(i.since))}</p>
+					<p class="muted">${i.since ? html`<${Time} at=${i.since} />` : 'earlier'} – ${i.how ? html`<${Time} at=${i.until} />${i.until && ', '}${i.how}` : 'now'}${i.since && i.until && ' after ' + elapsed(new Date(i.until) - new Date(i.since))}</p>
 				</li>`))}
 		</ol>
 		<p class="muted">${!loaded ? 'Loading…' : items.length === 0 && 'Nothing is known of a lease with this name.'}</p>
@@ -127,7 +127,7 @@ const wasLate = (r, t) => cameAfter(r, t) || r.reason === 'not_held' || Boolean(
 export function Late({ r, t }) {
 	const key = html`<a href=${link('refusals', refusalID(r))}>${keyOf(r)}</a>`
 	if (!cameAfter(r, t) || !t.until) return html`${r.holder ?? 'Somebody'} wanted to write ${key} with token ${r.token}: ${whyRefused(r)}`
-	return html`${t.holder} wanted to write ${key} with token ${t.token}, ${span(new Date(r.time) - new Date(t.until))} after its lease had ${t.how === 'expired' ? 'expired' : 'been ' + t.how}`
+	return html`${t.holder} wanted to write ${key} with token ${t.token}, ${elapsed(new Date(r.time) - new Date(t.until))} after its lease had ${t.how === 'expired' ? 'expired' : 'been ' + t.how}`
 }
 
 // rowsOf gives each stretch of time the first row that is free when it begins: holders of a shared lease overlap.

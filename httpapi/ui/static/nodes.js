@@ -2,7 +2,7 @@
 
 import { html } from './preact/htm-preact.js'
 import { change } from './api.js'
-import { Action, Detail, Facts, count, limitName, link, plural, span } from './parts.js'
+import { Action, Detail, Facts, count, limitName, link, plural, elapsed } from './parts.js'
 import { away, pageOf, store } from './store.js'
 
 // spare is how many more nodes may fail; below 0: there is no majority.
@@ -62,7 +62,7 @@ function Node({ name }) {
 		<${Detail} view="nodes" kind="Node" name=${name}>
 			<${Facts} of=${[
 				['State', html`<span class=${'state ' + (n.healthy ? 'good' : 'bad')}>${stateOf(n)}</span>`], ['Role', n.role],
-				['Behind the leader', n.healthy && plural(behind(c, n), 'entry', 'entries')], ['Heard from the leader', n.healthy && !n.leader && span(n.last_contact_ms) + ' ago'],
+				['Behind the leader', n.healthy && plural(behind(c, n), 'entry', 'entries')], ['Heard from the leader', n.healthy && !n.leader && elapsed(n.last_contact_ms) + ' ago'],
 				['API', html`<a href=${pageOf(n)}>${n.http_addr}</a>`], ['Raft', n.raft_addr], ['Version', n.version], ['Permissions', n.permissions],
 				...(c.limits ?? []).filter(l => l.node === name).map(l => [limitName(l), `${count(l.used)} of ${count(l.max)} ${l.unit}`]),
 			].map(([name, value]) => [name, value || null])} />

@@ -12,7 +12,7 @@ export const count = n => n.toLocaleString('en')
 // plural words a number: plural(2, 'node') is "2 nodes".
 export const plural = (n, one, many = one + 's') => count(n) + ' ' + (n === 1 ? one : many)
 
-// span words a duration with its two largest units.
+// span words a duration with its two largest units. It rounds up to seconds, as a countdown does.
 export function span(ms) {
 	const s = Math.max(0, Math.ceil(ms / 1000))
 	const units = [[86400, 'd'], [3600, 'h'], [60, 'min'], [1, 's']]
@@ -23,6 +23,13 @@ export function span(ms) {
 	const parts = [Math.floor(s / size), unit]
 	if (rest && lesser) parts.push(rest, lesser)
 	return parts.join('\u00a0') // in one line
+}
+
+// elapsed words a time that has passed. It never rounds up.
+export function elapsed(ms) {
+	if (ms < 1000) return Math.max(0, ms) + '\u00a0ms'
+	if (ms < 10000) return Math.floor(ms / 100) / 10 + '\u00a0s'
+	return span(ms - ms % 1000)
 }
 
 const sameDay = (a, b) => a.toDateString() === b.toDateString()
