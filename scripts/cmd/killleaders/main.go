@@ -28,23 +28,27 @@ const leases = 20
 func main() {
 	duration := flag.Duration("for", time.Minute, "how long to go on killing")
 	program := flag.String("bin", cmp.Or(os.Getenv("FENCEPOST_BIN"), "bin/fencepost"), "program under test")
+	count := flag.Int("nodes", 3, "size of the cluster: 3 or 5")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, os.Stdout, *program, *duration); err != nil {
+	if err := run(ctx, os.Stdout, *program, *count, *duration); err != nil {
 		fmt.Fprintln(os.Stderr, "kill-leaders:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, out io.Writer, program string, duration time.Duration) (err error) {
+func run(ctx context.Context, out io.Writer, program string, count int, duration time.Duration) (err error) {
+	if count != 3 && count != 5 {
+		return fmt.Errorf("NODES (-nodes) must be 3 or 5, not %d", count)
+	}
 	end := time.Now().Add(duration)
-	cluster, err := nodes.New(nodes.Config{Program: program})
+	cluster, err := nodes.New(nodes.Config{Program: program, Count: count})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, cluster.Close()) }()
-	fmt.Fprintf(out, "Starting three nodes. B takes %d leases over from A, who does not notice.\n", leases)
+	fmt.Fprintf(out, "Starting %d nodes. Client B takes %d leases over from client A, which does not notice.\n", len(cluster.Nodes), leases)
 	if err := startAll(ctx, cluster); err != nil {
 		return err
 	}
@@ -55,9 +59,27 @@ func run(ctx context.Context, out io.Writer, program string, duration time.Durat
 	defer c.Close()
 	jobs, err := takeOver(ctx, c)
 	if err != nil {
+		return errors.Join(err, releaseAll(jobs))
+	}
+	kills, err := killAll(ctx, out, c, cluster, jobs, end)
+	lost := releaseAll(jobs)
+	if err := errors.Join(err, lost); err != nil {
 		return err
 	}
-	return killAll(ctx, out, c, cluster, jobs, end)
+	fmt.Fprintf(out, "\n%d leaders killed. No lease was lost, and every stale write was refused.\n", kills)
+	return nil
+}
+
+// releaseAll releases B's leases, also after Ctrl-C: closing the client would log each one as lost.
+// It returns an error for each lease that really was lost.
+func releaseAll(jobs []job) (lost error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	for _, j := range jobs {
+		lost = errors.Join(lost, j.held.Err())
+		j.held.Release(ctx) // a failure does no harm, because the cluster is deleted next
+	}
+	return lost
 }
 
 // startAll starts the nodes that are down, and waits until the cluster can lose one.
@@ -70,42 +92,41 @@ func startAll(ctx context.Context, cluster *nodes.Cluster) error {
 	return cluster.WaitHealthy(ctx)
 }
 
-func killAll(ctx context.Context, out io.Writer, c *client.Client, cluster *nodes.Cluster, jobs []job, end time.Time) error {
+func killAll(ctx context.Context, out io.Writer, c *client.Client, cluster *nodes.Cluster, jobs []job, end time.Time) (kills int, _ error) {
 	fmt.Fprintf(out, "\n%-5s %-11s %-11s %-9s %-14s %s\n", "KILL", "OLD LEADER", "NEW LEADER", "OUTAGE", "LEASES KEPT", "STALE WRITES REFUSED")
-	var kills, broken int
+	var broken int
 	for kills == 0 || time.Now().Before(end) {
 		kills++
 		old, err := leader(ctx, c, "")
 		if err != nil {
-			return err
+			return kills, err
 		}
 		victim := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(n *nodes.Node) bool { return n.Name == old })]
 		killed := time.Now()
 		if err := victim.Kill(); err != nil {
-			return err
+			return kills, err
 		}
 		r := writeAgain(ctx, c, jobs)
 		if broken == 0 && !r.broken && (r.kept < leases || r.refused < leases) {
-			return fmt.Errorf("no verdict on kill %d: the nodes did not answer in time; if this machine is busy, try again later", kills)
+			return kills, fmt.Errorf("no verdict on kill %d: the nodes did not answer in time; if this machine is busy, try again later", kills)
 		}
 		next, err := leader(ctx, c, old)
 		if err != nil {
-			return err
+			return kills, err
 		}
-		fmt.Fprintf(out, "%-5d %-11s %-11s %-9s %-14s %s\n", kills, old, next, max(0, r.first.Sub(killed)).Round(10*time.Millisecond),
+		fmt.Fprintf(out, "%-5d %-11s %-11s %-9s %-14s %s\n", kills, old, next, fmt.Sprintf("%.2fs", max(0, r.first.Sub(killed)).Seconds()),
 			fmt.Sprintf("%d of %d", r.kept, leases), fmt.Sprintf("%d of %d", r.refused, leases))
 		if r.broken {
 			broken++
 		}
 		if err := startAll(ctx, cluster); err != nil {
-			return err
+			return kills, err
 		}
 	}
 	if broken > 0 {
-		return fmt.Errorf("after %d of %d kills a lease was lost, or a stale write was not refused", broken, kills)
+		return kills, fmt.Errorf("after %d of %d kills a lease was lost, or a stale write was not refused", broken, kills)
 	}
-	fmt.Fprintf(out, "\n%d leaders killed. No lease was lost, and every stale write was refused.\n", kills)
-	return nil
+	return kills, nil
 }
 
 // A job is a lease that B holds, and the token that A had for it.
@@ -120,11 +141,11 @@ func takeOver(ctx context.Context, c *client.Client) ([]job, error) {
 		name := fmt.Sprintf("job-%d", i)
 		a, err := c.Grant(ctx, name, client.Holder("A"), client.TTL(100*time.Millisecond))
 		if err != nil {
-			return nil, err
+			return jobs, err
 		}
 		b, err := c.Acquire(ctx, name, client.Holder("B"), client.TTL(15*time.Second), client.Wait(time.Minute))
 		if err != nil {
-			return nil, err
+			return jobs, err
 		}
 		jobs = append(jobs, job{held: b, stale: a.Token})
 	}
