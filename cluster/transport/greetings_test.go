@@ -1,9 +1,11 @@
 package transport
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"fencepost/cluster/certs"
 	"fencepost/scripts/testkit/bubble"
 	"fencepost/scripts/testkit/testca"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // silent opens connections from this address that say nothing.
@@ -20,6 +23,9 @@ func silent(t *testing.T, from, to string, count int) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: 10 * time.Second}
 	for range count {
 		c, err := d.Dial("tcp", to)
+		if errors.Is(err, syscall.EADDRNOTAVAIL) && from != "127.0.0.1" {
+			testtools.Missing(t, "needs the loopback address "+from+", which Linux has")
+		}
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -125,6 +125,7 @@ func TestWrapperCommandAndLeaseEndTogether(t *testing.T) {
 	})
 
 	t.Run("wrapper is killed", func(t *testing.T) {
+		testtools.NeedLinux(t, "the parent-death signal")
 		t.Parallel()
 		l := cli.LockAt(t, c, "orphan", "--ttl", "5s", "--", "sh", "-c", `trap "" TERM; echo $$ $FENCEPOST_TOKEN; while :; do sleep 0.05; done`)
 		pid, token := l.PIDs()[0], uint64(l.PIDs()[1])
@@ -241,6 +242,9 @@ func TestExitStatusAndArguments(t *testing.T) {
 			l.WantExit(tt.code)
 			if got := l.Written(); !slices.Equal(got, tt.want) {
 				t.Errorf("stdout %q, want %q", got, tt.want)
+			}
+			if tt.errs == "" {
+				testtools.NeedLinux(t, "a lock that prints no warning")
 			}
 			if got := l.Stderr.String(); !strings.Contains(got, tt.errs) || (tt.errs == "" && tt.code < 3 && got != "") {
 				t.Errorf("stderr %q, want %q in it", got, tt.errs)

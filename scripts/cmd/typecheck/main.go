@@ -1,7 +1,7 @@
 // Typecheck reports the type errors of packages on another system. It takes seconds where
 // 'go build' and 'go vet' take minutes, because those compile every dependency for that system.
 //
-//	go run ./scripts/cmd/typecheck OS/ARCH PACKAGE...
+//	go run ./scripts/cmd/typecheck OS/ARCH [-test] PACKAGE...
 package main
 
 import (
@@ -53,6 +53,9 @@ func run(args []string) error {
 		var p listed
 		if err := decoder.Decode(&p); err != nil {
 			return err
+		}
+		if strings.HasSuffix(p.ImportPath, ".test") { // the main package that Go generates for tests
+			continue
 		}
 		if err := c.check(p); err != nil {
 			return fmt.Errorf("on %s: %w", args[0], err)

@@ -5,6 +5,7 @@ package testtools
 import (
 	"os"
 	"os/exec"
+	"runtime"
 	"testing"
 )
 
@@ -28,6 +29,14 @@ func Need(t testing.TB, programs ...string) {
 		if _, err := exec.LookPath(p); err != nil {
 			Missing(t, "needs "+p+", which is not installed")
 		}
+	}
+}
+
+// NeedLinux skips the test on other systems, which lack the named feature.
+func NeedLinux(t testing.TB, feature string) {
+	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skip("needs Linux, for " + feature)
 	}
 }
 

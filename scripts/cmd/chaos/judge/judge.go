@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package judge gives the verdicts on a chaos run. It asks the checkers of scripts/testkit/check about safety,
 // measures outages, and checks that a healthy majority commits.
 package judge

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package load has the clients of a chaos run: the workers and watchers that run under every
 // fault, and the holders, keepers and floods that some faults add.
 package load

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package testbed is the cluster of a chaos run, and the means to break it: a network namespace
 // with a packet filter, proxies that lose replies, a file system for each node, strace, and damage
 // to files. Its Timeline records which nodes and links were impaired when.
