@@ -70,9 +70,11 @@ func (s *settings) run(ctx context.Context) error {
 			return err
 		}
 		defer holder.Close()
-		if _, err := holder.Acquire(starting, fmt.Sprint("held/", i), client.TTL(s.ttl)); err != nil {
+		lease, err := holder.Acquire(starting, fmt.Sprint("held/", i), client.TTL(s.ttl))
+		if err != nil {
 			return err
 		}
+		defer lease.Release(ctx) // or Close would log it as lost
 	}
 	loaded := make(chan error, 1)
 	go func() {
