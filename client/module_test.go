@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -36,14 +37,18 @@ func main() {
 // A module of somebody else's that imports this package by a replace builds with
 // nothing but the standard library and ours: no Raft, no third party, no network.
 func TestAnotherModuleBuildsWithoutRaft(t *testing.T) {
-	repository, err := filepath.Abs("..")
+	sources, err := filepath.Abs("..")
 	if err != nil {
+		t.Fatal(err)
+	}
+	repository := filepath.Join(t.TempDir(), "My Projécts")
+	if err := os.Symlink(sources, repository); err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"main.go": program,
-		"go.mod":  "module example.com/user\n\ngo 1.26.0\n\nrequire fencepost v0.0.0\n\nreplace fencepost => " + repository + "\n",
+		"go.mod":  "module example.com/user\n\ngo 1.26.0\n\nrequire fencepost v0.0.0\n\nreplace fencepost => " + strconv.Quote(repository) + "\n",
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
