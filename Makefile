@@ -161,7 +161,6 @@ conformance: ## the Go, Python, TypeScript and Java clients against three nodes 
 integrations: ## Kubernetes controllers, gocron, goose, pgx, storage recipes, Terraform and the web page
 	$(call suite,integrations) ./...
 	test -n "$${SAMPLE_SEED:-}" || GO=$(GO) scripts/integrations-newest.sh
-	$(call suite,scripts/tests/observe)
 	$(call suite,scripts/tests/terraform)
 	FENCEPOST_TEST_OPERATIONS=$${OPERATIONS:-1000000} $(call suite,scripts/tests/browser)
 

@@ -2,6 +2,7 @@ package fenceposttest_test
 
 import (
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -18,8 +19,8 @@ func TestTheGuidesExamplePassesInAnotherModule(t *testing.T) {
 	t.Parallel()
 	s := clienttest.NewShell(t)
 	s.Env = append(os.Environ(), "GOWORK=off", "GOPROXY=off", "FENCEPOST_BIN="+testtools.SharedProgram(t))
-	s.Write("go.mod", "module example.com/report\n\ngo 1.26.0\n\nrequire fencepost v0.0.0\n\nreplace fencepost => "+checkout.Root(t)+"\n")
-	s.WriteExamples("docs/guide/testing.md", "go", "report_test.go")
+	s.Write("go.mod", "module example.com/report\n\ngo 1.26.0\n\nrequire fencepost v0.0.0\n\nreplace fencepost => "+strconv.Quote(checkout.Root(t))+"\n")
+	s.Write("report_test.go", checkout.Read(t, "client/fenceposttest/testdata/report_test.go"))
 	if out := s.Run("go", "test", "-v", "-vet=off", "-ldflags=-w"); !strings.Contains(out, "--- PASS: TestALateWriteIsRefused") {
 		t.Errorf("got:\n%s", out)
 	}

@@ -64,7 +64,7 @@ func TestServiceInCI(t *testing.T) {
 			Services map[string]struct{ Env map[string]string }
 		}
 	}
-	recipe := testdocs.Blocks(t, "docs/guide/recipes/ci.md", "", "yaml")[0].Text
+	recipe := testdocs.Blocks(t, "docs/guide/testing.md", "", "yaml")[0].Text
 	if err := yaml.Unmarshal([]byte(recipe), &workflow); err != nil {
 		t.Fatal(err)
 	}

@@ -123,14 +123,14 @@ func (r *recipeCopy) want(code int, said string) {
 }
 
 // recipePart returns the groups of the one match in a recipe.
-func recipePart(t *testing.T, page, pattern string) []string {
+func recipePart(t *testing.T, heading, pattern string) []string {
 	t.Helper()
 	var found [][]string
-	for _, block := range testdocs.Blocks(t, "docs/guide/recipes/"+page+".md", "", "") {
+	for _, block := range testdocs.Blocks(t, "docs/guide/recipes.md", heading, "") {
 		found = append(found, regexp.MustCompile(pattern).FindAllStringSubmatch(block.Text, -1)...)
 	}
 	if len(found) != 1 {
-		t.Fatalf("%s has %d matches of %s", page, len(found), pattern)
+		t.Fatalf("%s has %d matches of %s", heading, len(found), pattern)
 	}
 	return found[0][1:]
 }
@@ -138,13 +138,13 @@ func recipePart(t *testing.T, page, pattern string) []string {
 // recipeCron reads the table as cron does: a shell gets the line, with the table's PATH.
 func recipeCron(t *testing.T, dir string) []string {
 	// Cron would turn a % into a newline.
-	m := recipePart(t, "cron", "^(PATH=.*)\n(?:FENCEPOST_\\w+=.*\n)+(?:\\S+ +){5}root +(fencepost [^%\n]*)\n$")
+	m := recipePart(t, "Cron", "^(PATH=.*)\n(?:FENCEPOST_\\w+=.*\n)+(?:\\S+ +){5}root +(fencepost [^%\n]*)\n$")
 	return []string{"env", strings.ReplaceAll(m[0], "/usr/local/bin", dir), "/bin/sh", "-c", "exec " + m[1]}
 }
 
 // recipeUnit is a unit's one command. The systemd suite runs the whole unit.
-func recipeUnit(t *testing.T, page, dir string) []string {
-	arguments := recipePart(t, page, `(?m)^ExecStart=fencepost ([^%$"']*?)$`)[0]
+func recipeUnit(t *testing.T, heading, dir string) []string {
+	arguments := recipePart(t, heading, `(?m)^ExecStart=fencepost ([^%$"']*?)$`)[0]
 	return strings.Fields(dir + "/fencepost " + strings.ReplaceAll(arguments, "/usr/local/bin", dir))
 }
 
@@ -160,15 +160,15 @@ func recipePod(t *testing.T, dir string) (argv []string) {
 			} `yaml:"jobTemplate"`
 		}
 	}
-	if err := yaml.Unmarshal([]byte(testdocs.Blocks(t, "docs/guide/recipes/kubernetes.md", "", "yaml")[0].Text), &cronJob); err != nil {
+	if err := yaml.Unmarshal([]byte(testdocs.Blocks(t, "docs/guide/recipes.md", "A Kubernetes CronJob", "yaml")[0].Text), &cronJob); err != nil {
 		t.Fatal(err)
 	}
-	variable := recipePart(t, "kubernetes", `- name: (\w+)\s+valueFrom:\s+fieldRef: .*batch.kubernetes.io/job-name`)[0]
+	variable := recipePart(t, "A Kubernetes CronJob", `- name: (\w+)\s+valueFrom:\s+fieldRef: .*batch.kubernetes.io/job-name`)[0]
 	for _, word := range cronJob.Spec.JobTemplate.Spec.Template.Spec.Containers[0].Command {
 		if strings.HasPrefix(word, "/") {
 			word = dir + word
 		}
-		argv = append(argv, strings.ReplaceAll(word, "$("+variable+")", "nightly-report-29970900"))
+		argv = append(argv, strings.ReplaceAll(word, "$("+variable+")", "report-29970900"))
 	}
 	return argv
 }
@@ -188,8 +188,8 @@ func TestEdgeRecipesRunOnce(t *testing.T) {
 		argv             func(*testing.T, string) []string
 	}{
 		{"cron", "nightly", "backup", recipeCron},
-		{"systemd", "nightly", "backup", func(t *testing.T, dir string) []string { return recipeUnit(t, "systemd-timer", dir) }},
-		{"kubernetes", "nightly-report", "report", recipePod},
+		{"systemd", "nightly", "backup", func(t *testing.T, dir string) []string { return recipeUnit(t, "A systemd timer", dir) }},
+		{"kubernetes", "report", "report", recipePod},
 	} {
 		scenario := func(name string, failures int, f func(s *recipeSite, argv []string)) {
 			t.Run(recipe.name+"/"+name, func(t *testing.T) {
@@ -218,6 +218,9 @@ func TestEdgeRecipesRunOnce(t *testing.T) {
 				first.want(failures, "")
 				second.want(0, "")
 				third.want(0, "")
+				if mail := second.out.String() + third.out.String(); recipe.name == "cron" && mail != "" {
+					s.T.Errorf("cron would mail %q", mail)
+				}
 			})
 		}
 		scenario("one after another, after every kind of failure", 1, func(s *recipeSite, argv []string) {
@@ -277,7 +280,7 @@ func recipeFlakyProxy(s *recipeSite) (endpoint string, refused *sync.Map) {
 func TestEdgeRecipeShell(t *testing.T) {
 	t.Parallel()
 	s := newRecipeSite(t)
-	script := recipePart(t, "shell", `(?s)count.sh <<'END'\n(.*?)END\n`)[0]
+	script := recipePart(t, "A shell script", `(?s)count.sh <<'END'\n(.*?)END\n`)[0]
 	s.write("count.sh", script)
 	count := []string{s.dir + "/count.sh"}
 	under := func(lease string) []string { return []string{s.Program, "lock", lease, "--", count[0]} }
@@ -310,7 +313,7 @@ func TestEdgeRecipeShell(t *testing.T) {
 func TestEdgeRecipeStandby(t *testing.T) {
 	t.Parallel()
 	s := newRecipeSite(t)
-	argv := recipeUnit(t, "standby", s.dir)
+	argv := recipeUnit(t, "A standby service", s.dir)
 	s.begin(argv, "FENCEPOST_AUTH_TOKEN=wrong").want(cli.ExitNotAcquired, "unauth")
 
 	s.write("hold", "")

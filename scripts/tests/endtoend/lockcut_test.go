@@ -65,7 +65,7 @@ func TestP7_CommandIsGoneWhenNoNodeAnswers(t *testing.T) {
 
 // Two hosts, one name: the first is cut off from all nodes. Its command's last
 // output is before the first output of the second's. FENCEPOST_TEST_CUTS sets how
-// many runs there are (make cuts: 50), and shortens the TTL for an idle machine.
+// many runs there are (such as 50), and shortens the TTL for an idle machine.
 func TestP7_CutOffCommandEndsBeforeTheNextBegins(t *testing.T) {
 	t.Parallel()
 	runs, ttl := 2, "6s" // the margin, a tenth, must outlast the delays of a busy machine

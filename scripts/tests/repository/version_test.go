@@ -58,7 +58,7 @@ func TestVersionIsTheSameEverywhere(t *testing.T) {
 	wantInFile(t, "docs/guide/spring.md", mavenVersion)
 	wantInFile(t, "deploy/chart/Chart.yaml", "version: "+version+"\nappVersion: "+version+"\n")
 	wantInFile(t, "docs/operations/kubernetes.md", "/fencepost:"+version+"\n")
-	wantInFile(t, "docs/guide/recipes/ci.md", "/fencepost:"+version+"\n")
+	wantInFile(t, "docs/guide/testing.md", "/fencepost:"+version+"\n")
 	wantInFile(t, "deploy/kubernetes.yaml", "image: fencepost:"+version+"\n")
 	wantInFile(t, "deploy/kubernetes-backup.yaml", "image: fencepost:"+version+"\n")
 	wantInFile(t, "SECURITY.md", "The newest release is "+changelogReleases(t)[0].version+" ")

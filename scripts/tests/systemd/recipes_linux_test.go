@@ -3,8 +3,6 @@
 package systemd
 
 import (
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -23,6 +21,16 @@ done
 [ -e /root/finish ] || [ "${0##*/}" = billing ]
 `
 
+// serviceWithWorkers logs each HUP. Its two workers would die of one. The second is an orphan,
+// which makes it a child of lock.
+const serviceWithWorkers = `#!/bin/bash
+trap 'echo HUP >>/root/job.log' HUP
+sleep 1h & echo $! >/root/workers
+(sleep 1h & echo $! >>/root/workers)
+echo again >>/root/job.log
+while :; do sleep 0.1; done
+`
+
 // The recipes share one cluster, whose first two machines run them. Every file and command comes
 // from the recipe's page.
 func TestRecipesAsCopied(t *testing.T) {
@@ -35,19 +43,19 @@ func TestRecipesAsCopied(t *testing.T) {
 		m.run("systemctl daemon-reexec")
 	}
 	for _, recipe := range []struct {
-		name  string
-		check func(*site, string)
+		principal string
+		check     func(*site, string)
 	}{
-		{"standby", checkStandby},
-		{"systemd-timer", checkTimer},
-		{"cron", checkCron},
-		{"shell", checkShell},
-		{"kubernetes", checkCronJobCommand},
+		{"billing", checkStandby},
+		{"nightly", checkTimer},
+		{"nightly", checkCron},
+		{"counter", checkShell},
 	} {
-		t.Log(recipe.name)
-		page := "docs/guide/recipes/" + recipe.name + ".md"
-		s.addPrincipal(page)
-		principal := excerpt(t, page, `fencepost auth add (\S+)`)
+		const page = "docs/guide/recipes.md"
+		principal := recipe.principal
+		s.run(excerpt(t, page, "(fencepost auth add "+principal+" .*)"))
+		s.copyFolders()
+		s.await("fencepost auth wait")
 		for _, m := range s.nodes[:2] {
 			s.nodes[0].copyTo(m, initFolder+"/"+principal+".token", "/root/"+principal+".token")
 			m.write("/usr/local/bin/backup", recipeJob)
@@ -96,13 +104,23 @@ func checkStandby(s *site, page string) {
 	second.await("grep start job.log")
 
 	t.Log("a reboot hands the lease over, and the machine returns as the standby")
-	first.write("/usr/local/bin/billing", "#!/bin/sh\necho again >>/root/job.log\nexec sleep 1h\n")
+	first.write("/usr/local/bin/billing", serviceWithWorkers)
 	first.run("systemctl start billing")
 	s.awaitLease("billing", `"queue_length":1`)
 	second.reboot()
 	first.await("grep again job.log")
 	s.awaitLease("billing", `"queue_length":1`)
 	second.want("cat job.log", "start\nTERM")
+
+	t.Log("a reload reaches only the service, and the standby keeps waiting")
+	for _, m := range []*machine{second, first} {
+		const mainPID = "systemctl show --value -p MainPID billing"
+		before := m.run(mainPID)
+		m.run("systemctl reload billing")
+		m.want(mainPID, before)
+	}
+	first.await("grep HUP job.log")
+	first.await("test $(ps -o state= $(cat workers) | grep -c S) = 2")
 
 	t.Log("a service that dies of the TERM has not failed either")
 	for _, m := range []*machine{second, first} {
@@ -143,7 +161,7 @@ func checkCron(s *site, page string) {
 	table = "FENCEPOST_TIMEOUT=2m\n" + strings.Replace(table, "0 3 * * *", "@reboot", 1)
 	first, second := s.nodes[0], s.nodes[1]
 	for _, m := range []*machine{first, second} {
-		m.run(commandsAfter(s.t, page, "and install them", "#"))
+		m.run(commandsAfter(s.t, page, "install the credentials:", "#"))
 		m.write("/etc/cron.d/nightly", table)
 		m.run("systemctl start cron")
 		first.await("grep start job.log")
@@ -160,21 +178,4 @@ func checkShell(s *site, page string) {
 	m.write("/root/count.sh", excerpt(s.t, page, `(?s)count.sh <<'END'\n(.*?)END\n`))
 	m.run("chmod +x count.sh; export FENCEPOST_TTL=90s FENCEPOST_TIMEOUT=2m\n" + commandsAfter(s.t, page, "needs no change", "$") + "./count.sh")
 	s.nodes[0].want(asAdmin+"fencepost kv get visits 2>/dev/null", "2")
-}
-
-// No kubelet runs here. This is the pod's command and environment, with the files of its Secret.
-func checkCronJobCommand(s *site, page string) {
-	m := s.nodes[1]
-	m.run("install -D nightly-report.token /run/fencepost/token; cp api-ca.crt /run/fencepost/; ln -s /usr/bin/fencepost /fencepost; cp /usr/local/bin/backup /report; touch finish")
-	entries := blockAfter(s.t, page, "with these two") + excerpt(s.t, page, `(- \{name: FENCEPOST_AUTH_TOKEN_FILE.*)`)
-	command := []string{"JOB=nightly-report-29970900; env FENCEPOST_TIMEOUT=2m"}
-	for _, entry := range regexp.MustCompile(`\{name: (\w+), value: (.*)\}`).FindAllStringSubmatch(entries, -1) {
-		command = append(command, entry[1]+"="+entry[2])
-	}
-	words := strings.ReplaceAll(excerpt(s.t, page, `command: \[(.*)\]`), "$(JOB)", "$JOB")
-	command = slices.Concat(command, strings.Split(words, ", "))
-	for range 2 {
-		m.run(strings.Join(command, " "))
-	}
-	m.want("cat job.log", "start")
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/clienttest"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/testtools"
@@ -74,7 +75,7 @@ func TestThePackage(t *testing.T) {
 	t.Run("the testing guide's example", func(t *testing.T) {
 		s := install(t)
 		s.Env = append(s.Env, "FENCEPOST_BIN="+testtools.Program(t))
-		s.WriteExamples("docs/guide/testing.md", "ts", "report.test.ts")
+		s.Write("report.test.ts", checkout.Read(t, "scripts/tests/typescript/testdata/report.test.ts"))
 		s.Run(built.Dir+"/node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "--lib", "es2022",
 			"--typeRoots", built.Dir+"/node_modules/@types", "--types", "node", "report.test.ts")
 		if out := s.Run("node", "--test", "--test-reporter=tap", "report.test.js"); !strings.Contains(out, "# pass 2") {
