@@ -12,6 +12,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/cmd/fencepost/internal/permissions"
 	"fencepost/cmd/fencepost/internal/stream"
 	"fencepost/httpapi/access"
@@ -40,6 +41,7 @@ The file also has a secret by which nodes recognize each other. Keep it private.
 Changes keep its owner, group, mode and comments, so you can make them as root.`
 	for _, sub := range c.Commands() {
 		sub.Flags().StringVar(&path, "auth-file", "auth.yaml", "the file with principals and permissions")
+		options.Declare(sub.Flags(), "auth-file", options.File, options.Check, options.HandlesEmpty)
 		sub.PreRunE = func(*cobra.Command, []string) error {
 			if path == stream.Stdio || path == "" {
 				return exit.UsageError(errors.New("--auth-file must name a file, not a stream; a file named - is ./-"))
@@ -47,7 +49,8 @@ Changes keep its owner, group, mode and comments, so you can make them as root.`
 			return nil
 		}
 	}
-	return c
+	notOnWindows(c, "lock the file and keep it private")
+	return options.DeclareCommand(c, options.Local)
 }
 
 func (e *environment) warnAbout(p *access.Policy) {
@@ -284,7 +287,7 @@ any time. Don't finish before all have the first step: a node without it is cut 
 }
 
 func newAuthWaitCommand(env *environment, path *string) *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use: "wait", Short: "Wait until all nodes use this file", Args: arguments(0),
 		Long: `Wait until all members of the cluster at --endpoints use this file. If one doesn't
 within --timeout, the command names it, and exits with 3.
@@ -303,6 +306,7 @@ Any principal may ask.`,
 			return env.printf(map[string]any{"permissions": p.Digest(), "nodes": members}, "%d of %[1]d nodes use the permissions %s\n", members, p.Digest())
 		}),
 	}
+	return options.DeclareCommand(c, options.Client)
 }
 
 func newAuthListCommand(env *environment, path *string) *cobra.Command {

@@ -6,9 +6,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"fencepost/client"
-	"fencepost/httpapi/wire"
+	"fencepost/cmd/fencepost/internal/options"
 )
 
 const (
@@ -53,49 +54,48 @@ func listNodes(ctx context.Context, c *client.Client, prefix string) (names []st
 
 // addCompletions tells the shell what Tab can complete: names come from the cluster.
 func addCompletions(env *environment, root *cobra.Command) {
-	command := func(path string) *cobra.Command {
-		c, _, err := root.Find(strings.Fields(path))
-		if err != nil {
-			panic(err)
-		}
-		return c
-	}
-	for path, list := range map[string]lister{
-		"lock": listLeases, "acquire": listLeases, "renew": listLeases, "release": listLeases, "leases": listLeases, "unblock": listLeases, "history": listLeases,
-		"kv get": listKeys, "kv put": listKeys, "kv delete": listKeys, "kv fence": listKeys, "kv move": listKeys, "kv list": listKeys,
-		"cluster remove": listNodes, "cluster transfer": listNodes,
-	} {
-		complete := env.completion(list)
-		command(path).ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
-			if len(args) > 0 { // such as the command behind 'lock NAME --'
-				return nil, cobra.ShellCompDirectiveDefault
-			}
-			return complete(cmd, args, begun)
-		}
-	}
-	flag := func(path, name string, complete cobra.CompletionFunc) {
-		if err := command(path).RegisterFlagCompletionFunc(name, complete); err != nil {
-			panic(err)
-		}
-	}
-	flag("kv move", "to", env.completion(listLeases))
-	flag("kv move", "from", env.completion(listLeases))
-	for _, path := range []string{"kv put", "kv delete", "kv fence"} {
-		flag(path, "lease", env.completion(listLeases))
-		flag(path, "guard", oneOf(string(client.Latest), string(client.Held)))
-	}
-	flag("watch", "kind", oneOf(wire.WatchLease, wire.WatchKV, wire.WatchRefused))
-	flag("guard sql", "dialect", oneOf(dialects()...))
-	for _, path := range []string{"server", "dev"} {
-		flag(path, "log-level", oneOf("trace", "debug", "info", "warn", "error"))
-	}
-	flag("", "output", func(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	completeCommand(env, root)
+	completeFlag(root, "output", func(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return outputs(cmd), cobra.ShellCompDirectiveNoFileComp
 	})
 }
 
-func oneOf(values ...string) cobra.CompletionFunc {
-	return cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
+// completeCommand follows the declarations of a command, its flags and its subcommands.
+func completeCommand(env *environment, cmd *cobra.Command) {
+	switch {
+	case cmd.HasSubCommands():
+		for _, sub := range cmd.Commands() {
+			completeCommand(env, sub)
+		}
+	case options.CommandHas(cmd, options.LeaseArgument):
+		cmd.ValidArgsFunction = firstArgument(env.completion(listLeases))
+	case options.CommandHas(cmd, options.KeyArgument):
+		cmd.ValidArgsFunction = firstArgument(env.completion(listKeys))
+	case options.CommandHas(cmd, options.NodeArgument):
+		cmd.ValidArgsFunction = firstArgument(env.completion(listNodes))
+	}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if options.Has(f, options.LeaseName) {
+			completeFlag(cmd, f.Name, env.completion(listLeases))
+		} else if choices := options.Choices(f); choices != nil {
+			completeFlag(cmd, f.Name, cobra.FixedCompletions(choices, cobra.ShellCompDirectiveNoFileComp))
+		}
+	})
+}
+
+func firstArgument(complete cobra.CompletionFunc) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) > 0 { // such as the command behind 'lock NAME --'
+			return nil, cobra.ShellCompDirectiveDefault
+		}
+		return complete(cmd, args, begun)
+	}
+}
+
+func completeFlag(cmd *cobra.Command, name string, complete cobra.CompletionFunc) {
+	if err := cmd.RegisterFlagCompletionFunc(name, complete); err != nil {
+		panic(err)
+	}
 }
 
 // completion asks the cluster. Where it does not answer there is nothing to complete.

@@ -14,7 +14,9 @@ import (
 )
 
 func newDebugCommand(env *environment) *cobra.Command {
-	return newGroupCommand("debug", "Inspect a stopped node", newDebugLogCommand(env))
+	c := newGroupCommand("debug", "Inspect a stopped node", newDebugLogCommand(env))
+	notOnWindows(c, "lock a data directory")
+	return options.DeclareCommand(c, options.Local)
 }
 
 func newDebugLogCommand(env *environment) *cobra.Command {
@@ -53,6 +55,7 @@ numbers in it are strings, and bytes are base64:
 	}
 	f := c.Flags()
 	f.StringVar(&dir, "data-dir", "", "directory of the node")
+	options.Declare(f, "data-dir", options.Directory)
 	options.Number(f, &from, "from", 0, wire.MaxNumber, "first index (default: the first there is)")
 	options.Number(f, &to, "to", 0, wire.MaxNumber, "last index (default: the last there is)")
 	return c

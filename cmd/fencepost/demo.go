@@ -11,6 +11,7 @@ import (
 
 	"fencepost/cmd/fencepost/internal/demo"
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/guard"
 )
 
@@ -46,11 +47,12 @@ PGHOST and so on as usual; the demo makes a database of its own, and drops it.`,
 	c.Flags().StringVar(&database, "sql", "", "tell it with a real database: sqlite or postgres")
 	c.Flags().Lookup("sql").NoOptDefVal = string(guard.SQLite)
 	c.AddCommand(newDemoWorkerCommand(env))
-	return c
+	notOnWindows(c, "run and pause servers")
+	return options.DeclareCommand(c, options.Local)
 }
 
 func newDemoWorkerCommand(env *environment) *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use: "worker NAME", Short: "A writer of the demo", Args: arguments(1, "NAME"), Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := env.client()
@@ -61,4 +63,5 @@ func newDemoWorkerCommand(env *environment) *cobra.Command {
 			return demo.Work(cmd.Context(), c, args[0], env.stdin, env.stdout)
 		},
 	}
+	return options.DeclareCommand(c, options.Client)
 }

@@ -48,10 +48,12 @@ fixtures do all this for you: see docs/guide/testing.md.`,
 	options.Number(c.Flags(), &cfg.Port, "port", 0, 1<<16-1-server.DevRaftPort-devMaxNodes, "HTTP port of the first node; 0 picks free ports for all")
 	options.Number(c.Flags(), &cfg.WatchHistory, "watch-history", 1, options.MaxCount, "events that are kept to resume a watch, and as many renewals")
 	c.Flags().StringVar(&cfg.DataDir, "data-dir", "", "directory that keeps the data")
+	options.Declare(c.Flags(), "data-dir", options.Directory)
 	c.Flags().BoolVar(&cfg.ExitWithParent, "exit-with-parent", false, "stop when standard input ends: give it a pipe, which closes however the parent ends")
 	c.Flags().BoolVar(&cfg.Control, "control", false, "for test fixtures: like --exit-with-parent, and take requests on standard input that revoke leases and replace their holders")
 	logFlags(c.Flags(), &cfg.Log, "error")
-	return c
+	notOnWindows(c, "lock and sync a data directory")
+	return options.DeclareCommand(c, options.Local)
 }
 
 // checkDev refuses settings that can't work together.

@@ -21,7 +21,9 @@ func claimFlags(f *pflag.FlagSet, a *lock.Claim) {
 	a.Slots, a.Take = 1, 1
 	ttlFlag(f, &a.TTL, "the lease expires this long after you acquired or last renewed it")
 	options.Wait(f, &a.Wait, "wait", "how long to wait if somebody else holds the lease: 10s, for example, or forever")
+	options.Declare(f, "wait", options.Milliseconds)
 	options.Duration(f, &a.Grace, "grace", 0, span(limits.MaxGraceMS), "extra time after the lease has expired, before anybody else can get it (at most 1m)")
+	options.Declare(f, "grace", options.Milliseconds)
 	options.Number(f, &a.Slots, "slots", 1, fsm.MaxSlots, "how many slots the lease has; with more than 1, several holders can share it")
 	options.Number(f, &a.Take, "take", 1, fsm.MaxSlots, "how many slots to take: 1 to share the lease, all of them to have it alone")
 }
@@ -29,6 +31,7 @@ func claimFlags(f *pflag.FlagSet, a *lock.Claim) {
 func ttlFlag(f *pflag.FlagSet, ttl *time.Duration, usage string) {
 	limits := httpapi.DefaultLimits()
 	options.Duration(f, ttl, "ttl", span(limits.MinTTLMS), span(limits.MaxTTLMS), usage)
+	options.Declare(f, "ttl", options.Milliseconds)
 }
 
 func span(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -40,5 +40,5 @@ may be missing. Times are local, by the clock of the node that led then.
 	options.Since(c.Flags(), &p.Since, "since", "leave out what ended before")
 	options.Number(c.Flags(), &p.Limit, "limit", 1, pageSize, "at most so many holders, and refused writes (default 100; with --since, 1000)")
 	c.Flags().BoolVar(&p.Stale, "stale", false, "let a node answer that may be behind, or has no leader")
-	return c
+	return options.DeclareCommand(c, options.LeaseArgument)
 }

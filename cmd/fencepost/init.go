@@ -16,6 +16,7 @@ func newInitCommand(env *environment) *cobra.Command {
 	d := &setup.Directory{ValidFor: 365 * 24 * time.Hour}
 	directory := func() setup.Directory {
 		d.Config = env.config
+		d.Program = newRootCommand(new(environment))
 		return *d
 	}
 	withNodes := func(do func(setup.Directory, []string) (*setup.Report, error)) func(*cobra.Command, []string) error {
@@ -69,8 +70,10 @@ node, if you copy its folder by hand.`
 	}
 	f := c.PersistentFlags()
 	f.StringVar(&d.Path, "dir", "", "the cluster's directory (default: the one that you are in, or else "+setup.DefaultPath+")")
+	options.Declare(f, "dir", options.Directory)
 	options.Duration(f, &d.ValidFor, "valid-for", time.Hour, setup.CAValidFor, "how long the certificates that this command issues are valid")
-	return c
+	notOnWindows(c, "keep keys private")
+	return options.DeclareCommand(c, options.Local)
 }
 
 func (e *environment) printSetup(r *setup.Report, err error) error {

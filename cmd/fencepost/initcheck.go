@@ -36,7 +36,7 @@ func checkServerFile(dir string, locate push.Locate) error {
 		if !filepath.IsAbs(f.Value.String()) {
 			return fmt.Errorf("%s depends on the node's working directory: put 'paths-from-config: true' at the top", f.Name)
 		}
-		private := strings.HasSuffix(f.Name, "-key") || strings.HasSuffix(f.Name, "-cert") // one file may have both
+		private := options.Has(f, options.PrivateKey)
 		local, err := locate(strings.TrimPrefix(f.Value.String(), dir+string(filepath.Separator)), private)
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.Name, err)

@@ -69,6 +69,7 @@ func newPushCommand(env *environment, directory func() setup.Directory) *cobra.C
 	}
 	f := c.Flags()
 	f.BoolVar(&o.DryRun, "dry-run", false, "show what would change, and change nothing")
+	options.Declare(f, "dry-run", options.Check)
 	f.BoolVar(&o.Start, "start", false, "enable and start the systemd unit of nodes that are stopped")
 	f.BoolVar(&o.NewCluster, "new-cluster", false, "let --start form a new, empty cluster, although this directory has had one")
 	f.BoolVar(&o.Restart, "restart", false, "restart nodes whose settings have changed, one at a time, while all others are ready")
@@ -77,6 +78,7 @@ func newPushCommand(env *environment, directory func() setup.Directory) *cobra.C
 	f.StringVar(&o.Owner, "owner", "fencepost", "the user that the node runs as, who gets the files")
 	f.StringVar(&o.SSH.User, "ssh-user", "", "the user to log in as (default: as in your ssh configuration)")
 	f.StringVar(&o.SSH.Config, "ssh-config", "", "ssh configuration file to use in place of ~/.ssh/config")
+	options.Declare(f, "ssh-config", options.File, options.WorkingDirectoryFirst)
 	options.Duration(f, &o.SSH.ConnectTimeout, "connect-timeout", time.Second, time.Hour, "after how long a machine that ssh can't connect to counts as unreachable")
-	return c
+	return options.DeclareCommand(c, options.UsesTimeout)
 }

@@ -27,7 +27,7 @@ func newKVCommand(env *environment) *cobra.Command {
 Every write needs the token of a lease. A write is refused if somebody else has
 acquired that lease since. Each key remembers the newest token that changed it (its
 watermark), and refuses older ones.`
-	return c
+	return options.DeclareCommand(c, options.KeyArgument)
 }
 
 // A writing is the flags that every guarded write has.
@@ -44,9 +44,14 @@ func (w *writing) flags(c *cobra.Command, env *environment) {
 	f := c.Flags()
 	tokenFlag(f, &w.token)
 	f.StringVar(&w.guard, "guard", string(client.Latest), "latest: refuse the write once somebody else has got the lease; held: as soon as the lease has ended")
+	options.Declare(f, "guard", options.Check)
+	options.DeclareChoices(f, "guard", string(client.Latest), string(client.Held))
 	f.StringVar(&w.lease, "lease", "", "refuse the write if the token belongs to another lease than this")
+	options.Declare(f, "lease", options.Check, options.LeaseName)
 	options.Number(f, &w.version, "if-version", 0, wire.MaxNumber, "only if the key has this version (0: does not exist)")
+	options.Declare(f, "if-version", options.Check)
 	f.BoolVar(&w.absent, "if-absent", false, "only if the key does not exist")
+	options.Declare(f, "if-absent", options.Check)
 	keyFlag(c, env)
 	w.flagsSet = f.Changed
 }
@@ -99,6 +104,7 @@ A new key belongs to the token's lease: other leases can't change it. With --ope
 	}
 	w.flags(c, env)
 	c.Flags().StringVar(&file, "file", "", "read the value from this file; - is standard input")
+	options.Declare(c.Flags(), "file", options.File, options.WorkingDirectoryFirst)
 	c.Flags().StringVar(&contentType, "content-type", "application/octet-stream", "stored with the value")
 	c.Flags().BoolVar(&open, "open", false, "a new key belongs to no lease: any lease can change it")
 	return c
@@ -180,8 +186,10 @@ func newDeletePrefixCommand(env *environment) *cobra.Command {
 	}
 	f := c.Flags()
 	f.BoolVar(&dryRun, "dry-run", false, "change nothing: list the keys, with their count and bytes")
+	options.Declare(f, "dry-run", options.Check)
 	f.BoolVar(&yes, "yes", false, "do not ask")
 	options.Number(f, &d.AsOf, "as-of", 1, wire.MaxNumber, "keep keys written after this index, which a dry run prints (default: now)")
+	options.Declare(f, "as-of", options.Check)
 	return c
 }
 
@@ -299,7 +307,7 @@ func newKeyListCommand(env *environment) *cobra.Command {
 		}),
 	}
 	c.Flags().BoolVar(&values, "values", false, "print values, too (with -o json)")
-	return c
+	return options.DeclareCommand(c, options.PrefixArgument)
 }
 
 func leaseOrOpen(lease string) string { return cmp.Or(lease, "(open)") }
@@ -336,7 +344,9 @@ then move.
 	}
 	f := c.Flags()
 	f.StringVar(&m.to, "to", "", "the lease that gets the key")
+	options.Declare(f, "to", options.LeaseName)
 	f.StringVar(&m.from, "from", "", "the lease that has the key (default: the one that the key names)")
+	options.Declare(f, "from", options.LeaseName)
 	tokenFlag(f, &m.token)
 	options.Number(f, &m.toToken, "to-token", 1, wire.MaxNumber, "token of the lease that gets the key")
 	f.BoolVar(&m.open, "open", false, "any lease can change the key from now on")

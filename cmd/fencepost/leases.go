@@ -71,7 +71,7 @@ With -o token, only the token is printed:
 	c.Flags().StringVar(&want.Holder, "holder", "", "who holds the lease, for others to see (default user@host)")
 	options.Pairs(c.Flags(), &metadata, "metadata", "shown with the lease; for several pairs, repeat the flag, or put commas between them")
 	keyFlag(c, env)
-	return c
+	return options.DeclareCommand(c, options.LeaseArgument)
 }
 
 // gaveUp takes back an acquire that was interrupted: nobody would use what it gets.
@@ -106,7 +106,7 @@ func newRenewCommand(env *environment) *cobra.Command {
 	}
 	ttlFlag(c.Flags(), &ttl, "new TTL; it never shortens the time that is left (default: the TTL it had)")
 	tokenFlag(c.Flags(), &token)
-	return c
+	return options.DeclareCommand(c, options.LeaseArgument)
 }
 
 func newReleaseCommand(env *environment) *cobra.Command {
@@ -129,11 +129,11 @@ func newReleaseCommand(env *environment) *cobra.Command {
 	}
 	tokenFlag(c.Flags(), &token)
 	keyFlag(c, env)
-	return c
+	return options.DeclareCommand(c, options.LeaseArgument)
 }
 
 func newLeasesCommand(env *environment) *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use: "leases [PREFIX | NAME]", Short: "List leases: who holds them, and which ended recently", Args: arguments(0, "PREFIX"),
 		Long: `List leases: who holds them, and which ended recently.
 
@@ -190,6 +190,7 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 			return lastruns.Print(env.stdout, name, runs)
 		}),
 	}
+	return options.DeclareCommand(c, options.LeaseArgument, options.PrefixArgument)
 }
 
 // withWaiters reads a listed lease again, because a list has no waiters.

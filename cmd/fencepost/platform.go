@@ -4,32 +4,38 @@ import (
 	"cmp"
 	"fmt"
 	"runtime"
-	"strings"
 
 	"github.com/spf13/cobra"
 
-	"fencepost/cmd/fencepost/internal/stream"
+	"fencepost/cmd/fencepost/internal/options"
 )
+
+const (
+	windowsLacksKey = "windows-lacks"
+	outsideLinuxKey = "outside-linux"
+)
+
+// notOnWindows declares that a command and its subcommands need an ability that Windows lacks.
+func notOnWindows(cmd *cobra.Command, ability string) {
+	options.Annotate(cmd, windowsLacksKey, ability)
+}
+
+// warnOutsideLinux declares that a command runs with less protection on other systems.
+func warnOutsideLinux(cmd *cobra.Command, warning string) {
+	options.Annotate(cmd, outsideLinuxKey, warning)
+}
+
+func (e *environment) operatingSystem() string { return cmp.Or(e.system, runtime.GOOS) }
 
 // checkPlatform refuses a command that can't be safe on this operating system, and warns about
 // one that runs with less protection than on Linux.
-func (e *environment) checkPlatform(cmd *cobra.Command, args []string) error {
-	system, path := cmp.Or(e.system, runtime.GOOS), strings.Fields(cmd.CommandPath())[1:]
-	if system == "linux" || len(path) == 0 {
-		return nil
+func (e *environment) checkPlatform(cmd *cobra.Command) error {
+	system := e.operatingSystem()
+	if ability := options.Annotation(cmd, windowsLacksKey); system == "windows" && ability != "" {
+		return fmt.Errorf("'%s' is not supported on Windows, where fencepost can't %s: run it on Linux", cmd.CommandPath(), ability)
 	}
-	needs := map[string]string{
-		"server": "lock and sync a data directory", "dev": "lock and sync a data directory", "demo": "run and pause servers",
-		"recover": "lock and sync a data directory", "debug": "lock a data directory",
-		"auth": "lock the file and keep it private", "init": "keep keys private", "lock": "stop the command when the lease is lost",
-	}[path[0]]
-	switch {
-	case system == "windows" && needs != "":
-		return fmt.Errorf("'%s' is not supported on Windows, where fencepost can't %s: run it on Linux", cmd.CommandPath(), needs)
-	case system == "windows" && cmd.Name() == "save" && args[0] != stream.Stdio:
-		e.warn("on Windows a backup gets the access rights of its folder, and a power failure just after saving can undo it")
-	case path[0] == "lock":
-		e.warn("on %s the command outlives a fencepost that is killed, and processes that leave its group are not stopped: write with the token", system)
+	if warning := options.Annotation(cmd, outsideLinuxKey); system != "linux" && warning != "" {
+		e.warn("on %s %s", system, warning)
 	}
 	return nil
 }

@@ -67,11 +67,13 @@ run it again.`,
 	}
 	f := c.Flags()
 	f.StringVar(&dir, "data-dir", "", "data directory of the surviving node")
+	options.Declare(f, "data-dir", options.Directory)
 	options.Number(f, &o.Above, "above", 0, wire.MaxNumber, "make all new tokens greater than this; needed if a database or another system has seen a greater token than the floor shown")
 	f.BoolVar(&o.ConfirmJump, "confirm-jump", false, "allow a jump that uses up more than half of all tokens, because of --above or the clock")
 	f.BoolVar(&o.Removed, "removed", false, "take the directory of a node that was removed from the cluster, if there is no other")
 	f.BoolVar(&yes, "yes", false, "do not ask")
-	return c
+	notOnWindows(c, "lock and sync a data directory")
+	return options.DeclareCommand(c, options.Local)
 }
 
 func recoverFrom(ctx context.Context, env *environment, r *recovery.Recovery, dir string, yes bool) error {
@@ -150,7 +152,8 @@ waiters get the lease in order. It never ends a lease that was granted since.
 ` + unblockRisk + `
 
 The command lists the names with their former holders, and asks for confirmation.
-It exits with 1 if NAME is not blocked. The leader writes what was freed to its audit log.`,
+It exits with 1 if NAME is not blocked. The leader writes what was freed to its audit log.
+That log lists the first 1,000 names. Watchers see the event released, with the reason restored.`,
 		Args: arguments(0, "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch q.Name = strings.Join(args, ""); {
@@ -173,8 +176,9 @@ It exits with 1 if NAME is not blocked. The leader writes what was freed to its 
 	f := c.Flags()
 	f.BoolVar(&q.All, "all", false, "free every name that is blocked")
 	f.BoolVar(&q.DryRun, "dry-run", false, "only list what is blocked")
+	options.Declare(f, "dry-run", options.Check)
 	f.BoolVar(&yes, "yes", false, "do not ask")
-	return c
+	return options.DeclareCommand(c, options.LeaseArgument)
 }
 
 const unblockRisk = `Make sure that the former holders have stopped. Their tokens are refused, but one that

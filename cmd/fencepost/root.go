@@ -97,7 +97,7 @@ environment overrides the file:
 		Args:          isCommand,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
-			if err := env.checkPlatform(cmd, args); err != nil {
+			if err := env.checkPlatform(cmd); err != nil {
 				return err
 			}
 			if err := configure(env, cmd, args); err != nil {
@@ -129,11 +129,17 @@ environment overrides the file:
 	f := root.PersistentFlags()
 	endpoints := []string{"http://127.0.0.1:7001", "http://127.0.0.1:7002", "http://127.0.0.1:7003"} // of 'make run' and 'make cluster'
 	f.StringSliceVar(&env.endpoints, "endpoints", endpoints, "the nodes, separated by commas: host:port, or a URL")
+	options.Declare(f, "endpoints", options.Connection, options.SkipsEmptyItems)
 	f.StringVar(&env.authToken, "auth-token", "", "your auth token, if the cluster has permissions; to keep it out of the process list, set FENCEPOST_AUTH_TOKEN or use --config")
+	options.Declare(f, "auth-token", options.Connection, options.AuthToken)
 	f.StringVar(&env.tokenFile, "auth-token-file", "", "file with your auth token; like the TLS files, it can be replaced while a command runs")
+	options.Declare(f, "auth-token-file", options.Connection, options.File)
 	f.StringVar(&env.tls.CA, "tls-ca", "", "PEM file with the CA certificates that the nodes' certificates are checked against (default: the system's)")
+	options.Declare(f, "tls-ca", options.TLS, options.File, options.CA, options.Check)
 	f.StringVar(&env.tls.Cert, "tls-cert", "", "PEM file with your client certificate, if the nodes require one")
+	options.Declare(f, "tls-cert", options.TLS, options.File, options.PrivateKey, options.Check)
 	f.StringVar(&env.tls.Key, "tls-key", "", "PEM file with the key of --tls-cert")
+	options.Declare(f, "tls-key", options.TLS, options.File, options.PrivateKey, options.Check)
 	f.StringVarP(&env.output, "output", "o", outputText, "what to print: text or json")
 	options.Duration(f, &env.timeout, "timeout", time.Millisecond, options.MaxSpan, "how long to retry. Without this flag, a command (but not lock) fails at once if no node is running")
 	f.StringVar(&env.config, "config", "", "YAML file with flags; - is standard input")
@@ -141,6 +147,7 @@ environment overrides the file:
 	add(root, "Leases and keys:", newLockCommand(env), newAcquireCommand(env), newRenewCommand(env), newReleaseCommand(env), newLeasesCommand(env), newKVCommand(env), newWatchCommand(env), newHistoryCommand(env), newGuardCommand(env))
 	add(root, "Running a cluster:", newInitCommand(env), newServerCommand(env), newDevCommand(env), newClusterCommand(env), newSnapshotCommand(env), newBenchCommand(env), newDemoCommand(env), newRecoverCommand(env), newUnblockCommand(env), updatingFolders(env, newAuthCommand(env)), newDebugCommand(env))
 	root.AddCommand(newVersionCommand(env), &cobra.Command{Use: "exit-codes", Short: "What the exit codes mean", Long: exit.Help})
+	declareRemaining(root)
 	options.AcceptSpellings(root)
 	addCompletions(env, root)
 	return root

@@ -52,8 +52,11 @@ SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT sto
 	f := c.Flags()
 	f.StringVar(&cfg.Name, "name", "", "name of this node, for people; unique in the cluster")
 	f.StringVar(&cfg.DataDir, "data-dir", "", "directory for this node's log and snapshots")
+	options.Declare(f, "data-dir", options.Directory)
 	f.StringVar(&cfg.HTTPAddr, "http-addr", "127.0.0.1:7001", "host:port to serve the HTTP API on")
+	options.Declare(f, "http-addr", options.ListenAddress)
 	f.StringVar(&cfg.RaftAddr, "raft-addr", "127.0.0.1:7101", "host:port for Raft")
+	options.Declare(f, "raft-addr", options.ListenAddress)
 	f.StringVar(&s.AdvertiseHTTP, "advertise-http", "", "host:port at which others reach the API, if not --http-addr")
 	f.StringVar(&cfg.AdvertiseRaft, "advertise-raft", "", "host:port at which others reach Raft, if not --raft-addr")
 	f.StringSliceVar(&cfg.Peers, "peers", nil, "URLs of all nodes, this one included")
@@ -79,15 +82,23 @@ SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT sto
 	options.Size(f, &cfg.MaxHistoryBytes, "max-history-bytes", 0, cluster.MaxHistoryBytes, "disk space for past holders and refused writes: from 16MiB to 2GiB, or 0 to keep none")
 	f.StringVar(&s.MemoryLimit, "memory-limit", "", "try to use no more memory than this, such as 512MiB: values are refused at 60 % of it, leases at 75 %; without it, 90 % of the control group's limit")
 	f.StringVar(&s.HTTPTLS.ClientCA, "tls-client-ca", "", "PEM file with CA certificates; every client of the API, other nodes too, then needs a certificate signed by one of these CAs")
+	options.Declare(f, "tls-client-ca", options.File, options.CA, options.Check)
 	f.StringVar(&s.RaftTLS.Cert, "raft-tls-cert", "", "PEM file of this node's certificate for Raft")
+	options.Declare(f, "raft-tls-cert", options.File, options.PrivateKey, options.Check)
 	f.StringVar(&s.RaftTLS.Key, "raft-tls-key", "", "PEM file of its key")
+	options.Declare(f, "raft-tls-key", options.File, options.PrivateKey, options.Check)
 	f.StringVar(&s.RaftTLS.CA, "raft-tls-ca", "", "PEM file with the certificate of the CA that signs the nodes' Raft certificates, and no others")
+	options.Declare(f, "raft-tls-ca", options.File, options.CA, options.Check)
 	f.StringVar(&s.AuthFile, "auth-file", "", "YAML file with principals and permissions: see 'fencepost auth --help'")
+	options.Declare(f, "auth-file", options.File, options.Check, options.HandlesEmpty)
 	f.BoolVar(&s.InsecureNoAuth, "insecure-no-auth", false, "let everybody who reaches this node do everything")
 	f.StringVar(&s.ProbeAddr, "probe-addr", "", "host:port that serves only /livez and /readyz, without TLS, for probes that have no client certificate; none by default")
+	options.Declare(f, "probe-addr", options.ListenAddress)
 	f.StringVar(&s.PprofAddr, "pprof-addr", "", "host:port for 'go tool pprof', on this machine only; none by default")
+	options.Declare(f, "pprof-addr", options.ListenAddress)
 	logFlags(f, &s.Log, "info")
-	return c
+	notOnWindows(c, "lock and sync a data directory")
+	return options.DeclareCommand(c, options.Local, options.UsesTLS, options.NoJSON)
 }
 
 // serverConfig returns the settings that the server's flags and the global ones have.
@@ -111,5 +122,6 @@ func (e *environment) serverConfig(f *pflag.FlagSet) (server.Config, error) {
 
 func logFlags(f *pflag.FlagSet, log *server.Log, level string) {
 	f.StringVar(&log.Level, "log-level", level, "trace, debug, info, warn or error")
+	options.DeclareChoices(f, "log-level", "trace", "debug", "info", "warn", "error")
 	f.BoolVar(&log.JSON, "log-json", false, "log in JSON")
 }

@@ -76,6 +76,9 @@ backups of the same cluster with such names are deleted. Other files are left al
 
 At the end, the command tells the cluster that the backup is saved, for its metrics.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if env.operatingSystem() == "windows" && args[0] != stream.Stdio {
+				env.warn("on Windows a backup gets the access rights of its folder, and a power failure just after saving can undo it")
+			}
 			// The download has no deadline, so --timeout must not be cut short by the client's own limits.
 			c, err := env.client(client.WithPatience(max(env.timeout, client.DefaultPatience)), client.WithConnectTimeout(client.Forever))
 			if err != nil {
@@ -114,7 +117,7 @@ func (e *environment) saveBackup(ctx context.Context, c *client.Client, path str
 }
 
 func newSnapshotInspectCommand(env *environment) *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use: "inspect FILE", Short: "Check a backup file, and show what is in it", Args: arguments(1, "FILE"),
 		Long: "Check a backup file, and show what is in it. With - as FILE, it reads standard input.",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -125,6 +128,7 @@ func newSnapshotInspectCommand(env *environment) *cobra.Command {
 			return backupInfoOf(args[0], b).print(env, "a backup")
 		},
 	}
+	return options.DeclareCommand(c, options.ObviouslyLocal)
 }
 
 const restoreHelp = `Replace all keys of the running cluster with those of a backup.

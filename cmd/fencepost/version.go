@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"fencepost/cmd/fencepost/internal/options"
 )
 
 // version is that of this release. Between releases, it is the next one's, followed by "-dev".
@@ -69,7 +71,7 @@ func fullVersion(version, commit string, modified bool) string {
 }
 
 func newVersionCommand(env *environment) *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use: "version", Short: "Print the version of this program", Args: arguments(0),
 		RunE: func(*cobra.Command, []string) error {
 			b, more := describeBuild(), ""
@@ -82,4 +84,5 @@ func newVersionCommand(env *environment) *cobra.Command {
 			return env.printf(b, "fencepost %s (%s, %s%s)\n", b.Version, b.Go, b.Platform, more)
 		},
 	}
+	return options.DeclareCommand(c, options.ObviouslyLocal)
 }

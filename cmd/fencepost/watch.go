@@ -73,7 +73,9 @@ The first column is when it happened, by the clock of the node that led then.`,
 	}
 	f := c.Flags()
 	f.StringVar(&w.Prefix, "prefix", "", "only leases and keys whose name begins so")
+	options.Declare(f, "prefix", options.HandlesEmpty)
 	f.StringSliceVar(&w.Kinds, "kind", nil, "only these, separated by commas: lease, kv, refused")
+	options.DeclareChoices(f, "kind", wire.WatchLease, wire.WatchKV, wire.WatchRefused)
 	options.Number(f, &w.From, "from", 0, wire.MaxNumber, "first index to see (default: from now on)")
 	options.Since(f, &w.Since, "since", "begin in the past")
 	f.BoolVar(&w.UntilNow, "no-follow", false, "stop at the present; without --since or --from, print all events that are kept")

@@ -27,7 +27,7 @@ type Sources map[string]string
 // from the file that --config names. It runs before anything reads a flag.
 func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnings []string, err error) {
 	s = Sources{}
-	review := &flagReview{FlagSet: cmd.Flags(), command: strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")}
+	review := &flagReview{FlagSet: cmd.Flags(), cmd: cmd, command: strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")}
 	review.globalFlags()
 	review.emptyVariables()
 	if err := s.fromEnvironment(cmd.Flags()); err != nil {
@@ -51,14 +51,6 @@ func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnin
 
 // Of says where the value of a flag came from, for an error about it.
 func (s Sources) Of(flag string) string { return cmp.Or(s[flag], "--"+flag) }
-
-// isCheck says whether a flag is a condition or a guard: without it, more is let through.
-func isCheck(flag string) bool {
-	return slices.Contains([]string{
-		"if-version", "if-absent", "guard", "lease", "protect", "fence", "fence-url", "once-per", "once-for", "once-zone", "once-name", "at-most-once", "conflict-exit-code", "dry-run", "as-of",
-		"auth-file", "tls-ca", "tls-cert", "tls-key", "tls-client-ca", "raft-tls-ca", "raft-tls-cert", "raft-tls-key",
-	}, flag)
-}
 
 // hasMoreDocuments says whether anything follows the first YAML document.
 func hasMoreDocuments(raw []byte) bool {
@@ -135,17 +127,17 @@ func (s Sources) fromFile(raw []byte, cmd *cobra.Command, review *flagReview) er
 		if n.Kind == yaml.AliasNode {
 			n = n.Alias
 		}
-		if n.Tag == "!!null" && !isCheck(name) {
+		if n.Tag == "!!null" && !Has(f, Check) {
 			review.warnings = append(review.warnings, source+" is empty, and counts as left out")
 			continue
 		}
-		if pathsFromConfig && isPath(name) && n.Kind == yaml.ScalarNode {
+		if pathsFromConfig && isPath(f) && n.Kind == yaml.ScalarNode {
 			n = new(*n) // an alias may share it
-			if n.Value, err = fromConfig(config, n.Value); err != nil {
+			if n.Value, err = flagFromConfig(f, config, n.Value); err != nil {
 				return err
 			}
 		}
-		if isPath(name) {
+		if isPath(f) {
 			review.besideConfig(config, source, n.Value)
 		}
 		s[name] = source

@@ -36,7 +36,7 @@ func workingDirectory() string {
 func DirectoryAdvice(cmd *cobra.Command, err error) string {
 	var paths []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if isPath(f.Name) || f.Name == "config" {
+		if isPath(f) || f.Name == "config" {
 			paths = append(paths, f.Value.String())
 		}
 	})

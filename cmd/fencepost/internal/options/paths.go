@@ -18,16 +18,12 @@ import (
 // paths start at the file. Otherwise they start at the working directory, like those of flags.
 const pathsKey = "paths-from-config"
 
-func isPath(flag string) bool {
-	return slices.Contains([]string{
-		"data-dir", "dir", "auth-file", "auth-token-file", "tls-ca", "tls-cert", "tls-key", "tls-client-ca", "raft-tls-ca", "raft-tls-cert", "raft-tls-key",
-	}, flag)
-}
+func isPath(f *pflag.Flag) bool { return Has(f, File) || Has(f, Directory) }
 
 // ServerInputs returns the flags that are set to the path of a file that a server reads.
 func ServerInputs(flags *pflag.FlagSet) (inputs []*pflag.Flag) {
 	flags.Visit(func(f *pflag.Flag) {
-		if isPath(f.Name) && f.Name != "data-dir" && f.Name != "auth-token-file" && f.Value.String() != "" {
+		if Has(f, File) && !Has(f, Connection) && f.Value.String() != "" {
 			inputs = append(inputs, f)
 		}
 	})
@@ -52,6 +48,18 @@ func takePathsKey(top *yaml.Node, config string) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+// flagFromConfig returns what a flag's path means with paths-from-config.
+func flagFromConfig(f *pflag.Flag, config, path string) (string, error) {
+	beside, err := fromConfig(config, path)
+	if !Has(f, WorkingDirectoryFirst) {
+		return beside, err
+	}
+	if _, err := os.Stat(beside); err == nil && missingHere(path) {
+		return beside, nil
+	}
+	return path, nil // which may also be a word, such as ssh's "none"
 }
 
 // fromConfig makes a path absolute that is relative to the file config. If config is a symbolic

@@ -39,6 +39,7 @@ func TestPathsFromConfig(t *testing.T) {
 		cmd := &cobra.Command{Use: "fencepost"}
 		cmd.Flags().String("config", "", "")
 		got := cmd.Flags().String("tls-ca", "", "")
+		Declare(cmd.Flags(), "tls-ca", File)
 		cmd.SetContext(t.Context())
 		cmd.ParseFlags(strings.Fields(tt.args))
 		if _, _, err := Fill(cmd, nil, stream.Input{Stdin: strings.NewReader(tt.text)}); err != nil {

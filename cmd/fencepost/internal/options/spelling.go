@@ -20,12 +20,12 @@ func AcceptSpellings(cmd *cobra.Command) {
 	wrap := func(f *pflag.Flag) {
 		clean := map[string]func(string) string{
 			"string": withoutLineEnd, "stringArray": withoutLineEnd,
-			"stringSlice": func(s string) string { return commaList(f.Name, s) },
+			"stringSlice": func(s string) string { return commaList(f, s) },
 		}[f.Value.Type()]
 		if clean == nil {
 			return
 		}
-		if f.Name == "auth-token" {
+		if Has(f, AuthToken) {
 			clean = trimToken
 		}
 		if f.Value = (cleaned{f.Value, clean}); f.DefValue == "[]" {
@@ -64,15 +64,15 @@ func withoutLineEnd(s string) string {
 }
 
 // commaList rewrites "a, b", "a b" and an item on each line as "a,b". Empty items stay, to be refused,
-// except among endpoints, where any one will do.
-func commaList(flag, s string) string {
+// unless the flag skips them.
+func commaList(f *pflag.Flag, s string) string {
 	separator := `\s*,\s*|\s+`
 	switch {
 	case strings.Contains(s, `"`):
 		return quotedList(strings.TrimSpace(s))
-	case flag == "protect", flag == "fence": // a table's name or a value may have spaces
+	case Has(f, SpacesInItems):
 		separator = `\s*[,\r\n]\s*`
-	case flag == "endpoints":
+	case Has(f, SkipsEmptyItems):
 		s, separator = strings.Trim(s, ", \t\r\n"), `[\s,]+`
 	}
 	return regexp.MustCompile(separator).ReplaceAllString(strings.TrimSpace(s), ",")

@@ -25,6 +25,7 @@ import (
 // A flagReview collects the warnings about one command's settings.
 type flagReview struct {
 	*pflag.FlagSet
+	cmd      *cobra.Command
 	command  string // such as "kv put"
 	warnings []string
 }
@@ -54,40 +55,34 @@ func (r *flagReview) duration(flag string) time.Duration {
 	return d
 }
 
-func (r *flagReview) isOneOf(groups ...string) bool {
-	group, _, _ := strings.Cut(r.command, " ")
-	return slices.Contains(groups, group)
-}
+func (r *flagReview) is(traits ...CommandTrait) bool { return CommandHas(r.cmd, traits...) }
 
-func (r *flagReview) isClient() bool {
-	local := r.isOneOf("init", "server", "dev", "demo", "recover", "auth", "debug", "guard", "version") && r.command != "auth wait" || r.command == "snapshot inspect"
-	return !local || r.command == "demo worker"
+func (r *flagReview) isClient() bool { return r.is(Client) || !r.is(Local, ObviouslyLocal) }
+
+// ignores reports whether the command has no use for a global flag.
+func (r *flagReview) ignores(f *pflag.Flag) bool {
+	return !r.isClient() && (Has(f, Connection) || Has(f, TLS) && !r.is(UsesTLS) || f.Name == "timeout" && !r.is(UsesTimeout))
 }
 
 // globalFlags looks at the command line alone: all commands share the environment and the file.
 func (r *flagReview) globalFlags() {
 	const unused = "is ignored: '%s' does not use it"
-	// Aliases pass the connection flags to every command. These can't be misunderstood.
-	misleading := !r.isClient() && !r.isOneOf("version", "guard", "snapshot")
-	for _, flag := range []string{"endpoints", "auth-token", "auth-token-file", "timeout"} {
-		r.note(flag, misleading && (flag != "timeout" || r.command != "init push"), unused, r.command)
-	}
-	for _, flag := range []string{"tls-ca", "tls-cert", "tls-key"} {
-		r.note(flag, misleading && r.command != "server", unused, r.command)
-	}
-	r.note("output", r.text("output") == "json" && r.isOneOf("server", "lock", "guard"), unused, r.command)
+	r.Visit(func(f *pflag.Flag) {
+		r.note(f.Name, r.ignores(f) && !r.is(ObviouslyLocal), unused, r.command)
+	})
+	r.note("output", r.text("output") == "json" && r.is(NoJSON), unused, r.command)
 }
 
 // values looks at the settings from all sources.
 func (r *flagReview) values() {
 	r.Visit(func(f *pflag.Flag) { // often a shell variable that was not set
 		empty := f.Value.String() == "" || f.Value.Type() == "stringSlice" && f.Value.String() == "[]"
-		r.note(f.Name, empty && f.DefValue == "" && !slices.Contains([]string{"prefix", "auth-file", "fence", "fence-url", "once-name"}, f.Name), "is empty, and counts as left out")
+		r.note(f.Name, empty && f.DefValue == "" && !Has(f, HandlesEmpty), "is empty, and counts as left out")
 	})
-	for _, flag := range []string{"ttl", "grace", "wait"} {
-		d := r.duration(flag)
-		r.note(flag, d%time.Millisecond != 0 && d <= MaxSpan, "%s is not a whole number of milliseconds: using %s", d, d.Truncate(time.Millisecond)+time.Millisecond)
-	}
+	r.Visit(func(f *pflag.Flag) {
+		d := r.duration(f.Name)
+		r.note(f.Name, Has(f, Milliseconds) && d%time.Millisecond != 0 && d <= MaxSpan, "%s is not a whole number of milliseconds: using %s", d, d.Truncate(time.Millisecond)+time.Millisecond)
+	})
 	plain := r.isClient() && !strings.Contains(strings.ToLower(r.text("endpoints")), "https://")
 	for _, flag := range []string{"tls-ca", "tls-cert"} {
 		r.note(flag, plain && r.text(flag) != "", "is ignored, and the connection is not encrypted: no endpoint begins with https://")
@@ -128,8 +123,7 @@ func (r *flagReview) values() {
 func (r *flagReview) emptyVariables() {
 	r.VisitAll(func(f *pflag.Flag) {
 		value, set := os.LookupEnv(Variable(f.Name))
-		used := r.isClient() || r.command == "server" || !strings.HasPrefix(f.Name, "tls-")
-		if set && value == "" && used && isCheck(f.Name) && !f.Changed && (f.Name != "lease" || !r.Changed("token")) {
+		if set && value == "" && !r.ignores(f) && Has(f, Check) && !f.Changed && (f.Name != "lease" || !r.Changed("token")) {
 			r.warnings = append(r.warnings, Variable(f.Name)+" is empty, and counts as left out")
 		}
 	})
@@ -142,15 +136,17 @@ func (r *flagReview) names(args []string) {
 			r.warnings = append(r.warnings, what+" "+err.Error())
 		}
 	}
-	for _, flag := range []string{"lease", "from", "to"} {
-		warn("--"+flag, access.ReviewName(r.text(flag)))
-	}
+	r.Visit(func(f *pflag.Flag) {
+		if Has(f, LeaseName) {
+			warn("--"+f.Name, access.ReviewName(f.Value.String()))
+		}
+	})
 	warn("--prefix", access.ReviewPrefix(r.text("prefix")))
 	switch {
 	case len(args) == 0:
-	case r.command == "leases", r.command == "kv list":
+	case r.is(PrefixArgument):
 		warn("the prefix", access.ReviewPrefix(args[0]))
-	case r.isOneOf("lock", "acquire", "renew", "release", "kv"):
+	case r.is(LeaseArgument, KeyArgument):
 		warn("the name", access.ReviewName(args[0]))
 	}
 }

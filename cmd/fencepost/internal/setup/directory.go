@@ -22,6 +22,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 
 	"fencepost/cluster/datadir"
@@ -38,9 +39,10 @@ const (
 
 // A Directory has the files of one cluster.
 type Directory struct {
-	Path     string        // "": the one that the working directory belongs to, or else DefaultPath
-	ValidFor time.Duration // of the nodes' certificates
-	Config   string        // the command's configuration file, which may be that of a cluster's admin
+	Path     string         // "": the one that the working directory belongs to, or else DefaultPath
+	ValidFor time.Duration  // of the nodes' certificates
+	Config   string         // the command's configuration file, which may be that of a cluster's admin
+	Program  *cobra.Command // its flags say which settings are files or addresses
 
 	AddNames, RemoveNames []string // extra names of all certificates
 }
@@ -125,6 +127,7 @@ func (d Directory) mustExist() error {
 // configure gives a plan the settings that all commands have.
 func (d Directory) configure(p *plan) error {
 	p.validFor = d.ValidFor
+	p.program = d.Program
 	if other := clusterOf(d.Config); d.Path == "" && !p.first && other != "" && !sameFile(other, p.dir) {
 		p.warn("this command works on %s, but your configuration file is of the cluster in %s", p.dir, other)
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"fencepost/cmd/fencepost/internal/exit"
 )
 
@@ -18,6 +20,7 @@ type plan struct {
 	changes
 	report  Report
 	history history
+	program *cobra.Command
 
 	validFor time.Duration
 	first    bool // there is no stateFile yet

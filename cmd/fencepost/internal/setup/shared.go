@@ -6,9 +6,10 @@ import (
 	"net"
 	"path"
 	"slices"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"fencepost/cmd/fencepost/internal/options"
 )
 
 // An inheritance gives a node's new configuration file what the other nodes' files have in common.
@@ -75,7 +76,7 @@ func (in inheritance) merge(own *settings, others []settings) (err error) {
 		case slices.ContainsFunc(values, func(v settings) bool { return !sameValue(v.Node, first) }):
 			in.warn("the other nodes differ in %s, so it is not carried over: check %s", key, in.path(in.file))
 		case sameValue(own.get(key), first):
-		case isOfOneMachine(key, first.Value):
+		case in.has(key, options.ListenAddress) && isOfOneMachine(first.Value):
 			in.warn("each node needs its own %s, so it is not carried over: check %s", key, in.path(in.file))
 		default:
 			own.set(key, first)
@@ -103,17 +104,22 @@ func sameValue(a, b *yaml.Node) bool {
 	return a.Kind == b.Kind && a.Value == b.Value && slices.EqualFunc(a.Content, b.Content, sameValue)
 }
 
-// isOfOneMachine reports whether a setting is an address that another machine can't listen on.
-func isOfOneMachine(key, value string) bool {
+// has reports whether the flag of a setting has a trait.
+func (in inheritance) has(key string, t options.Trait) bool {
+	return in.program != nil && options.AnyHas(in.program, key, t)
+}
+
+// isOfOneMachine reports whether another machine can't listen on an address.
+func isOfOneMachine(value string) bool {
 	host, _, _ := net.SplitHostPort(value)
 	n := Node{Host: host}
-	return strings.HasSuffix(key, "-addr") && host != "" && !n.isLoopback() && !n.ip().IsUnspecified()
+	return host != "" && !n.isLoopback() && !n.ip().IsUnspecified()
 }
 
 // copyFile gives the new folder the CA file that a setting names, if all others have the same.
 // Keys, certificates and tokens say who a node is, so they are left to the operator.
 func (in inheritance) copyFile(key, name string) error {
-	if !strings.Contains(key, "tls-") && !strings.HasSuffix(key, "-file") {
+	if !in.has(key, options.File) {
 		return nil
 	}
 	target := path.Join(path.Dir(in.file), name)
@@ -130,7 +136,7 @@ func (in inheritance) copyFile(key, name string) error {
 		contents = append(contents, content)
 	}
 	contents = slices.CompactFunc(contents, bytes.Equal)
-	if strings.HasSuffix(key, "-ca") && path.Base(name) == path.Clean(name) && len(contents) == 1 && contents[0] != nil {
+	if in.has(key, options.CA) && path.Base(name) == path.Clean(name) && len(contents) == 1 && contents[0] != nil {
 		return in.write(target, contents[0], publicFile)
 	}
 	in.warn("%s has %s: %s, as the other nodes do: give the new node that file", in.path(in.file), key, name)

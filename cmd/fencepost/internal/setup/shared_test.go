@@ -3,10 +3,26 @@ package setup
 import (
 	"strings"
 	"testing"
+
+	"github.com/spf13/cobra"
+
+	"fencepost/cmd/fencepost/internal/options"
 )
+
+func program() *cobra.Command {
+	cmd := new(cobra.Command)
+	for name, traits := range map[string][]options.Trait{
+		"tls-client-ca": {options.File, options.CA}, "tls-cert": {options.File}, "tls-key": {options.File}, "pprof-addr": {options.ListenAddress},
+	} {
+		cmd.Flags().String(name, "", "")
+		options.Declare(cmd.Flags(), name, traits...)
+	}
+	return cmd
+}
 
 func TestAddCarriesSharedSettingsOver(t *testing.T) {
 	d := newCluster(t, "n1=10.0.0.1", "n2=10.0.0.2")
+	d.Program = program()
 	const shared = "  max-data-bytes: 4GiB\n  heartbeat-timeout: &t 2s\n  election-timeout: *t\n  tls-client-ca: clients.crt\n  pprof-addr: 127.0.0.1:6060\n"
 	for name, own := range map[string]string{"n1": "  max-leases: 7\n  memory-limit: 1GiB\n", "n2": "  max-leases: '7' # quoted\n"} {
 		folder := "nodes/" + name + "/"
@@ -38,6 +54,7 @@ func TestAddCarriesSharedSettingsOver(t *testing.T) {
 
 func TestAddDoesNotCopyTheIdentityOfASingleNode(t *testing.T) {
 	d := newCluster(t, "n1=10.0.0.1")
+	d.Program = program()
 	put(t, d, "nodes/n1/"+configFile, files(d)["nodes/n1/"+configFile]+"  pprof-addr: 10.0.0.1:6060\n")
 	warnings := must(d.Add([]string{"n2=10.0.0.2"})).Warnings
 	got := files(d)["nodes/n2/"+configFile]
