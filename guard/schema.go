@@ -30,7 +30,7 @@ var schemas embed.FS
 func (d Dialect) Schema() (string, error) {
 	switch d {
 	case Postgres:
-		return d.read("postgres", "postgres-fence", "postgres-protect")
+		return d.read("postgres", "postgres-columns", "postgres-fence", "postgres-protect")
 	case MariaDB, MySQL:
 		return d.schemaInnoDB()
 	case SQLite:
@@ -124,7 +124,7 @@ func (d Dialect) Remove() (string, error) {
 	switch d {
 	case Postgres:
 		// It upgrades first, so that it meets only one version, which has recorded each table's resource.
-		return d.read("postgres-installed", "postgres", "postgres-fence", "postgres-protect", "postgres-remove")
+		return d.read("postgres-installed", "postgres", "postgres-columns", "postgres-fence", "postgres-protect", "postgres-remove")
 	case MariaDB, MySQL:
 		return d.removeInnoDB()
 	case SQLite:

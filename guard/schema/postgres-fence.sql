@@ -95,6 +95,33 @@ BEGIN
   END IF;
   PERFORM fencepost.put_trigger(target, 'fencepost_fence', 'BEFORE INSERT OR DELETE OR UPDATE OR TRUNCATE', format(
     $f$FOR EACH STATEMENT WHEN ((current_setting('fencepost.token'::text, true) <> ''::text)) EXECUTE FUNCTION fencepost.fence_statement(%s)$f$, arguments));
+  -- It also fires with session_replication_role=replica. Replication itself has no token.
+  IF EXISTS (SELECT FROM pg_trigger WHERE tgrelid = target AND tgname = 'fencepost_fence' AND tgenabled <> 'A') THEN
+    EXECUTE format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER fencepost_fence', target);
+  END IF;
+END $$;
+
+-- The triggers of version 0.4.0 lack ENABLE ALWAYS. Nobody has named these tables, so this does not wait for
+-- their writers, and takes a limited number of locks.
+DO $$
+DECLARE
+  usual     text := current_setting('lock_timeout');
+  remaining regclass[] := ARRAY (SELECT tgrelid FROM pg_trigger WHERE tgname = 'fencepost_fence' AND tgenabled = 'O');
+  target    regclass;
+BEGIN
+  PERFORM set_config('lock_timeout', '1', true);
+  FOREACH target IN ARRAY remaining[:500] LOOP
+    BEGIN
+      EXECUTE format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER fencepost_fence', target);
+      remaining := array_remove(remaining, target);
+    EXCEPTION WHEN lock_not_available OR object_in_use OR insufficient_privilege THEN
+    END;
+  END LOOP;
+  PERFORM set_config('lock_timeout', usual, true);
+  IF remaining <> '{}' THEN
+    RAISE WARNING 'these tables need --protect once more, unless this set-up has it: %', array_to_string(remaining, ', ')
+      USING DETAIL = 'They stay protected, but until then they check no token under session_replication_role=replica.';
+  END IF;
 END $$;
 
 -- A superuser may upgrade another role's guard. The functions that this adds must run with the same privileges as the others.
@@ -104,7 +131,8 @@ DECLARE
 BEGIN
   FOR statement IN SELECT format('ALTER FUNCTION %s OWNER TO %s', p.oid::regprocedure, e.proowner::regrole) FROM pg_proc p, pg_proc e
     WHERE e.oid = 'fencepost.enter'::regproc AND p.pronamespace = e.pronamespace AND p.proowner <> e.proowner AND p.proname IN (
-      'announce', 'fence', 'fence_row', 'fence_statement', 'find_session', 'lock_watermark', 'page_of', 'put_fence_trigger', 'stamp', 'take_turn')
+      'announce', 'column_value', 'compile_columns', 'fence', 'fence_row', 'fence_statement', 'find_session',
+      'lock_watermark', 'page_of', 'put_fence_trigger', 'stamp', 'take_turn')
   LOOP
     EXECUTE statement;
   END LOOP;

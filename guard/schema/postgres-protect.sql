@@ -3,10 +3,16 @@
 -- a member that can only administer it, which does not count either.
 CREATE OR REPLACE FUNCTION fencepost.maintains() RETURNS boolean
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_column
+DECLARE
+  the_role       oid := to_regrole('fencepost_maintenance');
+  the_login      oid := to_regrole(quote_ident(session_user));
+  -- These stand in for the columns that older versions lack.
+  inherit_option boolean := true;
+  set_option     boolean := true;
 BEGIN
-  RETURN EXISTS (SELECT FROM pg_auth_members m
-    WHERE m.roleid = to_regrole('fencepost_maintenance') AND m.member = to_regrole(quote_ident(session_user))
-      AND NOT to_jsonb(m) @> '{"inherit_option": false, "set_option": false}');
+  PERFORM FROM pg_auth_members WHERE roleid = the_role AND member = the_login AND (inherit_option OR set_option);
+  RETURN FOUND;
 END $$;
 
 -- The present name of the column by which a table was protected: it may have been renamed since.
@@ -30,8 +36,17 @@ DECLARE
   id         text;
   has_token  boolean;
 BEGIN
+  -- A session that has not written fencepost.sessions lately is no holder, so it is asked first whether it is
+  -- exempt. These counters decide only the order of the checks.
+  IF pg_stat_get_xact_tuples_updated('fencepost.sessions'::regclass) = 0 AND pg_stat_get_xact_tuples_inserted('fencepost.sessions'::regclass) = 0 THEN
+    IF current_setting('track_counts') = 'on'
+        AND concat(current_setting('fencepost.lease', true), current_setting('fencepost.token', true)) = '' AND fencepost.maintains() THEN
+      RETURN coalesce(NEW, OLD);
+    END IF;
+  END IF;
   IF TG_NARGS = 1 THEN -- the hot path
-    PERFORM FROM fencepost.sessions WHERE resource = TG_ARGV[0] AND pid = pg_backend_pid() AND transaction = txid_current() ORDER BY generation DESC LIMIT 1;
+    id := TG_ARGV[0]; -- a subscript inside the query would cost more
+    PERFORM FROM fencepost.sessions WHERE resource = id AND pid = pg_backend_pid() AND transaction = txid_current() ORDER BY generation DESC LIMIT 1;
     IF FOUND THEN
       RETURN coalesce(NEW, OLD);
     END IF;
@@ -44,15 +59,16 @@ BEGIN
   ELSE
     the_column := TG_ARGV[1];
     LOOP
-      tails := CASE WHEN TG_OP <> 'INSERT' THEN ARRAY['/' || (to_jsonb(OLD) ->> the_column)] END
-            || CASE WHEN TG_OP <> 'DELETE' THEN ARRAY['/' || (to_jsonb(NEW) ->> the_column)] END;
+      tails := CASE WHEN TG_OP <> 'INSERT' THEN ARRAY['/' || fencepost.column_value(OLD, TG_RELID, the_column)] END
+            || CASE WHEN TG_OP <> 'DELETE' THEN ARRAY['/' || fencepost.column_value(NEW, TG_RELID, the_column)] END;
       EXIT WHEN tails[1] IS NOT NULL OR the_column IS DISTINCT FROM TG_ARGV[1];
       the_column := fencepost.find_column(fencepost.root(TG_RELID), TG_ARGV[1]);
       EXIT WHEN the_column = TG_ARGV[1];
     END LOOP;
   END IF;
   FOREACH tail IN ARRAY tails LOOP
-    PERFORM FROM fencepost.sessions WHERE resource = TG_ARGV[0] || tail AND pid = pg_backend_pid() AND transaction = txid_current() ORDER BY generation DESC LIMIT 1;
+    id := TG_ARGV[0] || tail;
+    PERFORM FROM fencepost.sessions WHERE resource = id AND pid = pg_backend_pid() AND transaction = txid_current() ORDER BY generation DESC LIMIT 1;
     CONTINUE WHEN FOUND;
     has_token := concat(current_setting('fencepost.lease', true), current_setting('fencepost.token', true)) <> '';
     EXIT WHEN NOT has_token AND fencepost.maintains();
@@ -289,6 +305,7 @@ BEGIN
     UPDATE fencepost.sessions SET called = NULL WHERE split_part(called, '/', 1) IN (member.relname::text, member.nspname || '.' || member.relname);
   END LOOP;
   PERFORM fencepost.record_name(target, id, the_column, true);
+  PERFORM fencepost.compile_columns();
   PERFORM fencepost.publish(relnamespace) FROM pg_class WHERE oid = target AND has_schema_privilege(relnamespace, 'CREATE')
     AND NOT EXISTS (SELECT FROM pg_proc WHERE pronamespace = relnamespace AND proname = 'fencepost_guard');
 END $$;

@@ -16,7 +16,7 @@ BEGIN
     WHERE n.nspname !~ '^pg_' AND (p.proname, oidvectortypes(p.proargtypes)) IN (
         ('fencepost_guard', 'text, text, bigint'), ('fencepost_guard_concurrent', 'text, text, bigint'), ('fencepost_guarded', ''))
       OR n.nspname = 'fencepost' AND p.proname IN (
-        'admit', 'announce', 'authorize', 'check_column', 'enter', 'evict', 'family', 'fence', 'fence_row', 'fence_statement',
+        'admit', 'announce', 'authorize', 'check_column', 'column_value', 'compile_columns', 'enter', 'evict', 'family', 'fence', 'fence_row', 'fence_statement',
         'find_column', 'find_session', 'former_holders', 'guard', 'guard_fresh', 'guarded', 'holders', 'inherit', 'kept_resource',
         'limit_idle', 'lock_watermark', 'maintains', 'may_end_session', 'may_write', 'name_of', 'overdue_at', 'page_of', 'protect',
         'publish', 'put_fence_trigger', 'put_trigger', 'raise', 'record_name', 'reenter', 'resolve', 'root', 'show_token', 'stamp', 'sweep', 'take_over',

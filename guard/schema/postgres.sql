@@ -245,7 +245,16 @@ BEGIN
   PERFORM FROM fencepost.watermarks WHERE resource = id COLLATE "default" AND lease = new_lease AND token < new_token FOR UPDATE;
   IF FOUND THEN
     DELETE FROM fencepost.sessions WHERE resource = id COLLATE "default";
+    -- A crash empties fencepost.sessions. A prepared transaction survives it, and then only its advisory locks show it.
+    IF EXISTS (SELECT FROM pg_prepared_xact()) AND EXISTS (SELECT FROM fencepost.former_holders(id, new_lease, new_token) f WHERE f.pid IS NULL) THEN
+      PERFORM pg_sleep(wait_ms / 1000.0);
+      RAISE EXCEPTION 'a former holder''s prepared transaction blocks %', id USING HINT = 'Commit it or roll it back: see pg_prepared_xacts.',
+        ERRCODE = CASE WHEN current_setting('transaction_isolation') LIKE 'read %' THEN 'lock_not_available' ELSE 'serialization_failure' END;
+    END IF;
     UPDATE fencepost.watermarks SET token = new_token, transaction = txid_current() WHERE resource = id COLLATE "default";
+  END IF;
+  IF current_setting('synchronous_commit') = 'off' THEN -- a crash could undo this commit, and let the former holder in again
+    PERFORM set_config('synchronous_commit', 'on', true);
   END IF;
   RETURN true;
 EXCEPTION WHEN lock_not_available OR serialization_failure THEN
@@ -289,14 +298,14 @@ LANGUAGE sql AS $$
     ELSE true END
 $$;
 
--- The other running transactions that have called the guard for the resource, with their tokens.
+-- The other running transactions that have called the guard for the resource, with their tokens. A prepared one has no pid.
 CREATE OR REPLACE FUNCTION fencepost.holders(id text, lease text) RETURNS TABLE (pid int, transaction text, token bigint)
 LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
   SELECT l.pid, l.virtualtransaction,
          max(l.objid::bigint) FILTER (WHERE l.classid::bigint = (key >> 32) & 4294967295) << 32
        | max(l.objid::bigint) FILTER (WHERE l.classid::bigint = key & 4294967295)
     FROM pg_locks l, hashtextextended(id || ' ' || lease, 0) key
-    WHERE l.locktype = 'advisory' AND l.objsubid = 2 AND l.pid <> pg_backend_pid()
+    WHERE l.locktype = 'advisory' AND l.objsubid = 2 AND l.pid IS DISTINCT FROM pg_backend_pid()
       AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
     GROUP BY 1, 2
 $$;
@@ -335,8 +344,11 @@ END $$;
 CREATE OR REPLACE FUNCTION fencepost.sweep(id text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
+  -- A transaction keeps its first list of sessions. One that has connected since would lose its row, and wait for us.
+  PERFORM pg_stat_clear_snapshot();
   DELETE FROM fencepost.sessions WHERE resource = id COLLATE "default" AND ctid = ANY (ARRAY (SELECT ctid FROM fencepost.sessions
     WHERE resource = id COLLATE "default" AND pid > 0 AND pid NOT IN (SELECT a.pid FROM pg_stat_get_activity(NULL) a) FOR UPDATE SKIP LOCKED));
+  PERFORM pg_stat_clear_snapshot(); -- nor should the caller get our list
 EXCEPTION WHEN serialization_failure THEN -- somebody else was faster
 END $$;
 

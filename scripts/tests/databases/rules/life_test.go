@@ -39,6 +39,11 @@ func TestLife(t *testing.T) {
 		{"a successor that is always cancelled", dbserver.Postgres, "hasty", alwaysCancelled},
 		{"a successor with short timeouts", dbserver.Postgres, "patient", shortTimeouts},
 		{"a guard in a savepoint", dbserver.Postgres, "patient", guardRolledBack},
+		{"a sweep spares a new session", dbserver.Postgres, "patient", sweepSparesNewSessions},
+		{"a stale token in the role of a replica", dbserver.Postgres, "patient", staleReplica},
+		{"by column reads no other column", dbserver.Postgres, "patient", readsOnlyItsColumn},
+		{"a column's type changes", dbserver.Postgres, "patient", columnChangesType},
+		{"an exempt login looks up no session", dbserver.Postgres, "patient", exemptLooksUpNoSession},
 	}
 	for _, d := range dbserver.All {
 		t.Run(string(d), func(t *testing.T) {
