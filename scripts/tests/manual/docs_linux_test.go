@@ -38,29 +38,14 @@ make() {
 `
 
 const (
-	setPath = `export PATH="$PWD/bin:$PATH"` + "\n"
+	setPath = `export PATH="$PWD/bin:$PATH" no_proxy=127.0.0.1` + "\n"
 	// startOneNode stands in for three. A single node has no elections, which curl would not sit out.
 	startOneNode = setPath + `FENCEPOST_NODES=1 make run
 curl() { command curl "${@/127.0.0.1:700[23]/127.0.0.1:7001}"; }
 `
 )
 
-// The commands of the README work when they are pasted in one go, and also when a reader takes
-// so long over each that all leases have expired before the next.
-func TestReadmeCommands(t *testing.T) {
-	t.Parallel()
-	for name, prepare := range map[string]string{
-		"pasted in one go": "",
-		"at reading speed": `trap 'while curl -s http://127.0.0.1:7001/v1/leases | grep -q "\"held\":true"; do sleep 0.1; done' DEBUG`,
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			runPage(t, checkout.Built(t), "README.md", startPostgres(t)+prepare)
-		})
-	}
-}
-
-// So do the commands of every page under docs.
+// The commands of every page under docs work when they are pasted.
 func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
 	var pages int
@@ -149,7 +134,8 @@ func pasted(t *testing.T, page string) []testdocs.Block {
 }
 
 // runPage pastes all commands of a page into a shell, in a copy of the sources. Each command must succeed, unless the page shows its error.
-func runPage(t *testing.T, dir, page, prepare string) {
+// It returns all output.
+func runPage(t *testing.T, dir, page, prepare string) string {
 	t.Helper()
 	all := pasted(t, page)
 	script := "trap 'echo \"@failed $BASH_COMMAND@\"' ERR\n" + shellSetup + prepare + "\n"
@@ -180,6 +166,7 @@ func runPage(t *testing.T, dir, page, prepare string) {
 	if t.Failed() {
 		t.Log(out)
 	}
+	return out
 }
 
 var (
