@@ -48,3 +48,29 @@ func (n *newestSnapshot) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, err
 	}
 	return meta, data, err
 }
+
+func (n *newestSnapshot) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
+	sink, err := n.SnapshotStore.Create(version, index, term, c, cIndex, trans)
+	if err != nil {
+		return nil, err
+	}
+	return orderedSink{sink, index, n}, nil
+}
+
+// orderedSink fails a node's own snapshot if a newer one from the leader has overtaken it. Raft takes
+// the one that ends last for the newest, and would forget how far its log reaches.
+type orderedSink struct {
+	raft.SnapshotSink
+	index  uint64
+	newest *newestSnapshot
+}
+
+func (k orderedSink) Close() error {
+	if err := k.SnapshotSink.Close(); err != nil {
+		return err
+	}
+	if newest := k.newest.meta.Load(); newest != nil && newest.Index > k.index {
+		return fmt.Errorf("snapshot %d has arrived meanwhile, and replaces it", newest.Index)
+	}
+	return nil
+}

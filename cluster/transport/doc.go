@@ -20,5 +20,6 @@
 //	votes.go       a vote may take longer than the network's timeout
 //	pools.go       outgoing connections, which are dropped if they lead to the wrong node
 //	incoming.go    appends and vote requests that the library would refuse for ever
+//	late.go        snapshots and calls for an election that are no longer current
 //	snapshots.go   a snapshot whose sender has stopped is given up
 package transport

@@ -22,10 +22,12 @@ type heartbeatFilter struct {
 
 	commits *leaderCommits
 	waited  *atomic.Int64 // ns that overlapping appends have waited in a row
+
+	installing chan struct{} // holds one while Raft installs a snapshot
 }
 
 func newHeartbeatFilter(t termLimiter, r *router, n Node) heartbeatFilter {
-	f := heartbeatFilter{t, make(chan raft.RPC), make(chan struct{}), new(sync.Once), n, r, new(leaderCommits), new(atomic.Int64)}
+	f := heartbeatFilter{t, make(chan raft.RPC), make(chan struct{}), new(sync.Once), n, r, new(leaderCommits), new(atomic.Int64), make(chan struct{}, 1)}
 	go func() {
 		for {
 			select {
@@ -53,20 +55,35 @@ func (f heartbeatFilter) pass(rpc raft.RPC) {
 }
 
 func (f heartbeatFilter) passAdmitted(rpc raft.RPC) {
-	if rpc.Reader != nil && f.node.SnapshotIdle > 0 {
-		rpc = withIdleTimeout(rpc, f.node.SnapshotIdle, f.closed)
+	var ownTerm uint64
+	if r := f.node.runningRaft(); r != nil {
+		ownTerm = r.CurrentTerm()
 	}
-	if r := f.node.runningRaft(); r == nil {
-		f.commits.note(rpc.Command, 0)
-	} else {
-		f.commits.note(rpc.Command, r.CurrentTerm())
-		if isLateTransfer(r, rpc.Command) {
-			rpc.Respond(nil, raft.ErrLeadershipLost)
-			return
-		}
-		rpc.Command = adjust(r, rpc.Command, f.deliver)
+	f.commits.note(rpc.Command, ownTerm)
+	if f.node.Raft == nil {
+		f.deliver(f.markedIfCopy(f.withIdleTimeout(rpc)))
+		return
 	}
-	f.deliver(f.markedIfCopy(rpc))
+	r := f.awaitRaft()
+	if r == nil {
+		return
+	}
+	switch q := rpc.Command.(type) {
+	case *raft.InstallSnapshotRequest:
+		f.passSnapshot(r, rpc, q)
+	case *raft.TimeoutNowRequest:
+		f.passTimeoutNow(r, rpc, q)
+	default:
+		rpc.Command = adjust(r, q, f.deliver)
+		f.deliver(f.markedIfCopy(rpc))
+	}
+}
+
+func (f heartbeatFilter) withIdleTimeout(rpc raft.RPC) raft.RPC {
+	if rpc.Reader == nil || f.node.SnapshotIdle == 0 {
+		return rpc
+	}
+	return withIdleTimeout(rpc, f.node.SnapshotIdle, f.closed)
 }
 
 func (f heartbeatFilter) deliver(rpc raft.RPC) {

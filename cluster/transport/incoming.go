@@ -76,14 +76,3 @@ func forgetLeader(r *raft.Raft, deliver func(raft.RPC)) {
 		RespChan: make(chan raft.RPCResponse, 1),
 	})
 }
-
-// isLateTransfer recognizes a former leader's call for an election, which carries no term. It would
-// depose a working leader.
-func isLateTransfer(r *raft.Raft, request any) bool {
-	q, ok := request.(*raft.TimeoutNowRequest)
-	if !ok {
-		return false
-	}
-	_, leader := r.LeaderWithID()
-	return leader != "" && string(leader) != string(q.ID)
-}
