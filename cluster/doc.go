@@ -35,6 +35,7 @@
 //
 //	formation.go   finding a cluster, or making one; registration.go keeps this node's record up to date
 //	members.go     who is in the cluster; joining it; promotion
+//	memberlists.go finds a node whose member list differs from the leader's
 //	peers.go       what the peer monitor (internal/peers) gets from a node; problems.go why there is no leader
 //	moves.go       what a member must prove before its new addresses are recorded
 //	locate.go      which process speaks for a member; processes.go what a probe tells of one

@@ -39,7 +39,7 @@ type PeerStatus struct {
 	// LastContactMS is how long ago the node heard from the leader.
 	LastContactMS int64 `json:"last_contact_ms"`
 	// Unfit says that the node should not lead: its disk is full, a certificate has expired,
-	// its addresses are wrong, or it is a copy.
+	// its addresses or its member list are wrong, or it is a copy.
 	Unfit bool `json:"unfit,omitempty"`
 	// Removed says that its cluster does not have the node any more.
 	Removed bool `json:"removed,omitempty"`
@@ -53,6 +53,9 @@ type PeerStatus struct {
 	Problem string `json:"problem,omitempty"`
 	// LeaderCheck is nil until the node has checked a leader's addresses.
 	LeaderCheck *LeaderCheck `json:"leader_check,omitempty"`
+	// Voters are those of Members that have a vote, and RaftAddrs their addresses by id. Both are nil up to version 0.4.0.
+	Voters    []string          `json:"voters,omitempty"`
+	RaftAddrs map[string]string `json:"raft_addrs,omitempty"`
 }
 
 const (
@@ -93,9 +96,13 @@ func (rp *reporter) PeerStatus() PeerStatus {
 		f.Members = append(f.Members, m.ID)
 	}
 	if mb := rp.life.member.Load(); mb != nil {
-		f.Members = nil
-		for _, s := range mb.configuration().Servers {
-			f.Members = append(f.Members, string(s.ID))
+		list := mb.memberList()
+		f.Members = list.ids
+		f.Voters = list.voters
+		f.RaftAddrs = list.addresses
+		if rp.otherLists.has(id.ID, list) {
+			f.Unfit = true
+			f.Problem = otherMembersProblem
 		}
 	}
 	return f

@@ -62,7 +62,8 @@ func registered(m *machine.Machine, want *fsmpb.Node) bool {
 
 // Join makes a node a member, or corrects its record. It is called on the
 // leader. A node that comes back wiped replaces its former self, which is known
-// by its name or its Raft address, but only if that is not alive (ErrNameInUse). A member's
+// by its name or its Raft address, but only if that is not alive (ErrNameInUse). To replace a
+// voter, it must answer at its API (ErrUnproven). A member's
 // addresses change only if it answers at the new ones (ErrUnproven), is no copy (ErrNameInUse),
 // and has caught up (ErrCatchingUp).
 func (n *Node) Join(ctx context.Context, node *fsmpb.Node) error { return n.members.Join(ctx, node) }
@@ -98,6 +99,12 @@ func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node)
 		// Nobody sends heartbeats to what is not in the configuration any more.
 		if _, member := mb.server(id); member && mb.healthy(id) {
 			return ErrNameInUse
+		}
+	}
+	// A request can arrive late, when its sender has been wiped again and this voter has replaced it.
+	if slices.ContainsFunc(formers, mb.votes) {
+		if _, err := ms.answersAPI(ctx, node); err != nil {
+			return err
 		}
 	}
 	steps := 0 // that have committed: from the first on, "surely nothing happened" is over (P10)
@@ -314,7 +321,8 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			continue
 		}
 		wg.Go(func() {
-			f, err := ro.peers.ask(ctx, cmp.Or(ro.foundAt(node.Id), ro.cfg.url(node.HttpAddr)))
+			url := cmp.Or(ro.foundAt(node.Id), ro.cfg.url(node.HttpAddr))
+			f, err := ro.peers.ask(ctx, url)
 			if err != nil || f.ID != node.Id || f.Removed {
 				_, list[i].Unfit = errors.AsType[*tls.CertificateVerificationError](err)
 				list[i].Problem = cmp.Or(list[i].Problem, apiProblem(mb, node, f, err))
@@ -329,9 +337,13 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			lately := 3 * ro.cfg.Heartbeat
 			list[i].Healthy = s.ID != "" && !f.Unfit && f.LastContactMS <= lately.Milliseconds() &&
 				(!status.IsLeader || mb.transport.IsUpToDate(node.Id, lately)) // else it could not stand in for another
+			if status.IsLeader && (list[i].Healthy || f.Problem == otherMembersProblem) {
+				ro.checkFollowersList(ctx, mb, url, f)
+			}
 		})
 	}
 	wg.Wait()
+	ro.markOtherLists(mb, list)
 	return list
 }
 

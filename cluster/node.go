@@ -212,12 +212,19 @@ func (n *Node) run(p *parts) error {
 		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.raftTimeout(),
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
 	})
-	r, err := raft.NewRaft(conf, n.machine, p.store, election.CrashSafeVotes(p.store), stoppableSnapshots{p.store.Snapshots, n.life.closed}, peers)
-	at.Store(r)
+	var state raft.FSM = n.machine
+	if p.inspector != nil {
+		state = p.inspector.WrapFSM(state)
+	}
+	r, err := raft.NewRaft(conf, state, p.store, election.CrashSafeVotes(p.store), stoppableSnapshots{p.store.Snapshots, n.life.closed}, peers)
 	if err != nil {
 		peers.Close()
 		return fmt.Errorf("start raft: %w", err)
 	}
+	if p.inspector != nil {
+		p.inspector.Started(r)
+	}
+	at.Store(r)
 	var of string
 	n.machine.View(func(s *fsm.State) { of = s.ClusterID() })
 	if own := n.identity.get().ClusterID; of != "" && of != own {
@@ -237,6 +244,7 @@ func (n *Node) run(p *parts) error {
 	n.wg.Go(func() { n.transfers.yieldIfSlow(n.life.closed, mb) })
 	n.wg.Go(func() { mb.backoff.Run(n.life.closed) })
 	n.wg.Go(func() { n.locator.forgetOutdated(n.life.closed, mb) })
+	n.wg.Go(func() { n.roster.checkOwnList(n.life.closed, mb) })
 	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
 	n.wg.Go(func() { n.report.copies.askWitnesses(n.life.closed, mb, n.peers.ShortTimeout) })
 	n.wg.Go(func() { n.transfers.yieldIfUnreachable(n.life.closed, mb, n.report.addresses) })

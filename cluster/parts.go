@@ -13,6 +13,7 @@ import (
 	"fencepost/cluster/internal/pipeline"
 	"fencepost/cluster/storage"
 	"fencepost/cluster/transport"
+	"fencepost/internal/simulation"
 )
 
 // parts are what Raft stands on. Tests bring their own.
@@ -21,6 +22,7 @@ type parts struct {
 	transport transport.Network
 	bootstrap []datadir.Server // not empty: form a cluster of these, unless there is a log already
 	close     func() error
+	inspector simulation.Inspector // nil outside the simulator
 }
 
 func (n *Node) openParts() (*parts, error) {
@@ -120,6 +122,7 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	store := storage.New(s.Logs, s.Stable, s.Snapshots, s.HasRoom, storage.Options{Exit: cfg.Exit, Log: n.cfg.Logger, DiskFull: n.metrics.diskFull})
 	stopWatching := store.Watch(cfg.DiskBound, cfg.Exit)
 	p := &parts{store: store, transport: s.Transport, close: func() error { defer stopWatching(); return store.Close() }}
+	p.inspector, _ = s.Logs.(simulation.Inspector)
 	for id, addr := range s.Voters {
 		p.bootstrap = append(p.bootstrap, datadir.Server{ID: id, Addr: addr})
 	}

@@ -63,3 +63,22 @@ func TestStaleReadBeforeAnyContactSaysSo(t *testing.T) {
 		}
 	})
 }
+
+func TestP9_ARestartedNodeReportsALargeLagUntilItHasCaughtUp(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		f := s.followers(s.leader())[0]
+		f.crash()
+		time.Sleep(12 * time.Second)
+		f.restart()
+		s.cut(f)
+		time.Sleep(169 * time.Millisecond)
+		if info, err := f.Read(t.Context(), true, func(*fsm.State) {}); err != nil || info.Lag.Milliseconds() != 1_000_000_000_000 {
+			t.Errorf("before it has caught up: lag %s, %v", info.Lag, err)
+		}
+		s.connectAll()
+		time.Sleep(5 * time.Second)
+		if info, err := f.Read(t.Context(), true, func(*fsm.State) {}); err != nil || info.Lag > time.Second {
+			t.Errorf("afterwards: lag %s, %v", info.Lag, err)
+		}
+	})
+}

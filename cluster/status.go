@@ -26,6 +26,8 @@ type reporter struct {
 	copies    *copyGuard
 	addresses *addresses
 
+	otherLists listFindings
+
 	replayed   atomic.Bool            // see caughtUp
 	unresolved atomic.Pointer[error]  // why it waits for a name of its own; nil: it doesn't
 	forming    atomic.Pointer[string] // why it has no cluster yet; nil: it has not asked its peers
@@ -81,7 +83,7 @@ type Reply[T any] struct {
 // ReadInfo says what a read saw.
 type ReadInfo struct {
 	Index uint64        // public index that it reflects
-	Lag   time.Duration // of a stale read: time since this node last had all that the leader had committed
+	Lag   time.Duration // of a stale read: time since this node last had all that the leader had committed; 10^12 ms if not since its start
 }
 
 // Status is what this node knows without asking anybody. It is cheap: every
@@ -166,13 +168,25 @@ func (rp *reporter) caughtUp() bool {
 	return true
 }
 
-// lag is the time since this node last had all that the leader had committed, or else since its start.
+// unknownLag is the lag of a node that has not caught up since its start: about 32 years. Its state may be of any age.
+const unknownLag = 1e12 * time.Millisecond
+
+// lag is the time since this node last had all that the leader had committed.
 func (rp *reporter) lag() time.Duration {
-	var current time.Time
-	if mb := rp.life.member.Load(); mb != nil {
-		current = mb.transport.CurrentAt(rp.lead.ready.term(), func(index uint64) bool { return rp.hasApplied(mb, index) })
+	current := rp.currentAt()
+	if current.IsZero() {
+		return unknownLag
 	}
-	return time.Since(cmp.Or(current, rp.started))
+	return time.Since(current)
+}
+
+// currentAt is when this node last had all that the leader had committed; zero: not since its start.
+func (rp *reporter) currentAt() time.Time {
+	mb := rp.life.member.Load()
+	if mb == nil {
+		return time.Time{}
+	}
+	return mb.transport.CurrentAt(rp.lead.ready.term(), func(index uint64) bool { return rp.hasApplied(mb, index) })
 }
 
 // hasApplied reports whether the state has all commands up to a Raft index. Raft's own applied

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -49,7 +50,7 @@ func (n *Node) Watch(from uint64, renewals bool) (*feed.Watcher, error) {
 // hear a leader whose entries it doesn't get or can't store.
 func (n *Node) checkWatchLag() error {
 	switch {
-	case n.report.lag() < n.cfg.maxWatchLag():
+	case time.Since(cmp.Or(n.report.currentAt(), n.report.started)) < n.cfg.maxWatchLag():
 		return nil
 	case n.life.knowsLeader():
 		return ErrCatchingUp

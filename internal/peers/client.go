@@ -155,6 +155,27 @@ func (c *Client) readStatus(ctx context.Context, base string) (Status, error) {
 	return s, nil
 }
 
+// Voters returns the ids of the voters in the member list of the node at a URL. Every version tells them this way.
+func (c *Client) Voters(ctx context.Context, base string) (ids []string, err error) {
+	resp, body, err := c.get(ctx, base, "/v1/cluster?consistency=stale", http.Header{wire.HeaderPrefer: {wire.PreferMinimal}})
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s answered %s", base, resp.Status)
+	}
+	var view wire.Cluster
+	if err := json.Unmarshal(body, &view); err != nil {
+		return nil, err
+	}
+	for _, n := range view.Nodes {
+		if n.Role == wire.RoleVoter {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids, nil
+}
+
 func hostOf(base string) string {
 	u, err := url.Parse(base)
 	if err != nil {

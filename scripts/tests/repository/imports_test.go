@@ -32,7 +32,9 @@ var layers = map[string][]string{
 	"cluster/backup":    {"fsm"},
 	"cluster/recovery":  {"cluster/storage", "cluster/datadir", "fsm"},
 	"cluster/feed":      {"cluster/internal/await", "fsm"},
-	"cluster":           {"cluster", "fsm", "internal/peers"},
+	"cluster":           {"cluster", "fsm", "internal/peers", "internal/simulation"},
+
+	"internal/simulation": {},
 
 	"httpapi/wire":                {},
 	"httpapi/access":              {"cluster/certs", "cluster/datadir", "fsm"},
