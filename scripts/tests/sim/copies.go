@@ -34,6 +34,7 @@ func (d *disk) copyFrom(from *disk) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.logs, d.snapshots = logs, snapshots
+	d.forgetDeletedLocked()
 }
 
 // copyNode copies a node's disk to another machine, which is still off. end destroys that.

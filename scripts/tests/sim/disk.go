@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -22,7 +23,8 @@ var errCrashed = errors.New("the machine has crashed")
 const settingFlushes, snapshotFlushes = 2, 6
 
 // disk is what outlives a crash of its node: log, votes and snapshots. A write takes
-// time, and one that is under way at a crash is lost, whole or from some point on.
+// time, and one that is under way at a crash is kept, or lost whole or from some point on.
+// As in the journal, deleted entries can be back after a crash.
 type disk struct {
 	mu        sync.Mutex // guards what follows
 	logs      *raft.InmemStore
@@ -35,6 +37,9 @@ type disk struct {
 	torn      int           // appends that were under way at a crash
 	snapshots []*snapshot   // newest last
 	written   *written      // for the judge
+
+	truncated []*raft.Log // the end of the log, deleted since the last append
+	compacted []*raft.Log // its front, deleted last
 
 	full atomic.Bool // appends fail
 }
@@ -57,6 +62,37 @@ func (d *disk) crash() {
 	d.boot++
 	d.each = 0
 	d.resumeLocked()
+	if d.rng.IntN(2) == 0 {
+		d.compacted = nil // their file was freed
+	}
+	first, _ := d.logs.FirstIndex()
+	last, _ := d.logs.LastIndex()
+	all := slices.Concat(d.compacted, d.entriesLocked(first, last), d.truncated)
+	clearLog(d.logs)
+	_ = d.logs.StoreLogs(all)
+	d.forgetDeletedLocked()
+}
+
+func clearLog(logs *raft.InmemStore) {
+	first, _ := logs.FirstIndex() // a store in memory does not fail
+	if last, _ := logs.LastIndex(); last > 0 {
+		_ = logs.DeleteRange(first, last)
+	}
+}
+
+func (d *disk) forgetDeletedLocked() {
+	d.compacted = nil
+	d.truncated = nil
+}
+
+// entriesLocked returns what the log has of a range.
+func (d *disk) entriesLocked(first, last uint64) (entries []*raft.Log) {
+	for index := first; index <= last; index++ {
+		if entry := new(raft.Log); d.logs.GetLog(index, entry) == nil {
+			entries = append(entries, entry)
+		}
+	}
+	return entries
 }
 
 func (d *disk) slow(each time.Duration) {
@@ -109,6 +145,7 @@ func (d *disk) wipe() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.logs, d.snapshots = raft.NewInmemStore(), nil
+	d.forgetDeletedLocked()
 }
 
 // mount is the disk as one boot of a node sees it.
@@ -166,8 +203,11 @@ func (m *mounted) StoreLogs(ls []*raft.Log) error {
 		return &fs.PathError{Op: "write", Path: "log", Err: syscall.ENOSPC}
 	}
 	before := m.live()
+	last, _ := m.logs.LastIndex()
+	beginsAnew := last == 0 || ls[0].Index > last+1
 	if !m.wait() {
-		return m.store(ls)
+		m.store(ls, len(ls), beginsAnew)
+		return nil
 	}
 	if before { // it was under way: some of it may have reached the disk
 		m.d.mu.Lock()
@@ -175,27 +215,42 @@ func (m *mounted) StoreLogs(ls []*raft.Log) error {
 		n := m.d.rng.IntN(len(ls) + 1)
 		latest := m.d.boot == m.boot+1
 		m.d.mu.Unlock()
-		if latest && n > 0 && m.follows(ls[0]) {
-			return errors.Join(m.store(ls[:n]), errCrashed)
+		if latest {
+			m.store(ls, n, beginsAnew)
 		}
 	}
 	return errCrashed
 }
 
-// store appends entries. Like the journal, it empties the log if they would leave a gap.
-func (m *mounted) store(ls []*raft.Log) error {
-	m.d.written.add(m.d.termAt(ls[0].Index-1), ls)
-	first, _ := m.logs.FirstIndex() // a store in memory does not fail
-	if last, _ := m.logs.LastIndex(); last > 0 && ls[0].Index > last+1 {
-		_ = m.logs.DeleteRange(first, last)
+// store writes the first count entries of an append, in place of all from their index on. Like the
+// journal, it first empties the log if they begin a new one.
+func (m *mounted) store(ls []*raft.Log, count int, beginsAnew bool) {
+	m.d.written.add(m.d.termAt(ls[0].Index-1), ls[:count])
+	m.d.mu.Lock()
+	defer m.d.mu.Unlock()
+	last, _ := m.logs.LastIndex()
+	switch {
+	case beginsAnew:
+		clearLog(m.logs)
+		m.d.compacted = nil
+	case count > 0 && ls[0].Index <= last:
+		_ = m.logs.DeleteRange(ls[0].Index, last)
 	}
-	return m.logs.StoreLogs(ls)
+	m.d.truncated = nil
+	_ = m.logs.StoreLogs(ls[:count])
 }
 
-// follows says whether an entry is the next one of the log as the disk has it.
-func (m *mounted) follows(l *raft.Log) bool {
-	last, err := m.logs.LastIndex()
-	return err == nil && l.Index == last+1
+// flush waits for so many flushes. A write that a crash interrupts has sometimes reached the disk.
+func (m *mounted) flush(count int, wait func() (crashed bool)) (written bool) {
+	underWay := m.live()
+	for range count {
+		if wait() {
+			m.d.mu.Lock()
+			defer m.d.mu.Unlock()
+			return underWay && m.d.boot == m.boot+1 && m.d.rng.IntN(2) == 0
+		}
+	}
+	return true
 }
 
 func (m *mounted) live() bool {
@@ -207,6 +262,18 @@ func (m *mounted) live() bool {
 func (m *mounted) DeleteRange(first, last uint64) error {
 	if m.wait() {
 		return errCrashed
+	}
+	d := m.d
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	deleted := d.entriesLocked(first, last)
+	if len(deleted) == 0 {
+		return nil
+	}
+	if end, _ := m.logs.LastIndex(); last >= end {
+		d.truncated = append(deleted, d.truncated...)
+	} else {
+		d.compacted = deleted
 	}
 	return m.logs.DeleteRange(first, last)
 }
@@ -225,10 +292,8 @@ func (m *mounted) SetUint64(key []byte, value uint64) error {
 
 // set: Raft panics if a vote cannot be stored, and no longer matters after a crash.
 func (m *mounted) set(write func() error) error {
-	for range settingFlushes {
-		if m.wait() {
-			return nil
-		}
+	if !m.flush(settingFlushes, m.wait) {
+		return nil
 	}
 	return write()
 }
@@ -283,29 +348,36 @@ func (m *mounted) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 }
 
 type sink struct {
-	m *mounted
-	s *snapshot
+	m      *mounted
+	s      *snapshot
+	closed bool
 }
 
 func (k *sink) ID() string    { return k.s.meta.ID }
 func (k *sink) Cancel() error { return nil }
 
 func (k *sink) Write(p []byte) (int, error) {
+	if k.m.d.full.Load() {
+		return 0, &fs.PathError{Op: "write", Path: "snapshot", Err: syscall.ENOSPC}
+	}
 	k.s.data = append(k.s.data, p...)
 	return len(p), nil
 }
 
 func (k *sink) Close() error {
-	for range snapshotFlushes {
-		if k.m.waitUnwatched() {
-			return errCrashed
-		}
+	if k.closed {
+		return nil
+	}
+	k.closed = true
+	if !k.m.flush(snapshotFlushes, k.m.waitUnwatched) {
+		return errCrashed
 	}
 	d := k.m.d
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	k.s.meta.Size = int64(len(k.s.data))
 	d.snapshots = append(slices.DeleteFunc(d.snapshots, func(s *snapshot) bool { return s.meta.ID == k.s.meta.ID }), k.s)
+	slices.SortFunc(d.snapshots, func(a, b *snapshot) int { return cmp.Compare(a.meta.Index, b.meta.Index) })
 	if len(d.snapshots) > 2 {
 		d.snapshots = d.snapshots[1:]
 	}

@@ -3,7 +3,8 @@
 //
 // Nodes, HTTP API and Go client are the real ones. Disk, network and clocks are simulated: a
 // disk can be slow, hang, and lose what was being written. Links can be cut in one
-// direction and delayed. Clocks can run fast or slow.
+// direction and delayed. A request between nodes can arrive long after its sender gave up (late.go).
+// Clocks can run fast or slow.
 //
 // A world ([Run]) is one cluster with its clients. It starts with empty disks. Clients work while
 // faults happen. Then all faults end, and the cluster must make progress within a
@@ -11,6 +12,7 @@
 //
 // While a world runs, it also checks what only a simulation can see: no two clients believe
 // at the same time that they hold an exclusive lease (P3, P7), and all replicas are equal (P14).
+// Each node must keep Raft's invariants (invariants.go).
 // And while a healthy, connected majority exists, it must commit, even if a fault lasts (liveness.go).
 // Operators give commands just before and after faults begin (operator.go).
 //

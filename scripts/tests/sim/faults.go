@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -95,6 +96,7 @@ func (w *world) torment(landed map[string]int) {
 		}
 		land(w.draw(faultsFor(len(w.hosts)), r), r)
 	}
+	w.lateMessages.active.Store(w.opts.Faults > 0)
 	for range w.opts.Faults {
 		if r.IntN(loneEvery) == 0 {
 			land(drawFault(loneFaults, r), r)
@@ -112,6 +114,7 @@ func (w *world) torment(landed map[string]int) {
 		beside.Wait()
 		time.Sleep(between(r, 50*time.Millisecond, 1500*time.Millisecond))
 	}
+	maps.Copy(landed, w.lateMessages.stop())
 	if w.opts.Faults > 0 && w.trySlowDisks(r) {
 		landed[slowDisksTrial]++
 	}

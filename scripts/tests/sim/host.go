@@ -83,11 +83,11 @@ func (h *host) start() error {
 	rate := 1 + maxDrift*(2*w.float()-1)
 	booted := time.Now()
 	store := h.disk.mount()
-	nodes := &http.Transport{DialContext: w.net.nodeDialer(h.name), MaxIdleConnsPerHost: 64, Proxy: w.lateRegistration}
+	nodes := &http.Transport{DialContext: w.lateMessages.dialer(h.name), MaxIdleConnsPerHost: 64, Proxy: w.lateRegistration}
 	var err error
 	p.node, err = cluster.OpenOn(cfg, cluster.StandIns{
-		ID: h.id, ClusterID: "sim", Voters: voters, Logs: store, Stable: store, HasRoom: store.hasRoom, Snapshots: store,
-		Transport: &transport{memraft.New(p.trans), w.net, h.name, life},
+		ID: h.id, ClusterID: "sim", Voters: voters, Logs: &inspector{mounted: store, w: w, name: h.name, life: life}, Stable: store, HasRoom: store.hasRoom, Snapshots: store,
+		Transport: &transport{memraft.New(p.trans), w.net, h.name, life, w.lateMessages},
 		Peers:     nodes,
 		Clock:     func() time.Time { return booted.Add(time.Duration(float64(time.Since(booted)) * rate)) },
 	})
@@ -104,6 +104,7 @@ func (h *host) start() error {
 	}()
 	h.up.Store(p)
 	w.connect()
+	w.lateMessages.flush(h.name)
 	go h.watchExit(p)
 	return nil
 }

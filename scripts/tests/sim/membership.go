@@ -1,15 +1,19 @@
 package sim
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"net/http"
 	"time"
 
 	"fencepost/cluster"
 	"fencepost/fsm"
-	"fencepost/fsm/fsmpb"
+	"fencepost/httpapi/wire"
 )
 
 // replaceBound is how long the replacement of a member may take, the faults that
@@ -62,14 +66,24 @@ func replaceMember(w *world, r *rand.Rand) bool {
 func (w *world) rejoin(ctx context.Context, h *host) {
 	// A node without a cluster asks over HTTP, and speaks Raft once it is taken in.
 	var why error // the last answer
-	if until(ctx, func() bool { why = w.takeIn(ctx, h); return why == nil }) {
+	for ctx.Err() == nil {
+		stop := h.serveAsNewcomer()
+		taken := until(ctx, func() bool { why = w.takeIn(ctx, h); return why == nil })
+		stop()
+		if !taken {
+			break
+		}
 		why = errors.New("it was taken in")
 		h.found()
 		w.must(h.start())
 		// The repeated join changes nothing, and succeeds once the promotion is committed.
-		if until(ctx, func() bool { return w.votes(ctx, h) && w.takeIn(ctx, h) == nil && w.votes(ctx, h) }) {
+		if !until(ctx, func() bool { return h.wasRemoved() || w.votes(ctx, h) && w.takeIn(ctx, h) == nil && w.votes(ctx, h) }) {
+			break
+		}
+		if !h.wasRemoved() {
 			return
 		}
+		h.lose() // a late join of its former self has replaced it before it had a vote
 	}
 	w.wrong.add(fmt.Sprintf("%s lost its disk, and was no voter again %s later: %v", h.name, replaceBound, why))
 }
@@ -107,20 +121,61 @@ func until(ctx context.Context, done func() bool) bool {
 	return false
 }
 
-// takeIn asks whoever leads to take a node in. That is refused while its former self
+// takeIn asks whoever leads to take a node in, as that node does. That is refused while its former self
 // is not known to be dead.
 func (w *world) takeIn(ctx context.Context, h *host) error {
-	p := w.leading()
-	if p == nil {
+	leader := w.leader()
+	if leader == nil {
 		return errors.New("nobody leads")
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	address := w.net.places.of(h.name).address
-	return p.node.Join(ctx, &fsmpb.Node{
-		Name: h.name, Id: h.id, RaftAddr: string(raftAddress(address)), HttpAddr: address + ":80", Voter: true,
-		Version: w.config.Version, Understands: fsm.Understands,
+	url := "http://" + w.net.places.of(leader.name).address + ":80" + cluster.MembersPath
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(h.description()))
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	resp, err := (&http.Transport{DialContext: w.lateMessages.dialer(h.name), DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		why, _ := io.ReadAll(resp.Body)
+		return fmt.Errorf("%s: %s", resp.Status, why)
+	}
+	return nil
+}
+
+// description is what a node without a cluster says of itself, in a join and at its API.
+func (h *host) description() []byte {
+	address := h.w.net.places.of(h.name).address
+	text, err := json.Marshal(wire.JoinRequest{
+		Name: h.name, ID: h.id, RaftAddr: string(raftAddress(address)), HTTPAddr: address + ":80", Voter: true,
+		Version: h.w.config.Version, Understands: fsm.Understands,
 	})
+	h.w.must(err)
+	return text
+}
+
+// serveAsNewcomer stands in for the API of a node without a cluster, until stop is called.
+func (h *host) serveAsNewcomer() (stop func()) {
+	description := h.description()
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != cluster.PeerStatusPath {
+			panic(http.ErrAbortHandler)
+		}
+		_, _ = w.Write(description)
+	})}
+	listener := h.w.net.listen(h.name)
+	go server.Serve(listener) // ends with Close
+	return func() { _ = server.Close() }
+}
+
+func (h *host) wasRemoved() bool {
+	p := h.up.Load()
+	return p != nil && p.node.Status().Removed
 }
 
 // votes says whether a node has its vote, as whoever leads sees it.

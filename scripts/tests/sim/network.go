@@ -136,6 +136,12 @@ func (l *link) sound() bool {
 	return !l.closed && l.delay == 0 && l.dropRaft.Load() == 0 && l.dropEntries.Load() == 0
 }
 
+func (l *link) isCut() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.closed
+}
+
 func (l *link) heldBack() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

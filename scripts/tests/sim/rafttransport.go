@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"strings"
@@ -20,13 +21,14 @@ const raftPort = ":81"
 func raftAddress(host string) raft.ServerAddress { return raft.ServerAddress(host + raftPort) }
 
 // transport is Raft's way to the other nodes: the library's own in-memory one, over
-// the links of the network. A message that is held back for longer than rpcBound is
-// lost; so is an answer, and then the other side has done what it was asked.
+// the links of the network. The sender gives up after rpcBound, but its request may still
+// arrive (lateraft.go). If only the answer is lost, the other side has done what it was asked.
 type transport struct {
 	*memraft.Transport
 	net  *network
 	host string
 	life context.Context
+	late *lateMessages
 }
 
 func (t *transport) hostOf(a raft.ServerAddress) string {
@@ -53,12 +55,36 @@ func (t *transport) lose(l *link) error {
 	return errUnreachable
 }
 
-func (t *transport) call(to raft.ServerAddress, send func() error) error {
-	if firewall := t.net.firewall(t.hostOf(to)); !firewall.sound() {
+// carry returns nil once a request has arrived, or an error once its sender has given up.
+func (t *transport) carry(m raftMessage) error {
+	to := t.hostOf(m.to)
+	if firewall := t.net.firewall(to); !firewall.sound() {
 		return t.lose(firewall)
 	}
-	if err := t.over(t.host, t.hostOf(to)); err != nil {
+	if l := t.net.link(t.host, to); m.hasEntries() && l.dropEntries.Load() > 0 {
+		return t.lose(l)
+	}
+	return t.over(t.host, to)
+}
+
+func (t *transport) call(m raftMessage, send func() error) error {
+	to, kind := m.to, m.kind()
+	if t.late.happens(kind.withheld) {
+		rest(t.life, rpcBound)
+		t.late.deliverRaft(t.host, m, "late")
+		return errUnreachable
+	}
+	if err := t.carry(m); err != nil {
+		if t.late.happens(retransmitted) {
+			t.late.deliverRaft(t.host, m, "late")
+		}
 		return err
+	}
+	if t.late.happens(kind.repeated) {
+		t.late.deliverRaft(t.host, m, "repeated")
+	}
+	if m.data != nil {
+		t.late.flush(t.hostOf(to))
 	}
 	epoch := t.net.epoch(t.hostOf(to))
 	if err := send(); err != nil {
@@ -74,10 +100,8 @@ func (t *transport) call(to raft.ServerAddress, send func() error) error {
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if l := t.net.link(t.host, t.hostOf(to)); len(args.Entries) > 0 && l.dropEntries.Load() > 0 {
-		return t.lose(l)
-	}
-	err := t.call(to, func() error { return t.InmemTransport.AppendEntries(id, to, args, resp) })
+	args = new(*args) // Raft uses its own again, while this one may still be on its way
+	err := t.call(raftMessage{to: to, request: args}, func() error { return t.InmemTransport.AppendEntries(id, to, args, resp) })
 	if strings.HasSuffix(string(args.Addr), " overlap") {
 		t.countOverlap(resp, err)
 	}
@@ -95,19 +119,25 @@ func (t *transport) countOverlap(resp *raft.AppendEntriesResponse, err error) {
 }
 
 func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return t.call(to, func() error { return t.InmemTransport.RequestVote(id, to, args, resp) })
+	return t.call(raftMessage{to: to, request: args}, func() error { return t.InmemTransport.RequestVote(id, to, args, resp) })
 }
 
 func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return t.call(to, func() error { return t.InmemTransport.RequestPreVote(id, to, args, resp) })
+	return t.call(raftMessage{to: to, request: args}, func() error { return t.InmemTransport.RequestPreVote(id, to, args, resp) })
 }
 
 func (t *transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return t.call(to, func() error { return t.InmemTransport.TimeoutNow(id, to, args, resp) })
+	return t.call(raftMessage{to: to, request: args}, func() error { return t.InmemTransport.TimeoutNow(id, to, args, resp) })
 }
 
 func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	err := t.call(to, func() error { return t.InmemTransport.InstallSnapshot(id, to, args, resp, data) })
+	whole, err := io.ReadAll(data) // it fits into the kernel's buffer
+	if err != nil {
+		return err
+	}
+	err = t.call(raftMessage{to, args, whole}, func() error {
+		return t.InmemTransport.InstallSnapshot(id, to, args, resp, bytes.NewReader(whole))
+	})
 	if err == nil && resp.Success {
 		t.net.installs.Add(1)
 	}

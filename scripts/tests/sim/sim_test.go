@@ -70,6 +70,11 @@ func TestWorlds(t *testing.T) {
 			t.Errorf("%s has never landed in %d worlds", f.name, sum.worlds)
 		}
 	}
+	for _, name := range lateKinds() {
+		if sum.worlds >= manyWorlds && sum.landed[name] == 0 {
+			t.Errorf("no %s has arrived in %d worlds", name, sum.worlds)
+		}
+	}
 	fmt.Print(sum.text(t.Failed()))
 }
 

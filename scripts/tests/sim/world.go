@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/scripts/testkit/check"
@@ -79,6 +81,10 @@ type world struct {
 	restored bool // the log has one
 
 	late atomic.Bool // see lateRegistration
+
+	lateMessages *lateMessages
+	invariants   invariants
+	shortLogs    bool // nodes take a snapshot every few seconds, and keep few entries
 
 	copy atomic.Pointer[host] // runs a copy of a node; nil: none does
 
@@ -158,7 +164,7 @@ func Run(opts Options) *Report {
 	report.Operations, report.Entries = len(report.History.Exchanges), len(report.Log)
 	report.Installs = int(w.net.installs.Load())
 	w.reportOverlaps(report.Landed)
-	report.Verdicts = append(w.seen(digests), live, registered, keptUp(report.History.Streams, told))
+	report.Verdicts = append(w.seen(digests), w.invariants.verdict(), live, registered, keptUp(report.History.Streams, told))
 	report.world = w
 	return report
 }
@@ -193,6 +199,9 @@ func newWorld(opts Options) *world {
 	}
 	w.net = newNetwork(w.newRand())
 	w.net.distance = opts.RoundTrip / 2
+	w.lateMessages = newLateMessages(w)
+	w.invariants.leaders = make(map[uint64]*inspector)
+	w.invariants.applied = make(map[uint64]raft.Log)
 	w.beliefs.held = make(map[string]belief)
 	for i := range cmp.Or(opts.Nodes, 3) {
 		h := &host{w: w, name: fmt.Sprintf("n%d", i+1), id: fmt.Sprintf("id%d", i+1), disk: newDisk(w.newRand(), &w.written), change: make(chan struct{}, 1)}
@@ -202,6 +211,11 @@ func newWorld(opts Options) *world {
 	w.config.DiskBound = []time.Duration{2 * time.Second, 5 * time.Second}[w.rng.IntN(2)]
 	w.config.TrailingEntries = 256
 	w.config.SnapshotEntries = []uint64{300, 3000, 1 << 40}[w.rng.IntN(3)]
+	if opts.Faults > 0 && opts.Seed%4 >= 2 {
+		w.shortLogs = true
+		w.config.TrailingEntries = 8
+		w.config.SnapshotEntries = 1 << 40 // the node's own compaction would keep more
+	}
 	w.restores = w.rng.IntN(3) == 0
 	w.config.WatchHistory = []int{1000, 65_536}[w.rng.IntN(2)]
 	if w.rng.IntN(2) == 0 {

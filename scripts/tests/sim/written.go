@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -12,8 +13,9 @@ type position struct{ index, term uint64 }
 // written has every entry that any disk has ever stored, each with a link to the one before it.
 // So the judge gets the committed log, whatever was compacted, overwritten or wiped.
 type written struct {
-	mu      sync.Mutex // guards entries
+	mu      sync.Mutex // guards all
 	entries map[position]linkedEntry
+	changes []uint64 // the indexes at which any disk has had a change of the members, in order
 }
 
 type linkedEntry struct {
@@ -32,7 +34,26 @@ func (w *written) add(termBefore uint64, logs []*raft.Log) {
 			w.entries[at] = linkedEntry{*l, termBefore}
 		}
 		termBefore = l.Term
+		if i, known := slices.BinarySearch(w.changes, l.Index); !known && l.Type == raft.LogConfiguration {
+			w.changes = slices.Insert(slices.Clip(w.changes), i, l.Index)
+		}
 	}
+}
+
+func (w *written) memberChanges() []uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.changes
+}
+
+// continues reports whether the log that ends with an entry has an earlier one.
+func (w *written) continues(at, earlier position) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for at.index > earlier.index {
+		at = position{at.index - 1, w.entries[at].termBefore}
+	}
+	return at == earlier
 }
 
 // upTo is the log that ends with an entry.
