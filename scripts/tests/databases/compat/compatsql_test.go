@@ -12,7 +12,7 @@ import (
 
 // publicName matches the routines, tables and views that the guides name, or that released programs use.
 // The others are internal, and may change.
-var publicName = regexp.MustCompile(`^(public\.)?fencepost[._](guard\w*|reenter|resolve|protect|unprotect|takeover_timeout|authorize|family|maintains|root|` +
+var publicName = regexp.MustCompile(`^(public\.)?fencepost[._](guard\w*|reenter|resolve|protect|unprotect|takeover_timeout|authorize|family|former_holders|maintains|root|` +
 	`watermarks|status|tables|names|inherited|aliases|maintainers|outbox\w*)[ (]`)
 
 const innodbCatalog = `

@@ -115,11 +115,17 @@ func firstSetUp(p *shop.Shop) (string, bool) {
 	return released(p.T, "guard/schema/"+file) + released(p.T, "guard/outbox/schema/"+file) + releasedProtection(p, "@"), false
 }
 
-// buildSetUp builds printSetUp with the code of a release.
-func buildSetUp(t *testing.T, commit string) releasedSetUp {
+// extractSource returns a directory with the source of a release.
+func extractSource(t *testing.T, commit string) string {
 	dir := t.TempDir()
 	output(t, exec.Command("git", "-C", "../../../..", "archive", "-o", dir+"/release.tar", commit))
 	output(t, exec.Command("tar", "-C", dir, "-xf", dir+"/release.tar"))
+	return dir
+}
+
+// buildSetUp builds printSetUp with the code of a release.
+func buildSetUp(t *testing.T, commit string) releasedSetUp {
+	dir := extractSource(t, commit)
 	if err := os.WriteFile(filepath.Join(dir, "setup.go"), []byte(printSetUp), 0o600); err != nil {
 		t.Fatal(err)
 	}
