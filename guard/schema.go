@@ -22,7 +22,7 @@ const (
 // Dialects are all of them.
 func Dialects() []Dialect { return []Dialect{Postgres, MariaDB, SQLite, MySQL} }
 
-//go:embed schema
+//go:embed schema/*.sql
 var schemas embed.FS
 
 // Schema is the SQL that a database needs once, for its command line (psql, mariadb, mysql,
