@@ -37,7 +37,7 @@ type Lease interface {
 // Other refusals match [ErrSetup]. A refused transaction can't commit. Neither can any other, once the lease has ended
 // or the handle is closed. If the connection breaks during a commit, the error is the driver's, and the outcome is unknown.
 //
-// After a loss or a refusal, the job may not have undone its settings, so the connections that it has used are closed.
+// After a loss or a refusal, a job can't undo its session settings and locks. If it has made any, its connections are closed.
 // Use [Raw] to reach the driver's own connection.
 func (d DB) Bind(ctx context.Context, lease Lease, resources ...string) (*sql.DB, error) {
 	token := Of(lease)

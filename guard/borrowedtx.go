@@ -9,9 +9,13 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"fencepost/internal/fencing"
 )
+
+// rollbackTime is how long the rollback at a scope's end may take, before it costs the connection.
+const rollbackTime = 5 * time.Second
 
 var errRowsOpen = errors.New("the fenced connection is still reading a query's rows: close them before the next statement")
 
@@ -33,15 +37,18 @@ type borrowedTx struct {
 
 func beginBorrowed(ctx, scope context.Context, conn *sql.Conn, options driver.TxOptions) (*borrowedTx, error) {
 	// Drivers also commit and roll back with the context of the begin. So that context is the transaction's own,
-	// and ends only when the connection is of no further use: with the scope, or when a call is interrupted.
+	// and ends only when the connection is of no further use, because a call is interrupted.
 	own, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	t := &borrowedTx{conn: conn, scope: scope, cancel: cancel}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.detach = context.AfterFunc(scope, func() {
-		cancel()
+		limit := time.AfterFunc(rollbackTime, cancel)
+		defer limit.Stop()
 		t.rollBack(own)
 	})
+	stop := context.AfterFunc(scope, cancel)
+	defer stop()
 	err := t.callDriver(ctx, func(conn any) (err error) {
 		t.tx, err = beginDriver(own, conn.(driver.Conn), options)
 		return err

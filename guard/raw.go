@@ -28,6 +28,7 @@ func (c *boundConn) raw(ctx context.Context, f func(driverConn any) error) error
 	if err != nil {
 		return err
 	}
+	tx.guarded.NoteSessionChange()
 	if err := tx.guarded.Mark(ctx); err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ import (
 // A statement or batch outside a transaction gets one of its own, which commits before the call returns. If its results
 // exceed 16 MiB, it commits while they are read or closed. Check the error of Rows.Err, Row.Scan or BatchResults.Close.
 //
-// After a loss or a refusal, the job may not have undone its settings. So the original pool is reset, and opens new connections.
+// After a loss or a refusal, a job can't undo its session settings and locks. If it has made any, the original pool is reset.
 type Pool struct {
 	pool  *pgxpool.Pool
 	scope *fencing.Scope

@@ -147,4 +147,7 @@ func (t *transaction) Prepare(ctx context.Context, name, sql string) (*pgconn.St
 
 func (t *transaction) LargeObjects() pgx.LargeObjects { return t.inner.LargeObjects() }
 
-func (t *transaction) Conn() *pgx.Conn { return t.driver.expose() }
+func (t *transaction) Conn() *pgx.Conn {
+	t.guarded.NoteSessionChange()
+	return t.driver.expose()
+}

@@ -191,20 +191,12 @@ func (s *Scope) fence(ctx context.Context) error {
 // Begin begins a transaction with the guard as its first statement.
 // The caller sets readOnly if begin starts a read-only transaction, in which the guard can't run.
 func (s *Scope) Begin(ctx context.Context, begin BeginFunc, readOnly bool) (*Tx, error) {
-	return s.beginForJob(ctx, begin, Tx{fenceQueried: !readOnly})
+	return s.begin(ctx, begin, Tx{fenceQueried: !readOnly})
 }
 
 // BeginAutoCommit begins the transaction of one statement in auto-commit mode, which ends with Finish.
 func (s *Scope) BeginAutoCommit(ctx context.Context, begin BeginFunc) (*Tx, error) {
-	return s.beginForJob(ctx, begin, Tx{fenceQueried: true, autoCommit: true})
-}
-
-func (s *Scope) beginForJob(ctx context.Context, begin BeginFunc, template Tx) (*Tx, error) {
-	tx, err := s.begin(ctx, begin, template)
-	if err == nil {
-		s.sessions.used.Store(true)
-	}
-	return tx, err
+	return s.begin(ctx, begin, Tx{fenceQueried: true, autoCommit: true})
 }
 
 func (s *Scope) begin(ctx context.Context, begin BeginFunc, template Tx) (*Tx, error) {

@@ -9,7 +9,7 @@ import (
 // advisory lock, and undo that later. Once the fence has refused a statement, that clean-up may not have run.
 type sessions struct {
 	discardUsed func()      // Config.Discard
-	used        atomic.Bool // the job has begun a transaction since the last discard
+	changed     atomic.Bool // the job may have changed a session since the last discard
 	refused     atomic.Bool // the fence has refused a statement of a job that may go on, and still needs its sessions
 	discarding  sync.Mutex  // held across the I/O, so that no refusal is reported while the pool still offers them
 }
@@ -17,7 +17,7 @@ type sessions struct {
 func (s *sessions) discard() {
 	s.discarding.Lock()
 	defer s.discarding.Unlock()
-	if s.used.Swap(false) && s.discardUsed != nil {
+	if s.changed.Swap(false) && s.discardUsed != nil {
 		s.discardUsed()
 	}
 }
@@ -27,8 +27,11 @@ func (t *Tx) noteRefusal() {
 	t.scope.sessions.refused.Store(true)
 }
 
-// Refused reports whether the fence has refused a statement of the transaction, although the job may go on.
-func (t *Tx) Refused() bool { return t.refused }
+// Refused reports whether the fence has refused what may have been a clean-up, although the job may go on.
+func (t *Tx) Refused() bool { return t.refused && t.scope.sessions.changed.Load() }
+
+// NoteSessionChange records that the job may leave settings or locks, as it can through the driver's own connection.
+func (t *Tx) NoteSessionChange() { t.scope.sessions.changed.Store(true) }
 
 // Admit is Err for a call of the job, which the error refuses. It then discards the job's connections.
 func (s *Scope) Admit() error {

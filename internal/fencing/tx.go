@@ -45,6 +45,11 @@ type Tx struct {
 // Before returns an error if the statements must not be sent. The transaction is then rolled back,
 // unless it is the program's own, and the statement only asks about the previous one.
 func (t *Tx) Before(ctx context.Context, queries ...string) error {
+	for _, query := range queries {
+		if changesSession(query, t.scope.isPostgres()) {
+			t.NoteSessionChange()
+		}
+	}
 	if t.failure != nil {
 		t.noteRefusal()
 		return t.failure
@@ -63,6 +68,9 @@ func (t *Tx) Before(ctx context.Context, queries ...string) error {
 	for _, query := range queries {
 		switch effectOf(query, t.scope.isPostgres()) {
 		case endsTransaction:
+			if t.usesCurrentDatabase(ctx, query) {
+				continue
+			}
 			t.noteRefusal()
 			return t.abort(ctx, errors.New("a fenced handle can't run a statement that begins or ends a transaction, or that commits implicitly: "+
 				"use Begin and Commit, or run it unfenced on the original pool"))

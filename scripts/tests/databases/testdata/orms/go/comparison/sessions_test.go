@@ -70,6 +70,45 @@ func TestASessionIsDiscardedIfItsCleanUpMayNotHaveRun(t *testing.T) {
 	}
 }
 
+func TestTheCallersSessionSurvivesAJobThatHasOnlyUsedRows(t *testing.T) {
+	session := either("SELECT pg_backend_pid()::text", "SELECT CONNECTION_ID()")
+	for name, lose := range map[string]func(*world){"stale token": (*world).replace, "lost lease": func(w *world) { w.lease.lose() }} {
+		t.Run(name, func(t *testing.T) {
+			eachAdapter(t, func(t *testing.T, open opener) {
+				w := newWorld(t)
+				db := open(w, 1)
+				want := db.unfenced(session)
+				w.want(db.exec(addToFirst, 1))
+
+				lose(w)
+				w.want(db.exec(addToFirst, 1), "lost")
+				db.close()
+
+				if got := db.unfenced(session); got != want {
+					t.Errorf("the session is %s, want %s", got, want)
+				}
+				w.wantSum(1)
+			})
+		})
+	}
+}
+
+func TestUseWorksOnlyForTheCurrentDatabase(t *testing.T) {
+	if dialect == guard.Postgres {
+		t.Skip("PostgreSQL has no USE")
+	}
+	eachAdapter(t, func(t *testing.T, open opener) {
+		w := newWorld(t)
+		db := open(w, 1)
+		w.want(db.exec("USE " + w.database))
+		w.want(db.exec("use `" + w.database + "`;"))
+		w.want(db.exec("USE information_schema"), "original pool")
+		w.want(db.exec("USE "+w.database+"; COMMIT"), "original pool")
+		w.replace()
+		w.want(db.exec(addToFirst, 1), "lost")
+	})
+}
+
 func TestAConnWithARefusedCleanUpIsDiscardedWhileTheJobGoesOn(t *testing.T) {
 	for _, cleanUp := range []string{either("DISCARD ALL", "UNLOCK TABLES"), either("ROLLBACK; RESET ALL", "ROLLBACK; SET @tenant = NULL")} {
 		w := newWorld(t)
