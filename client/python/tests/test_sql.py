@@ -12,6 +12,7 @@ import sys
 import unittest
 
 from fencepost import GuardSetupError, Lease, LeaseLost, StaleToken, fenced, refusal
+from fencepost._sql.effects import changes_session
 from fencepost._sql.statements import Kind, classify, lock_or_snapshot
 
 from .servers import ROOT
@@ -100,6 +101,12 @@ class StatementsTest(unittest.TestCase):
             for mysql in {"postgres": [False], "mysql": [True], "both": [False, True]}[case["dialect"]]:
                 kind = classify(case["text"], mysql)
                 self.assertIn(case["verdict"], VERDICTS[kind], f"{case['text']!r} with mysql={mysql}")
+
+    def test_a_change_to_the_session_is_found_as_in_all_languages(self) -> None:
+        cases = json.loads(STATEMENTS.with_name("sessions.json").read_text())["cases"]
+        self.assertTrue(cases)
+        for case in cases:
+            self.assertEqual(changes_session(case["text"], case["dialect"] == "mysql"), case["changes"], case["text"])
 
     def test_a_lock_before_the_snapshot_is_found_as_in_all_languages(self) -> None:
         cases = json.loads(LOCKS.read_bytes())["cases"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import re
 import sys
 from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import Any
@@ -90,7 +91,7 @@ class FencedCursor:
             sql, kind = self._classify("execute", arguments, options)
             if kind is Kind.PLAIN:
                 self._note(sql)
-                result = fence.run_guarded(self._cursor.execute, arguments, options)
+                result = fence.run_guarded(sql, self._cursor.execute, arguments, options)
                 return self if result is self._cursor else result
         return self._execute("execute", self._cursor.execute, arguments, options)
 
@@ -120,9 +121,10 @@ class FencedCursor:
         fence = self._fence
         call = functools.partial(method, *arguments, **options)
         result = None
-        if not fence.applies():
+        text = arguments[0] if name == "execute" and arguments and isinstance(arguments[0], str) else name
+        if not fence.applies() or fence.is_handed_back() and effects.only_reads(text):
             fence.note_unfenced_use(caller())
-            self._note(arguments[0] if name == "execute" and arguments and isinstance(arguments[0], str) else name)
+            self._note(text)
             result = call()
             return self if result is self._cursor else result
         sql, kind = self._classify(name, arguments, options)
@@ -202,9 +204,20 @@ class FencedCursor:
             return name, Kind.OPAQUE if mysql else Kind.PLAIN
         sql = self._text(arguments[0] if arguments else next((options[key] for key in ("query", "operation") if key in options), ""))
         kind = classify_batch(sql, mysql) if name == "executemany" else classify(sql, mysql)
+        if kind is Kind.UNFENCEABLE and mysql and name == "execute":
+            kind = self._classify_with_use(sql)
         if kind in (Kind.PLAIN, Kind.AMBIGUOUS) and mysql and self._is_unbuffered():
             return sql, Kind.OPAQUE  # a deadlock may come with any row
         return sql, kind
+
+    def _classify_with_use(self, sql: str) -> Kind:
+        """A USE of the current database does nothing."""
+        if not any(start.startswith("USE ") for start in first_words(sql, mysql=True)):
+            return Kind.UNFENCEABLE
+        if self._fence.failure():
+            return Kind.PLAIN  # which gets that failure
+        name = re.escape(self._fence.in_turn(self._fence.link.value, "SELECT DATABASE() LIMIT 1"))
+        return classify(re.sub(rf"""(?i:\bUSE\b)\s*([`"]?){name}\1(?=[\s;/#]|$)""", "DO 0", sql, flags=re.ASCII), mysql=True)
 
     def _text(self, sql: Any) -> str:
         if isinstance(sql, str):
@@ -252,7 +265,8 @@ class FencedCursor:
             yield None  # it has started
             yield from method(*arguments, **options)
 
-        rows = self._fence.statement(name, Kind.PLAIN, send) if self._fence.applies() else send(False)
+        sql = self._text(arguments[0]) if arguments else name
+        rows = self._fence.statement(sql, Kind.PLAIN, send) if self._fence.applies() else send(False)
         with contextlib.closing(rows):
             self._fence.in_turn(next, rows)
             yield from rows

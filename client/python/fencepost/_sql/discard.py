@@ -1,4 +1,4 @@
-"""The connections that must not be reused, because the fence may have refused the clean-up of a job that used them."""
+"""The connections that must not be reused, because the fence may have refused the clean-up of a job that changed their sessions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def is_tainted(connection: object) -> bool:
 
 
 class UsedConnections:
-    """The drivers' connections that one scope has used."""
+    """The drivers' connections on which one scope may have left settings or locks."""
 
     def __init__(self) -> None:
         self.tainted = False
@@ -26,8 +26,8 @@ class UsedConnections:
         self._used[id(connection)] = connection
 
     def taint(self) -> None:
-        self.tainted = True
         for reference in self._used.valuerefs():
             connection = reference()
             if connection is not None:
+                self.tainted = True
                 _tainted[id(connection)] = connection

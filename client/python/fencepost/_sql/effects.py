@@ -1,4 +1,4 @@
-"""Tells from SQL text whether a statement would notice the statements that the fence adds around it."""
+"""Tells from SQL text whether a statement would notice the statements that the fence adds around it, and what it leaves behind."""
 
 from __future__ import annotations
 
@@ -26,6 +26,34 @@ _HARMLESS = re.compile(
     "LOWER|UPPER|LENGTH|CONCAT|TRIM|NOW|DATE|DATE_TRUNC|EXTRACT",
     re.IGNORECASE,
 )
+
+_ON_ROWS = re.compile(
+    r"(\(|COPY_\w+|SELECT|INSERT|UPDATE|DELETE|MERGE|REPLACE|WITH|VALUES|TABLE|COPY|LOAD|TRUNCATE|SHOW|EXPLAIN|USE|NOTIFY|LOCK|"
+    r"DECLARE|FETCH|MOVE|CLOSE|BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET TRANSACTION|SET CONSTRAINTS) "
+)
+_BUILT_IN = (
+    r"PG_|CURRENT_|TXID_|GEN_RANDOM_|FENCEPOST|(NEXTVAL|CURRVAL|LASTVAL|LAST_INSERT_ID|ROW_COUNT|NOW|CLOCK_TIMESTAMP|UUID|"
+    r"VERSION|DATABASE|CONNECTION_ID|SLEEP|CAST|COALESCE|UNNEST|GENERATE_SERIES|SET_CONFIG)\b"
+)
+_ONLY_CALLS = re.compile(rf"""\s*SELECT\s+(\*\s+FROM\s+)?(?!{_BUILT_IN})[\w."`]+\s*\((?!.*\bFROM\b)""", re.DOTALL)
+_SESSION_STATE = re.compile(
+    r"\b(PG_(TRY_)?ADVISORY_(UN)?LOCK\w*|GET_LOCK|RELEASE_LOCK)\s*\(|\bSET_CONFIG\s*\((?![^()]*,\s*TRUE\s*\))|"
+    r"@\w+\s*:=|\bINTO\s+(@|TEMP(ORARY)?\s)|\bWITH\s+HOLD\b"
+)
+
+
+def changes_session(sql: str, mysql: bool) -> bool:
+    """Whether it may leave a setting or a lock beyond its transaction, or is meant to undo one. See testdata/sql/README.md."""
+    if len(sql) <= _MAX_CACHED_LENGTH:
+        return _changes_session_cached(sql, mysql)
+    return _changes_session(sql, mysql)
+
+
+def _changes_session(sql: str, mysql: bool) -> bool:
+    text = sql.upper()
+    if _SESSION_STATE.search(text) or _ONLY_CALLS.match(text):
+        return True
+    return not all(_ON_ROWS.match(start) or not mysql and start.startswith("SET LOCAL ") for start in first_words(sql, mysql))
 
 
 def fails_in_autocommit(sql: str, declares_cursor: bool) -> bool:
@@ -57,3 +85,4 @@ def _only_reads(sql: str) -> bool:
 
 
 _only_reads_cached = functools.lru_cache(maxsize=1024)(_only_reads)
+_changes_session_cached = functools.lru_cache(maxsize=1024)(_changes_session)

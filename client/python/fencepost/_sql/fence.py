@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from .._errors import Error, GuardSetupError, StaleToken, log
 from .._runtime.clock import monotonic
-from . import diagnosis
+from . import diagnosis, effects
 from . import scope as _scope
 from .discard import is_tainted
 from .link import Link
@@ -78,6 +78,12 @@ class Fence(abc.ABC):
         transaction = self._transaction
         return bool(transaction and transaction.scopes or self.scopes())
 
+    def is_handed_back(self) -> bool:
+        """Whether only a session brings scopes here, and they have ended without a loss. It may then read, but not write."""
+        if self._transaction and self._transaction.scopes or _scope.current(self._key, self._inherited):
+            return False
+        return all(scope.ended and not scope.grant.was_lost() for scope in self.scopes())
+
     def in_transaction(self) -> bool:
         return self._transaction is not None
 
@@ -131,10 +137,11 @@ class Fence(abc.ABC):
             return False
         return transaction.scopes == self.scopes() and self._is_guarded(transaction)
 
-    def run_guarded(self, send: Callable[..., T], arguments: tuple[Any, ...], options: dict[str, Any]) -> T:
+    def run_guarded(self, sql: str, send: Callable[..., T], arguments: tuple[Any, ...], options: dict[str, Any]) -> T:
         """Sends a plain statement while is_guarded holds. It costs less than the method statement."""
         transaction = self._transaction
         assert transaction
+        self._note_session_change(transaction, sql)
         self._check(transaction)
         try:
             return send(*arguments, **options)
@@ -168,7 +175,7 @@ class Fence(abc.ABC):
         if not as_text:
             self.link.ended_by_text = False
         try:
-            if transaction and not transaction.scopes and self.scopes():
+            if transaction and not transaction.scopes and self.scopes() and not self.is_handed_back():
                 self._abort(transaction, _began_outside())
                 raise _began_outside()
             if not transaction or not transaction.scopes:
@@ -257,9 +264,8 @@ class Fence(abc.ABC):
 
     def _prepare(self, transaction: Transaction, sql: str, kind: Kind) -> None:
         """Sends what has to precede a statement."""
+        self._note_session_change(transaction, sql)
         self._check(transaction)
-        for scope in transaction.scopes:
-            scope.connections.add(self.link.driver)
         needs_guard = kind not in (Kind.SETTING, Kind.BEGIN)
         transaction.ours = needs_guard and self.autocommits()
         if transaction.guarded and self.link.has_left_transaction():
@@ -316,6 +322,8 @@ class Fence(abc.ABC):
         if self._transaction:
             if any(scope not in self._transaction.scopes for scope in scopes):
                 self._check(self._transaction)  # rolls back one that a former block has left open
+                if self.is_handed_back():
+                    scopes[0].check()
                 raise _began_outside()
             return self._transaction
         if not scopes:
@@ -345,9 +353,12 @@ class Fence(abc.ABC):
 
     def _note_refusal(self, transaction: Transaction) -> None:
         for scope in transaction.scopes:
-            if not scope.connections.tainted:  # or each further attempt would cost a connection
-                scope.connections.add(self.link.driver)
             scope.note_refusal()
+
+    def _note_session_change(self, transaction: Transaction, sql: str) -> None:
+        if effects.changes_session(sql, self.link.mysql):
+            for scope in transaction.scopes:
+                scope.connections.add(self.link.driver)
 
     def _guard(self, transaction: Transaction, sql: str, kind: Kind, begin: bool) -> None:
         started = monotonic()

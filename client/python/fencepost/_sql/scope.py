@@ -81,7 +81,10 @@ class Scope:
             return
         is_first = not self.connections.tainted
         self.connections.taint()
-        if is_first and self.ended:
+        if not is_first or not self.connections.tainted:
+            return
+        log.warning("the refused job of lease %s may have changed its database sessions, so they are closed, with all their settings", self.grant.name)
+        if self.ended:
             self.close_connections()
 
     def close_connections(self) -> None:

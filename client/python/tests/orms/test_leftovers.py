@@ -104,6 +104,25 @@ class LeftoversTest(DatabaseTest):
                 self.assert_discards(program, self.take_over)
                 self.assert_discards(program, lambda lease: self.server.revoke(lease.name))
 
+    def assert_keeps(self, program: Program, lose: Callable[[Lease], object]) -> None:
+        def job() -> None:
+            program.create("a")
+            lose(lease)
+            program.create("late")
+
+        self.forget_watermarks()
+        session = program.run(program.session_id)
+        with self.assertRaises(LeaseLost), Lease("payroll", ttl=TTL) as lease:
+            program.run(job, lease)
+        self.assertEqual(program.run(program.session_id), session)
+
+    def test_a_refused_job_that_has_only_used_rows_keeps_its_connection(self) -> None:
+        for kind in PROGRAMS:
+            with self.subTest(kind.__name__):
+                program = self.start(kind)
+                self.assert_keeps(program, self.take_over)
+                self.assert_keeps(program, lambda lease: self.server.revoke(lease.name))
+
     @only(lambda database: database.driver == "psycopg")
     def test_djangos_pool_closes_it_too(self) -> None:
         def return_it_and_lose(lease: Lease) -> None:
@@ -134,6 +153,8 @@ class LeftoversTest(DatabaseTest):
         with self.refused_job(engine) as lease:
             with engine.connect() as first, engine.connect() as second, engine.connect() as third:
                 sessions = {self.session_of(db) for db in (first, second, third)}
+                for db in first, second, third:
+                    db.execute(text(self.set_tenant))
             unrelated = contextvars.Context().run(engine.connect)
             self.take_over(lease)
             with engine.connect() as db:
@@ -152,6 +173,8 @@ class LeftoversTest(DatabaseTest):
                 async with AsyncLease("payroll", ttl=TTL) as lease, fenced(lease, engine, "entries"):
                     async with engine.connect() as first, engine.connect() as second:
                         sessions = [await db.run_sync(self.session_of) for db in (first, second)]
+                        for db in first, second:
+                            await db.execute(text(self.set_tenant))
                     self.take_over(lease)
                     async with engine.connect() as db:
                         await add(db, "late")

@@ -79,6 +79,26 @@ class SessionTest(DatabaseTest):
             in_thread(next_run, session)
         self.assert_rows("a a between next next between next next")
 
+    def test_after_a_clean_end_another_thread_may_read_but_not_write(self) -> None:
+        def job() -> tuple[Session, Entry]:
+            with self.job(self.engine):
+                session = Session(self.engine)
+                entry = Entry(label="a", token=0)
+                session.add(entry)
+                session.commit()
+            return session, entry
+
+        session, entry = in_thread(job)
+        with session:
+            self.assertEqual(entry.label, "a")
+            session.commit()
+            self.assertEqual(entry.label, "a")
+            for sql in "DELETE FROM entries", "WITH gone AS (DELETE FROM entries RETURNING id) SELECT id FROM gone", "SELECT own_function()":
+                self.assertRaises(LeaseLost, session.execute, text(sql))
+            entry.label = "late"
+            self.assertRaises(LeaseLost, session.commit)
+        self.assert_rows("a")
+
     def scoped(self) -> scoped_session:
         session = scoped_session(sessionmaker(self.engine))
         self.addCleanup(session.remove)
