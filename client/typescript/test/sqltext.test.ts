@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { firstAccess, type Kind, kindOf } from "../src/postgres/sqltext.js";
+import { changesSession, firstAccess, type Kind, kindOf } from "../src/postgres/sqltext.js";
 
 /** See testdata/sql/README.md. */
 const VERDICTS: Record<Kind, string[]> = {
@@ -31,6 +31,15 @@ test("a LOCK before the snapshot is found as in all languages", () => {
   const { cases } = JSON.parse(file) as { cases: { text: string; first: string }[] };
   assert.notEqual(cases.length, 0);
   for (const { text, first } of cases) assert.equal(firstAccess(text), first, text);
+});
+
+test("a change to the session is found as in all languages", () => {
+  const file = readFileSync(join(__dirname, "../../../../testdata/sql/sessions.json"), "utf8");
+  const { cases } = JSON.parse(file) as { cases: { text: string; dialect: string; changes: boolean }[] };
+  assert.notEqual(cases.length, 0);
+  for (const { text, dialect, changes } of cases) {
+    if (dialect === "postgres") assert.equal(changesSession(text), changes, text);
+  }
 });
 
 test("long queries are recognized", () => {

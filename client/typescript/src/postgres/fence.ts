@@ -146,6 +146,10 @@ export class Fence {
     this.#used.add(participant);
   }
 
+  hasChanged(participant: Participant): boolean {
+    return this.#used.has(participant);
+  }
+
   /** What is refused may be the job's clean-up, so nobody else may get its connections. */
   #discardConnections(): void {
     for (const participant of this.#used) participant.discard();

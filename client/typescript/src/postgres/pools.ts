@@ -9,6 +9,7 @@ import { type Client, ignore, type KnexClient, type PgPool, type TarnPool, unsup
 import { fencesInScope, type Pool, within } from "./fence.js";
 import { Session } from "./session.js";
 import { kindOf } from "./sqltext.js";
+import { checkVersion } from "./versions.js";
 
 /** A pg.Pool, a Drizzle database on a pg.Pool, or a knex instance with the client "pg". */
 export type Database =
@@ -29,6 +30,8 @@ export function poolOf(database: Database): Pool {
   // In both ORMs, the object of a transaction has no pool.
   const knex = given.client?.driverName === "pg" && given.client.pool ? given.client : undefined;
   const inner = knex?.config?.connectionPool ?? knex?.pool ?? given.$client ?? given;
+  checkVersion("pg");
+  if (knex) checkVersion("knex");
   let pool = pools.get(inner);
   if (pool) return pool;
 

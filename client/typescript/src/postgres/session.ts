@@ -4,7 +4,7 @@ import { emitWithin } from "./callbacks.js";
 import { Connection } from "./connection.js";
 import { type Client, ignore, type Send } from "./driver.js";
 import { type Fence, fencesInScope, type Participant, type Pool, UNFENCED, within } from "./fence.js";
-import { mustRunBare } from "./sqltext.js";
+import { changesSession, mustRunBare } from "./sqltext.js";
 import { type Sendable, type Statement, statementOf } from "./statement.js";
 import { Transaction } from "./transaction.js";
 
@@ -94,6 +94,10 @@ export class Session implements Participant {
     if (!this.checkedOut) this.#client.end().catch(ignore);
   }
 
+  #discardIfChanged(fences: readonly Fence[]): void {
+    if (fences.some((fence) => fence.hasChanged(this))) this.discard();
+  }
+
   /** The client goes back to the pool. */
   release(): void {
     if (!this.checkedOut) return;
@@ -150,7 +154,9 @@ export class Session implements Participant {
       return this.#connection.query(config, values, callback);
     }
     const statement = statementOf(this.#connection, config, values, callback);
-    for (const fence of fences) fence.uses(this);
+    if (changesSession(statement.text)) {
+      for (const fence of fences) fence.uses(this);
+    }
     const outcome = this.#enqueue(() => {
       if (statement.timedOut) return undefined;
       this.#emitWithin(context ?? fences);
@@ -197,7 +203,7 @@ export class Session implements Participant {
     }
     if (statement.kind === "rollback") return this.#rollBack(statement, fences);
     if (statement.kind === "unfenceable") {
-      this.discard(); // it may have been the clean-up
+      this.#discardIfChanged(fences); // it may have been the clean-up
       throw new FencepostError(UNFENCEABLE);
     }
     if (transaction) {
@@ -249,7 +255,7 @@ export class Session implements Participant {
       if (!transaction.failure && this.#connection.canCommit) await this.#commit(transaction, statement);
       else this.#abandon();
       // The guard's call has failed, as it can after SET ROLE. The statement may have been the clean-up.
-      if (transaction.failure && !transaction.guarded) this.discard();
+      if (transaction.failure && !transaction.guarded) this.#discardIfChanged(fences);
       throw error;
     }
     await this.#commit(transaction, statement);

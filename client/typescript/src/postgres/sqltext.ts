@@ -26,6 +26,21 @@ const DOLLAR_QUOTED = String.raw`(?<tag>\$(?:[A-Za-z_\u0080-\uffff][\w\u0080-\uf
 const WORD = String.raw`(?<word>[A-Za-z_\u0080-\uffff][\w$\u0080-\uffff]*)`;
 const TOKEN = new RegExp([COMMENT, QUOTED, DOLLAR_QUOTED, WORD, ";"].join("|"), "gs");
 
+const ON_ROWS = new RegExp(
+  "^(select|insert|update|delete|merge|with|values|table|copy|truncate|show|explain|notify|lock|" +
+    "declare|fetch|move|close|begin|start|commit|end|rollback|savepoint|release|set transaction|set constraints|set local) ",
+);
+const BUILT_IN =
+  "pg_|current_|txid_|gen_random_|fencepost|" +
+  String.raw`(nextval|currval|lastval|now|clock_timestamp|version|cast|coalesce|unnest|generate_series|set_config)\b`;
+const ONLY_CALLS = new RegExp(String.raw`^\s*select\s+(\*\s+from\s+)?(?!${BUILT_IN})[\w."]+\s*\((?!.*\bfrom\b)`, "is");
+const SESSION_STATE = /\b(pg_(try_)?advisory_(un)?lock\w*\s*\(|set_config\s*\((?![^()]*,\s*true\s*\))|into\s+temp(orary)?\s|with\s+hold\b)/i;
+
+/** Whether a query may leave a setting or a lock beyond its transaction, or is meant to undo one. See testdata/sql/README.md. */
+export function changesSession(text: string | undefined): boolean {
+  return text === undefined || SESSION_STATE.test(text) || ONLY_CALLS.test(text) || !starts(text).every((start) => ON_ROWS.test(start));
+}
+
 export function kindOf(text: string | undefined): Kind {
   if (text === undefined) return "other";
   const kinds = starts(text).map((start) => RULES.find(([pattern]) => pattern.test(start))?.[1] ?? "other");

@@ -57,6 +57,19 @@ for (const [name, withPool] of Object.entries(POOLS)) {
     }),
   );
 
+  job(`${name} keeps the connection of a replaced holder that has only used rows`, { stale: true }, ({ scope, pool, replace, insert }) =>
+    withPool(pool, async (db, query) => {
+      const before = await query(PID);
+      const work = async () => {
+        await query(insert("a"));
+        await replace();
+        await query(insert("late"));
+      };
+      await assert.rejects(scope(work, db), StaleTokenError);
+      assert.deepEqual((await query(PID)).rows, before.rows);
+    }),
+  );
+
   job(`${name} keeps the connection of a job that holds its lease`, {}, ({ scope, pool }) =>
     withPool(pool, async (db, query) => {
       const before = await query(PID);
@@ -85,7 +98,7 @@ job("a request that has the job's connection keeps it until its release", { stal
   const { scope, pool, replace, insert, rows } = fixture;
   let client;
   const work = async () => {
-    await pool.query("SELECT 1");
+    await pool.query("SET lock_timeout = 0");
     client = await elsewhere(() => pool.connect());
     await replace();
     await pool.query("SELECT 1");
