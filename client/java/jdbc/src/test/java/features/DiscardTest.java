@@ -79,6 +79,7 @@ class DiscardTest {
         fence = dataSource.fence(lease);
         try (Connection connection = dataSource.getConnection()) {
             used = sessions.id(connection);
+            Operations.execute(connection, Databases.isPostgres(url) ? "SET lock_timeout = 0" : "SET @tenant = 1");
         }
     }
 
@@ -108,6 +109,16 @@ class DiscardTest {
     @Test
     void aJobThatEndsNormallyCostsNoConnection() throws SQLException {
         assertThatThrownBy(() -> new JdbcTemplate(dataSource).execute("SELECT missing")).isInstanceOf(DataAccessException.class);
+        assertThat(nextSession()).isEqualTo(used);
+    }
+
+    @Test
+    void aRefusedJobThatHasOnlyUsedRowsCostsNoConnection() throws SQLException {
+        fence.close();
+        fence = dataSource.fence(lease);
+        new JdbcTemplate(dataSource).update(Databases.insert("a"));
+        Databases.replace(FENCEPOST, url, "payroll");
+        assertCleanUpRefused();
         assertThat(nextSession()).isEqualTo(used);
     }
 

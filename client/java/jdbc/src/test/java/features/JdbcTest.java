@@ -213,6 +213,9 @@ class JdbcTest extends FencedJob {
         assumeTrue(!postgres(), "a connection to PostgreSQL can't change its database");
         connection.setCatalog("shop");
         connection.setSchema("ignored");
+        statement.execute("USE shop");
+        statement.execute("use `shop`;");
+        assertThatThrownBy(() -> statement.execute("USE mysql")).hasMessageContaining("can't be fenced");
         assertThatThrownBy(() -> connection.setCatalog("mysql")).hasMessageContaining("can't be fenced");
         assertThat(connection.getCatalog()).isEqualTo("shop");
     }

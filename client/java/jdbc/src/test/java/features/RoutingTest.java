@@ -31,6 +31,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
+import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
 /** Former holders are shut out on each target of a routing data source, before the job reads there. */
 @ParameterizedClass
@@ -168,6 +169,33 @@ class RoutingTest {
             read(connection, "rolled back");
         }
         assertFormerHolderRefused("north.orders");
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"setSchema", "bound", "read-only", "SET LOCAL search_path = north", "SET search_path = north",
+        "SELECT set_config('search_path', 'north', true)"})
+    void withOneConnectionIfTheTransactionBeginsWithItsSettings(String how) throws SQLException {
+        assumeTrue(postgres, "the fence refuses USE");
+        router.setTargetDataSource(tenant);
+        try (Fence fence = dataSource.fence(lease, "orders"); Connection connection = dataSource.getConnection()) {
+            connection.setReadOnly(how.equals("read-only"));
+            connection.setAutoCommit(false);
+            execute(connection, "SET LOCAL lock_timeout = '7h'");
+            switch (how) {
+                case "setSchema", "read-only" -> connection.setSchema("north");
+                case "bound" -> new JdbcTemplate(new SingleConnectionDataSource(connection, true))
+                        .queryForList("SELECT set_config('search_path', ?, true)", "north");
+                default -> execute(connection, how);
+            }
+            read(connection, "rolled back");
+            assertFormerHolderRefused("north.orders");
+            assertThat(Operations.value(connection, "SHOW search_path")).isEqualTo("north");
+            assertThat(Operations.value(connection, "SHOW lock_timeout")).isEqualTo("7h");
+            assertThat(Operations.value(connection, "SHOW transaction_read_only")).isEqualTo(how.equals("read-only") ? "on" : "off");
+            if (!how.equals("read-only")) {
+                execute(connection, "INSERT INTO public.orders VALUES (1)"); // which needs the guard
+            }
+        }
     }
 
     @Test

@@ -180,6 +180,12 @@ public final class Fence implements AutoCloseable {
         }
     }
 
+    boolean hasChanged(Pool.Member connection) {
+        synchronized (used) {
+            return used.contains(connection);
+        }
+    }
+
     /** After a refusal, the job's clean-up may not have run. */
     void discardConnections() {
         List<Pool.Member> connections;

@@ -55,6 +55,7 @@ abstract class Forwarder<T> implements InvocationHandler {
             return self;
         }
         Object unwrapped = wanted.isInstance(target) ? target : call(method, args);
+        session.markChanged();
         session.markExposed();
         return unwrapped;
     }

@@ -1,6 +1,7 @@
 package fencepost.jdbc;
 
 import java.util.List;
+import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /** Recognizes the statements of MariaDB and MySQL whose meaning changes if the guard runs just before them. */
@@ -11,6 +12,7 @@ final class MySqlText {
     /** What lets a SET reach beyond its session: a function, a subquery, a sequence, another statement, or the server's settings. */
     private static final Pattern BEYOND_SESSION = Pattern.compile("\\(|\\bFOR\\b|NEXTVAL|GLOBAL|PERSIST|/\\*", Pattern.CASE_INSENSITIVE);
     private static final Pattern QUERY = Pattern.compile("[\\s(]*(SELECT|WITH)\\b", Pattern.CASE_INSENSITIVE);
+    private static final Pattern USE = Pattern.compile("\\s*USE\\b\\s*([\\w$]+|`[^`]+`)[\\s;]*", Pattern.CASE_INSENSITIVE);
 
     private MySqlText() {
     }
@@ -24,6 +26,12 @@ final class MySqlText {
     static boolean configuresSession(List<String> texts) {
         return SqlTokens.isSingle(texts) && SET.matcher(texts.get(0)).lookingAt()
                 && !BEYOND_SESSION.matcher(texts.get(0)).find() && !readsDiagnostics(texts);
+    }
+
+    /** Returns the name in a lone USE, or else null. */
+    static String usedDatabase(List<String> texts) {
+        Matcher use = USE.matcher(texts.size() == 1 ? texts.get(0) : "");
+        return use.matches() ? use.group(1).replace("`", "") : null;
     }
 
     static boolean isQuery(List<String> texts) {

@@ -68,7 +68,11 @@ record ServerState(Connection driver, Dialect dialect) {
     }
 
     private String show(String setting) throws SQLException {
-        try (Statement statement = driver.createStatement(); ResultSet rows = statement.executeQuery("SHOW " + setting)) {
+        return value("SHOW " + setting);
+    }
+
+    String value(String query) throws SQLException {
+        try (Statement statement = driver.createStatement(); ResultSet rows = statement.executeQuery(query)) {
             rows.next();
             return rows.getString(1);
         }

@@ -6,7 +6,6 @@ import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.ReentrantLock;
-import java.util.function.Function;
 import java.util.stream.Stream;
 
 /** A connection from its checkout to its return. It knows where transactions begin and end, and which fences apply to them. */
@@ -43,11 +42,17 @@ final class Session {
         return warnings;
     }
 
-    /** Notes that the program uses the physical connection, and for which jobs. */
+    /** Notes that the program uses the physical connection. */
     void markUsed() {
         if (!loan.isClosed()) {
-            Pool.Member connection = loan.identify();
-            fences().forEach(fence -> fence.markUsed(connection));
+            loan.identify();
+        }
+    }
+
+    /** Notes that the current jobs may leave settings or locks on the connection. */
+    void markChanged() {
+        if (!loan.isClosed()) {
+            fences().forEach(fence -> fence.markUsed(loan.identify()));
         }
     }
 
@@ -100,9 +105,18 @@ final class Session {
             return;
         }
         String current = currentName.call();
-        if (current != null && !current.equals(name)) {
+        if (current != null && !current.equals(name) && !isCurrentDatabase(name)) {
             throw SqlErrors.misuse("a change of the database can't be fenced, because each database has its own guard: "
                     + "write database.table, or fence a data source for " + name);
+        }
+    }
+
+    /** Asks the server, because a driver may miss a USE, or call every catalog "def". */
+    private boolean isCurrentDatabase(String name) throws SQLException {
+        try {
+            return name != null && name.equals(new ServerState(driver, Dialect.MYSQL).value("SELECT DATABASE() LIMIT 1"));
+        } catch (SQLException e) {
+            throw explain(e);
         }
     }
 
@@ -121,31 +135,37 @@ final class Session {
 
     /** Runs a call that reads, writes or sets a savepoint. The texts are its SQL, if it has any. */
     <T> T execute(List<String> texts, SqlCall<T> statement) throws SQLException {
-        return execute(texts, dialect -> Effect.of(texts, dialect), statement);
+        return execute(texts, false, statement);
     }
 
     /** Runs a call that the driver may turn into a statement, which a retry of the guard would roll back. */
     <T> T configure(SqlCall<T> call) throws SQLException {
-        return fences().isEmpty() ? call.call() : execute(List.of(), dialect -> Effect.CONFIGURES, call);
+        markChanged();
+        return fences().isEmpty() ? call.call() : execute(List.of(), true, call);
     }
 
-    private <T> T execute(List<String> texts, Function<Dialect, Effect> effect, SqlCall<T> statement) throws SQLException {
+    private <T> T execute(List<String> texts, boolean configures, SqlCall<T> statement) throws SQLException {
         executing.lock();
         try {
             markUsed();
             warnings.forget();
-            return executeInTurn(texts, effect, statement);
+            return executeInTurn(texts, configures, statement);
         } finally {
             executing.unlock();
         }
     }
 
-    private <T> T executeInTurn(List<String> texts, Function<Dialect, Effect> effect, SqlCall<T> statement) throws SQLException {
+    private <T> T executeInTurn(List<String> texts, boolean configures, SqlCall<T> statement) throws SQLException {
         List<Fence> fences = fences();
+        for (String text : texts) {
+            if (!fences.isEmpty() && SessionText.changesSession(text, dialect(fences))) {
+                markChanged();
+            }
+        }
         if (!isOpen()) {
             Scopes.check(fences);
             if (driver.getAutoCommit()) {
-                return fences.isEmpty() ? statement.call() : executeAlone(fences, texts, effect.apply(dialect(fences)), statement);
+                return fences.isEmpty() ? statement.call() : executeAlone(fences, texts, effectOf(texts, configures, fences), statement);
             }
             begin(fences);
         }
@@ -153,7 +173,12 @@ final class Session {
         if (transaction == null) {
             return statement.call();
         }
-        return transaction.execute(texts, effect.apply(transaction.dialect()), statement);
+        return transaction.execute(texts, effectOf(texts, configures, transaction.fences()), statement);
+    }
+
+    private Effect effectOf(List<String> texts, boolean configures, List<Fence> fences) throws SQLException {
+        Effect effect = configures ? Effect.CONFIGURES : Effect.of(texts, dialect(fences));
+        return effect == Effect.ENDS && isCurrentDatabase(MySqlText.usedDatabase(texts)) ? Effect.KEEPS : effect;
     }
 
     private Dialect dialect(List<Fence> fences) throws SQLException {

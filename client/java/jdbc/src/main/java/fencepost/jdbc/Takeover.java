@@ -40,11 +40,12 @@ record Takeover(Pool.Loan loan, ServerState server, List<Fence> fences) {
     }
 
     /**
-     * Takes over although PostgreSQL's transaction has begun. It must go on, since its settings may be what selects the tenant.
+     * Takes over although PostgreSQL's transaction has begun. Its settings may be what selects the tenant, so they must stay.
+     * If it has done more than those, this needs a second connection.
      *
      * @return whether the transaction must call the guard itself, because another's call has failed, or its snapshot would miss it
      */
-    boolean duringTransaction() throws SQLException {
+    boolean duringTransaction(Preamble preamble) throws SQLException {
         Target target = Target.ofPostgres(loan.handle());
         if (!isNeeded(target) || hasSameWatermarks(target)) {
             return false;
@@ -52,6 +53,13 @@ record Takeover(Pool.Loan loan, ServerState server, List<Fence> fences) {
         boolean hasSnapshot = server.isAboveReadCommitted();
         if (hasSnapshot && !server.isReadOnly()) {
             return true;
+        }
+        if (preamble.isRepeatable()) {
+            String searchPath = server.value("SHOW search_path");
+            loan.handle().rollback();
+            enter(loan.handle(), target);
+            preamble.repeat(searchPath);
+            return !isDone(target);
         }
         enterOnSecondConnection(target);
         if (hasSnapshot && isDone(target)) {

@@ -22,6 +22,7 @@ final class Transaction {
     private final List<Fence> fences;
     private final Dialect dialect;
     private final ServerState server;
+    private final Preamble preamble = new Preamble();
     private boolean readOnly;
     /** Nothing has run that a rollback would undo, so it may begin again. */
     private boolean untouched = true;
@@ -65,18 +66,22 @@ final class Transaction {
 
     void markExposed() {
         exposed = true;
+        preamble.end();
         untouched = false;
     }
 
     /** Runs a statement, after the guard. */
     <T> T execute(List<String> texts, Effect effect, SqlCall<T> statement) throws SQLException {
         if (failure != null) {
-            loan.discard(); // the statement that is about to be refused may be a clean-up
+            discardIfChanged(); // the statement that is about to be refused may be a clean-up
         }
         check();
         if (effect == Effect.ENDS) {
             throw abort(SqlErrors.misuse("a statement that begins or ends a transaction, or that commits implicitly, can't be fenced: "
                     + "use the connection's commit and rollback, or run it in FencedDataSource.unfenced"));
+        }
+        if (dialect != Dialect.POSTGRES || preamble.isRepeatable() && preamble.isEmpty() && !ServerState.isIdle(loan.physical())) {
+            preamble.end(); // in PostgreSQL, a router has sent statements that we can't repeat
         }
         if (!effect.precedesGuard() && (dialect == Dialect.POSTGRES || !MySqlText.configuresSession(texts))) {
             followSchema();
@@ -92,9 +97,11 @@ final class Transaction {
         if (effect == Effect.MAY_END) {
             guarded = false;
         }
+        preamble.add(driver, texts, effect, statement);
         try {
             return statement.call();
         } catch (SQLException e) {
+            preamble.end();
             throw explain(advise(e));
         } finally {
             lastUsed = System.nanoTime();
@@ -128,7 +135,7 @@ final class Transaction {
 
     private void followSchema() throws SQLException {
         try {
-            if (moved && takeover().duringTransaction()) {
+            if (moved && takeover().duringTransaction(preamble)) {
                 guarded = false;
             }
             moved = false;
@@ -157,6 +164,7 @@ final class Transaction {
             if (!mayLock && staysReadOnly(texts)) {
                 takeOverEarly();
                 Guard.execute(driver, "SET TRANSACTION READ ONLY");
+                preamble.add(path -> Guard.execute(driver, "SET TRANSACTION READ ONLY"));
                 return;
             }
             guard();
@@ -221,6 +229,7 @@ final class Transaction {
                 }
                 begun = true;
                 guarded = true;
+                preamble.add(readOnly ? path -> Guard.execute(driver, dialect.beginReadOnly()) : path -> callGuards());
             } catch (SQLException e) {
                 if (failure != null || SqlErrors.isFailedTransaction(e)) {
                     throw e;
@@ -247,7 +256,7 @@ final class Transaction {
                 Guard.execute(driver, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ");
             }
         } else if (!untouched) {
-            takeover.duringTransaction();
+            takeover.duringTransaction(preamble);
         } else {
             Target target = protect();
             if (!takeover.isNeeded(target)) {
@@ -266,9 +275,15 @@ final class Transaction {
     /** A role or a timeout of the job can make the guard fail. Then the job can't reset that, so nobody else gets the connection. */
     private SQLException abortGuard(SQLException error) {
         if (!SqlErrors.isSerializationFailure(error)) {
-            loan.discard();
+            discardIfChanged();
         }
         return abort(SqlErrors.ofGuard(error));
+    }
+
+    private void discardIfChanged() {
+        if (!loan.isClosed() && fences.stream().anyMatch(fence -> fence.hasChanged(loan.identify()))) {
+            loan.discard();
+        }
     }
 
     /** Returns the target in PostgreSQL, and otherwise null. */

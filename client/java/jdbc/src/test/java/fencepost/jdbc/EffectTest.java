@@ -71,6 +71,18 @@ class EffectTest {
     }
 
     @Test
+    void aChangeToTheSessionIsFoundAsInAllLanguages() throws IOException, ReflectiveOperationException {
+        List<?> cases = readCases("sessions.json");
+        assertFalse(cases.isEmpty());
+        for (Object item : cases) {
+            Map<?, ?> fields = (Map<?, ?>) item;
+            String text = (String) fields.get("text");
+            Dialect dialect = fields.get("dialect").equals("postgres") ? Dialect.POSTGRES : Dialect.MYSQL;
+            assertEquals(fields.get("changes"), SessionText.changesSession(text, dialect), text);
+        }
+    }
+
+    @Test
     void aBatchWithSetTransactionDoesNotPrecedeTheGuard() {
         assertEquals(KEEPS, Effect.of(List.of("SET TRANSACTION READ WRITE", "DELETE FROM t"), Dialect.POSTGRES));
     }
