@@ -34,7 +34,7 @@ import org.springframework.scheduling.annotation.Async;
 import org.springframework.scheduling.annotation.EnableAsync;
 import org.springframework.web.context.request.async.DeferredResult;
 import org.springframework.web.context.request.async.WebAsyncTask;
-import org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody;
+import org.springframework.web.servlet.mvc.method.annotation.SseEmitter;
 
 /** Work that a job hands to another thread, or returns to its caller. */
 @NeedsPostgres
@@ -64,6 +64,13 @@ class OtherThreadsTest {
         @Leased("job")
         public Stream<Integer> stream(Stream<Integer> result) {
             return result;
+        }
+    }
+
+    record Writing(String label) implements Callable<Integer> {
+        @Override
+        public Integer call() {
+            return write(label);
         }
     }
 
@@ -119,34 +126,32 @@ class OtherThreadsTest {
     }
 
     @Test
-    void anyOtherFutureKeepsTheLeaseAndFails(CapturedOutput log) {
-        assertThatThrownBy(jobs.async(() -> CompletableFuture.runAsync(afterTheReturn(() -> write("a"))))::get)
-                .hasMessageContaining("LeaseTaskDecorator");
-        assertThatThrownBy(jobs.async(() -> new SimpleAsyncTaskExecutor().submit(afterTheReturn(() -> write("b"))))::get)
-                .hasMessageContaining("LeaseTaskDecorator");
+    void anyOtherFutureKeepsTheLeaseAndGetsOneWarning(CapturedOutput log) throws Exception {
+        jobs.async(() -> CompletableFuture.runAsync(afterTheReturn(() -> write("a")))).get();
+        jobs.async(() -> new SimpleAsyncTaskExecutor().submit(afterTheReturn(() -> write("b")))).get();
         assertThat(Databases.labels(URL)).containsExactly("a", "b");
-        assertThat(log.getAll().lines()).filteredOn(line -> line.contains("may have committed")).hasSize(2);
+        assertThat(log.getAll().lines()).filteredOn(line -> line.contains("Jobs.async returns a future")).hasSize(1);
     }
 
     @Test
     void anUnfencedFutureThatOutlivesItsLeaseIsLogged(CapturedOutput log) {
         CompletableFuture<String> task = new CompletableFuture<>();
-        Future<?> call = jobs.async(() -> task);
+        Future<?> call = new SimpleAsyncTaskExecutor().submit(() -> jobs.call("job", () -> task));
         Databases.await("the job waits for its future", () -> task.getNumberOfDependents() > 0);
         FENCEPOST.revoke("job");
         assertThatThrownBy(call::get).hasCauseInstanceOf(LeaseLostException.class);
 
         task.complete("late");
 
-        assertThat(log).contains("may have committed");
+        assertThat(log).contains("Jobs.call returns a future whose work is not fenced");
     }
 
     @Test
     void aMethodThatDeclaresATaskIsRefusedAtTheStart() {
-        class OfCallable extends Returning<Callable<String>> { }
+        class OfCallable extends Returning<Writing> { }
         class OfDeferred extends Returning<DeferredResult<String>> { }
         class OfWebTask extends Returning<WebAsyncTask<String>> { }
-        class OfResponse extends Returning<ResponseEntity<StreamingResponseBody>> { }
+        class OfResponse extends Returning<ResponseEntity<SseEmitter>> { }
         for (Class<?> job : List.of(OfCallable.class, OfDeferred.class, OfWebTask.class, OfResponse.class)) {
             assertThatThrownBy(() -> Contexts.start(FENCEPOST, context -> context.registerBean(job, bean -> bean.setLazyInit(true))))
                     .hasMessageContaining("returns before its work is done");
@@ -155,10 +160,30 @@ class OtherThreadsTest {
 
     @Test
     void anUndeclaredTaskNeverReachesTheCaller() {
-        Callable<Integer> task = () -> write("never");
+        WebAsyncTask<Integer> task = new WebAsyncTask<>(() -> write("never"));
         for (Object result : List.of(task, Optional.of(task), ResponseEntity.ok(task), CompletableFuture.completedFuture(task))) {
             assertThatThrownBy(() -> jobs.call("job", () -> result)).hasMessageContaining("returns before its work is done");
         }
+    }
+
+    @Test
+    void aReturnedTaskRunsNoStatementWhateverHoldsIt() throws Exception {
+        Writing task = new Writing("late");
+        Callable<Object> outer = () -> task;
+        ResponseEntity<?> response = (ResponseEntity<?>) jobs.call("job", () -> ResponseEntity.status(201).header("A", "b").body(task));
+        List<Object> results = List.of(
+                jobs.call("job", () -> task),
+                response.getBody(),
+                ((Optional<?>) jobs.call("job", () -> Optional.of(task))).orElseThrow(),
+                ((Callable<?>) jobs.call("job", () -> outer)).call(),
+                jobs.async(() -> CompletableFuture.completedFuture(task)).get());
+
+        for (Object result : results) {
+            assertThatThrownBy(((Callable<?>) result)::call).hasStackTraceContaining("LeaseLostException");
+        }
+        assertThat(response.getStatusCode().value()).isEqualTo(201);
+        assertThat(response.getHeaders().getFirst("A")).isEqualTo("b");
+        assertThat(Databases.labels(URL)).isEmpty();
     }
 
     @Test

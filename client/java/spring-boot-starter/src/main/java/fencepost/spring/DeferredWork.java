@@ -3,40 +3,38 @@ package fencepost.spring;
 import fencepost.client.Lease;
 import java.lang.reflect.Method;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.CancellationException;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.stream.Stream;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
-import org.springframework.beans.BeanWrapperImpl;
 import org.springframework.core.KotlinDetector;
 import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.http.HttpEntity;
 import org.springframework.scheduling.annotation.Async;
+import org.springframework.util.ClassUtils;
 
 /** Keeps a method from returning work that would run after its lease has ended. */
 final class DeferredWork {
     private static final Log LOG = LogFactory.getLog(Leased.class);
     private static final String PROBLEM = "it returns before its work is done, and the lease would end then: ";
-    private static final String TASK_PROBLEM = PROBLEM + "put @Leased on a method of another bean, which the returned task calls";
-    private static final String FUTURE_ADVICE =
-            "do the work in the method, or return a CompletableFuture from an executor that has a LeaseTaskDecorator";
+    static final String TASK_PROBLEM = PROBLEM + "put @Leased on a method of another bean, which the returned task calls";
     private static final Types FUTURES = Types.named(Future.class.getName(), CompletionStage.class.getName());
     private static final Types RESPONSES = Types.named("org.springframework.http.HttpEntity");
+    /** The work behind these runs where {@link LazyResult} can't confine it. */
     private static final Types TASKS = Types.named(
-            "java.util.concurrent.Callable",
             "java.util.concurrent.Flow$Publisher",
             "org.springframework.web.context.request.async.DeferredResult",
             "org.springframework.web.context.request.async.WebAsyncTask",
-            "org.springframework.web.servlet.mvc.method.annotation.ResponseBodyEmitter",
-            "org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody");
+            "org.springframework.web.servlet.mvc.method.annotation.ResponseBodyEmitter");
 
-    private DeferredWork() {
-    }
+    private final Set<Method> warned = ConcurrentHashMap.newKeySet();
 
     /** Throws an IllegalArgumentException if the method's signature shows deferred work. */
     static void checkDeclaration(Method method, Class<?> beanClass) {
@@ -47,7 +45,8 @@ final class DeferredWork {
         }
         Class<?> type = result.toClass();
         boolean container = FUTURES.include(type) || RESPONSES.include(type) || type == Optional.class;
-        if (isTask(container ? result.getGeneric(0).toClass() : type)) {
+        Class<?> content = container ? result.getGeneric(0).toClass() : type;
+        if (isTask(content) || !content.isInterface() && LazyResult.isActiveTask(content)) {
             throw new IllegalArgumentException(TASK_PROBLEM);
         }
     }
@@ -57,48 +56,43 @@ final class DeferredWork {
     }
 
     /** Checks a result while the lease is still held, since a signature may just say Object. It waits for a future. */
-    static void finish(Method method, Object result, Lease lease, boolean fenced) throws InterruptedException {
+    void finish(Method method, Object result, Lease lease, boolean fenced) throws InterruptedException {
         Object value = contentOf(result);
         refuseTask(method, value);
         if (value instanceof CompletionStage<?> stage) {
             // This runs on the completing thread, also if the lease's loss has ended the wait. A failure reaches the caller anyway.
-            CompletableFuture<RuntimeException> mistake = stage.toCompletableFuture().handle((content, failure) -> {
-                boolean outside = fenced && failure == null && !Lease.allCurrent().contains(lease);
-                return outside ? reportUnfenced(method) : null;
-            });
-            await(mistake);
-            if (mistake.join() != null) {
-                throw mistake.join();
-            }
+            await(stage.toCompletableFuture().thenRun(() -> {
+                if (fenced && !Lease.allCurrent().contains(lease)) {
+                    warnOfUnfenced(method);
+                }
+            }));
             refuseTask(method, stage.toCompletableFuture().handle((content, failure) -> contentOf(content)).join());
         } else if (value instanceof Future<?> future && !future.isDone()) {
-            RuntimeException mistake = fenced ? reportUnfenced(method) : null; // a plain future doesn't tell where it runs
-            await(future);
-            if (mistake != null) {
-                throw mistake;
+            if (fenced) {
+                warnOfUnfenced(method); // a plain future doesn't tell where it runs
             }
+            await(future);
         }
     }
 
-    /** Logs the error, too, because the caller of an asynchronous method often drops its future. */
-    private static RuntimeException reportUnfenced(Method method) {
-        RuntimeException error = LeasedMethod.misconfigured(
-                method, "its future's thread is not known to be fenced, and that work may have committed: " + FUTURE_ADVICE, null);
-        LOG.error(error.getMessage());
-        return error;
+    private void warnOfUnfenced(Method method) {
+        if (warned.add(method)) {
+            LOG.warn(ClassUtils.getQualifiedMethodName(method) + " returns a future whose work is not fenced. If that work writes to the "
+                    + "database, do it in the method, or return a CompletableFuture from an executor that has a LeaseTaskDecorator");
+        }
     }
 
-    private static void refuseTask(Method method, Object value) {
+    static void refuseTask(Method method, Object value) {
         if (value != null && isTask(value.getClass())) {
             throw LeasedMethod.misconfigured(method, TASK_PROBLEM, null);
         }
     }
 
-    private static Object contentOf(Object result) {
+    static Object contentOf(Object result) {
         if (result instanceof Optional<?> optional) {
             return optional.orElse(null);
         }
-        return result != null && RESPONSES.include(result.getClass()) ? new BeanWrapperImpl(result).getPropertyValue("body") : result;
+        return result != null && RESPONSES.include(result.getClass()) ? ((HttpEntity<?>) result).getBody() : result;
     }
 
     private static void await(Future<?> future) throws InterruptedException {

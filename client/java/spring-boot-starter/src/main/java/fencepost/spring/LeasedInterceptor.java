@@ -40,6 +40,7 @@ final class LeasedInterceptor implements MethodInterceptor {
     private final Supplier<List<FencedDataSource>> dataSources;
     private final Supplier<Waiters> waiters;
     private final TestSettings test;
+    private final DeferredWork deferred = new DeferredWork();
     private final Map<MethodClassKey, LeasedMethod> methods = new ConcurrentHashMap<>();
 
     LeasedInterceptor(ConfigurableListableBeanFactory beans) {
@@ -152,8 +153,8 @@ final class LeasedInterceptor implements MethodInterceptor {
                 fences.add(fence(dataSource, lease, resources));
             }
             Object result = caller.run(call::proceed);
-            DeferredWork.finish(call.getMethod(), result, lease, !fences.isEmpty());
-            return fences.isEmpty() ? result : LazyResult.confine(call.getMethod().getReturnType(), result, lease);
+            deferred.finish(call.getMethod(), result, lease, !fences.isEmpty());
+            return fences.isEmpty() ? result : new LazyResult(call.getMethod(), lease).confine(result);
         } catch (RuntimeException e) {
             throw lossOrElse(e);
         } finally {

@@ -13,10 +13,14 @@ import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.framework.Advised;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
+import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.boot.SpringBootVersion;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.annotation.AnnotationUtils;
+import org.springframework.core.task.TaskDecorator;
+import org.springframework.core.task.support.CompositeTaskDecorator;
 import org.springframework.scheduling.TaskScheduler;
 import org.springframework.scheduling.config.ScheduledTaskHolder;
 import org.springframework.util.ClassUtils;
@@ -57,7 +61,25 @@ final class SetupCheck implements SmartInitializingSingleton {
             fences.all().forEach(this::checkGuard);
             fences.unfencedByDefault().forEach(SetupCheck::warnOfUnfenced);
         }
+        checkTaskDecorators();
         closeClientsAfterExecutors();
+    }
+
+    /** Boot 4 combines all decorators. Boot 3 takes only a single or a primary one. */
+    private void checkTaskDecorators() {
+        String[] names = beans.getBeanNamesForType(TaskDecorator.class);
+        if (names.length < 2 || !SpringBootVersion.getVersion().startsWith("3.")) {
+            return;
+        }
+        ObjectProvider<TaskDecorator> decorators = beans.getBeanProvider(TaskDecorator.class);
+        if (decorators.stream().anyMatch(SetupCheck::mayFence) && !mayFence(decorators.getIfUnique())) {
+            LOG.warn("Spring Boot 3 doesn't combine the TaskDecorator beans " + List.of(names) + ", so the tasks of its executor are not "
+                    + "fenced. Replace them with one bean: new CompositeTaskDecorator(List.of(yours, new LeaseTaskDecorator()))");
+        }
+    }
+
+    private static boolean mayFence(TaskDecorator decorator) {
+        return decorator instanceof LeaseTaskDecorator || decorator instanceof CompositeTaskDecorator;
     }
 
     private static void warnOfUnfenced(String name) {
