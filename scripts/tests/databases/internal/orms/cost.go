@@ -13,15 +13,33 @@ import (
 // Fenced and unfenced rounds alternate in one process, and the result is the median of their ratios.
 func Cost(b *testing.B, tools *Tools, server *Server, a Adapter) {
 	statements := []step{read(), write("a"), write("b"), read(), write("c")}
-	goal := 0.0
-	if server.Dialect == guard.Postgres {
-		goal = 0.7
-	}
-	b.Run("transaction", func(b *testing.B) { cost(b, tools, server, a, transaction(statements...), goal) })
-	b.Run("auto-commit", func(b *testing.B) { cost(b, tools, server, a, block(statements...), 0) })
+	inTransaction, inAutoCommit := usualShares(a, server.Dialect)
+	b.Run("transaction", func(b *testing.B) { cost(b, tools, server, a, transaction(statements...), tolerance*inTransaction) })
+	b.Run("auto-commit", func(b *testing.B) { cost(b, tools, server, a, block(statements...), tolerance*inAutoCommit) })
 }
 
-func cost(b *testing.B, tools *Tools, server *Server, a Adapter, one step, goal float64) {
+// tolerance is the part of its usual share that an adapter must reach. The rest allows for the difference between runs.
+const tolerance = 0.8
+
+// usualShares returns the lower ends of the figures in docs/operations/performance.md.
+func usualShares(a Adapter, d guard.Dialect) (inTransaction, inAutoCommit float64) {
+	on := func(postgres, mysql, mariadb float64) float64 {
+		return map[guard.Dialect]float64{guard.Postgres: postgres, guard.MySQL: mysql, guard.MariaDB: mariadb}[d]
+	}
+	switch a.Name {
+	case "sqlalchemy", "sqlalchemy-asyncio":
+		return on(0.8, 0.7, 0.65), on(0.5, 0.55, 0.5)
+	case "django":
+		return on(0.8, 0.7, 0.65), on(0.4, 0.35, 0.3)
+	case "drizzle", "knex":
+		return 0.65, 0.35
+	case "database-sql", "spring-jdbc":
+		return on(0.7, 0.65, 0.45), on(0.2, 0.15, 0.1)
+	}
+	return on(0.7, 0.6, 0.6), on(0.2, 0.15, 0.1)
+}
+
+func cost(b *testing.B, tools *Tools, server *Server, a Adapter, one step, limit float64) {
 	const (
 		warmUps      = 4
 		rounds       = 31
@@ -57,9 +75,9 @@ func cost(b *testing.B, tools *Tools, server *Server, a Adapter, one step, goal 
 	b.ReportMetric(median(ratios), "fenced/unfenced")
 	b.ReportMetric(1000*median(without)/transactions, "ms/unfenced")
 	b.ReportMetric(1000*median(with)/transactions, "ms/fenced")
-	if got := median(ratios); got < goal {
-		b.Errorf("fenced transactions reach %.2f of the unfenced throughput (%.2f ms and %.2f ms each), want %.2f",
-			got, 1000*median(with)/transactions, 1000*median(without)/transactions, goal)
+	if got := median(ratios); got < limit {
+		b.Errorf("fenced transactions reach %.2f of the unfenced throughput (%.2f ms and %.2f ms each), want at least %.2f",
+			got, 1000*median(with)/transactions, 1000*median(without)/transactions, limit)
 	}
 }
 
