@@ -106,9 +106,9 @@ class LeftoversTest(DatabaseTest):
 
     def assert_keeps(self, program: Program, lose: Callable[[Lease], object]) -> None:
         def job() -> None:
-            program.create("a")
+            program.ask(INSERT % "'a'")
             lose(lease)
-            program.create("late")
+            program.ask(INSERT % "'late'")
 
         self.forget_watermarks()
         session = program.run(program.session_id)

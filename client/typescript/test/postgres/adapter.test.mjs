@@ -80,7 +80,7 @@ job("Drizzle releases its client, and fenced unwraps the refusal", { stale: true
     await write();
   };
   await assert.rejects(scope(work), StaleTokenError);
-  assert.equal(pool.totalCount, 0);
+  assert.deepEqual([pool.totalCount, pool.idleCount], [1, 1]);
 });
 
 job("SET TRANSACTION works after BEGIN", {}, async ({ scope, pool }) => {

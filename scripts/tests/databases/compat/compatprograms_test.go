@@ -58,12 +58,18 @@ func TestCompatWithReleasedPrograms(t *testing.T) {
 	}
 }
 
+func extractTree(t *testing.T, commit string) (root string) {
+	t.Helper()
+	root = t.TempDir()
+	output(t, exec.Command("git", "-C", "../../../..", "archive", "-o", root+"/release.tar", commit))
+	output(t, exec.Command("tar", "-C", root, "-xf", root+"/release.tar"))
+	return root
+}
+
 // extractRelease returns this module of a release, with today's testdata/compatuser in it.
 func extractRelease(t *testing.T, commit string) string {
 	t.Helper()
-	root := t.TempDir()
-	output(t, exec.Command("git", "-C", "../../../..", "archive", "-o", root+"/release.tar", commit))
-	output(t, exec.Command("tar", "-C", root, "-xf", root+"/release.tar"))
+	root := extractTree(t, commit)
 	source := must.Get(os.ReadFile("testdata/compatuser/main.go"))
 	modulePath := func(dir string) []byte { // 'make module' renames it
 		return []byte(`"` + strings.TrimSpace(output(t, exec.Command("go", "list", "-C", dir, "-m"))) + "/")

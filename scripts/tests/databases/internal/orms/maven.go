@@ -41,6 +41,18 @@ func (tools *Tools) installJars(t testing.TB) string {
 	return project.Version
 }
 
+// Jars returns the class path of a project's dependencies. They get a repository of their own, because another suite may be running Maven.
+func (tools *Tools) Jars(t testing.TB, pom string) string {
+	t.Helper()
+	const list = `mvn -B -q -Dmaven.repo.local="$PWD/repository" -Dmdep.outputFile=classpath dependency:build-classpath`
+	dir := tools.cached(t, `cp "$ROOT/`+pom+`" pom.xml; `+list, pom)
+	jars, err := os.ReadFile(filepath.Join(dir, "classpath"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(jars)
+}
+
 // Java returns a command that runs a class of the Java project among the runners.
 func (tools *Tools) Java(t testing.TB, args ...string) *exec.Cmd {
 	t.Helper()

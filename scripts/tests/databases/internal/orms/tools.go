@@ -114,16 +114,18 @@ func (tools *Tools) cached(t testing.TB, script string, inputs ...string) string
 func (tools *Tools) fill(t testing.TB, dir, script string) string {
 	t.Helper()
 	once, _ := tools.results.LoadOrStore(dir, sync.OnceValue(func() error {
-		marker := filepath.Join(dir, ".complete")
-		if _, err := os.Stat(marker); err == nil {
-			return nil
-		}
-		cmd := exec.Command("sh", "-ec", `rm -rf "$0"; mkdir -p "$0"; cd "$0"`+"\n"+script, dir)
+		// Suites that run at the same time share the cache.
+		const once = `mkdir -p "${0%/*}"; exec 3>"$0.lock"; flock 3
+			[ ! -e "$0/.complete" ] || exit 0
+			rm -rf "$0"; mkdir "$0"; cd "$0"
+			sh -ec "$1" 3>&-
+			touch .complete`
+		cmd := exec.Command("sh", "-ec", once, dir, script)
 		cmd.Env = append(os.Environ(), "ROOT="+tools.root)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%s: %w\n%s", strings.TrimSpace(script), err, out)
 		}
-		return os.WriteFile(marker, nil, 0o600)
+		return nil
 	}))
 	if err := once.(func() error)(); err != nil {
 		t.Fatal(err)
