@@ -18,6 +18,27 @@ from .databases import on_each_database, only, only_mysql
 
 GUIDE = (ROOT / "docs/guide/django.md").read_text()
 PYTEST = "-m", "pytest", "-p", "_fencepost_pytest", "-p", "pytest_django.plugin", "--ds=settings", "--strict-markers", "--no-migrations"
+MARKED = """
+import pytest
+from fencepost import Lease, StaleToken
+from billing.jobs import create_invoices
+from billing.models import Invoice
+
+@pytest.mark.django_db
+@pytest.mark.fencepost_unfenced
+def test_each_customer_gets_one_invoice(fencepost_server):
+    with Lease("invoicing", ttl=600) as lease:
+        create_invoices(lease, [1, 1, 2])
+    assert Invoice.objects.count() == 2
+
+@pytest.mark.django_db(transaction=True)
+def test_a_former_holder_is_refused(fencepost_server):
+    fencepost_server.install_guard("default")
+    with pytest.raises(StaleToken), Lease("invoicing", ttl=600) as former:
+        create_invoices(fencepost_server.replace("invoicing"), [1])
+        create_invoices(former, [2])
+    assert Invoice.objects.count() == 1
+"""
 UNMARKED = """
 import pytest
 from fencepost import Lease
@@ -43,9 +64,10 @@ class ProjectTest(DatabaseTest):
         path.write_text(text)
 
     def make_project(self, backend: str) -> None:
-        for name, text in re.findall(r"(?ms)^cat > (\S+) <<'END'\n(.*?)^END", GUIDE) + re.findall(r"(?ms)^```python\n# (\S+\.py)\n(.*?)^```", GUIDE):
+        for name, text in re.findall(r"(?ms)^cat > (\S+) <<'END'\n(.*?)^END", GUIDE):
             self.write(name, text)
         self.write("billing/__init__.py", "")
+        self.write("test_invoices.py", MARKED)
         self.write("test_unmarked.py", UNMARKED)
         database = {"ENGINE": f"django.db.backends.{backend}", "NAME": "shop", "HOST": self.url.host, "PORT": self.url.port, "USER": self.url.username}
         self.write("settings.py", f"import pymysql\npymysql.install_as_MySQLdb()\nINSTALLED_APPS = ['billing']\nDATABASES = {{'default': {database}}}")

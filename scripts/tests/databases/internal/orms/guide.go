@@ -32,10 +32,10 @@ func filesOn(t *testing.T, page string, extensions ...string) (files []testdocs.
 func Guide(t *testing.T, tools *Tools, server *Server) {
 	t.Run("jdbc.md", func(t *testing.T) { jdbcGuide(t, tools, server) })
 	t.Run("listener", func(t *testing.T) { listenerGuide(t, tools, server) })
+	t.Run("excerpts", func(t *testing.T) { excerpts(t, tools, server) })
 	for _, page := range []string{
 		"docs/guide/databases.md",
 		"docs/guide/sqlalchemy.md",
-		"docs/reference/python-adapters.md",
 		"docs/guide/node-postgres.md",
 		"docs/guide/go-sql.md",
 	} {

@@ -105,7 +105,10 @@ func stopWhileWaiting(t *testing.T, app *nodes.Process, api *client.Client) {
 func buildSpringGuide(t *testing.T, tools *Tools, testDB *database) (dir string) {
 	tools.installJars(t)
 	dir = t.TempDir()
-	for _, file := range filesOn(t, "docs/guide/spring.md", ".xml", ".java", ".properties", ".sql") {
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join(tools.root, runners, "shop"))); err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range filesOn(t, "docs/guide/spring.md", ".java", ".properties", ".sql") {
 		text := strings.ReplaceAll(file.Text, "jdbc:postgresql://localhost/shop_test", testDB.jdbcURL()+"?user=postgres")
 		if file.File() == "schema.sql" {
 			testDB.exec(t, text)
