@@ -125,6 +125,7 @@ func TestDemoInterrupted(t *testing.T) {
 
 // A demo that is killed takes its processes along.
 func TestDemoKilled(t *testing.T) {
+	testtools.NeedLinux(t, "the parent-death signal")
 	t.Parallel()
 	bin, tmp := testtools.Program(t), t.TempDir()
 	cmd, _, _ := startDemo(t, bin, tmp)

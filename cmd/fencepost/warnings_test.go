@@ -19,7 +19,7 @@ import (
 func warningsOf(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
 	var said strings.Builder
-	root := newRootCommand(&environment{stdin: strings.NewReader(stdin), stdout: &said, stderr: &said})
+	root := newRootCommand(&environment{system: "linux", stdin: strings.NewReader(stdin), stdout: &said, stderr: &said})
 	cmd, _, err := root.Find(args)
 	if err != nil {
 		t.Fatal(err)
