@@ -6,9 +6,10 @@
 #   test.sh long [FLAG...]    what -short skips or shrinks
 #   test.sh race [FLAG...]    the concurrent packages with -short and the race detector, also in the servers that they start
 #
-# The flags go to 'go test'. SAMPLE_SEED, a number, chooses an eighth of the long tests,
-# half of the packages for the race detector, and an eighth of the tests that are costly with it.
+# The flags go to 'go test'. SAMPLE_SEED, a number, chooses half of the packages for the race detector,
+# and an eighth of the tests that are costly with it.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 go=${GO:-go}
 # Most parallel tests wait for other processes, so more of them run than there are cores.
@@ -67,7 +68,6 @@ rest)
   "$go" test -short -skip "$failovers" "${flags[@]}" "$processes" "${rest[@]}"
   ;;
 long)
-  sample "${all[@]}"
   found=$("$go" run ./scripts/cmd/longtests "${all[@]}")
   dirs=() patterns=
   while read -r dir pattern; do
