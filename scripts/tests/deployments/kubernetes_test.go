@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testkit/checkout"
 )
 
 // Kubernetes accepts the manifest without a warning, under its strictest Pod Security level. It
@@ -35,6 +37,7 @@ func TestKubernetes(t *testing.T) {
 		t.Errorf("got the host name and the mode of the permissions file %q", got)
 	}
 	k.checkBackups()
+	k.must(checkout.Read(t, "deploy/kubernetes-restore.yaml"), "apply", "--validate=strict", "-f", "-")
 }
 
 // checkBackups follows the heading of kubernetes-backup.yaml. The job's pod gets a machine and its
