@@ -35,32 +35,40 @@ spec:
       backoffLimit: 10
       template:
         metadata:
-          labels: {app: fencepost-backup} # not the nodes' label: the Services would send requests here
+          # Not the nodes' label: the Services would send requests here.
+          labels:
+            app: fencepost-backup
         spec:
           restartPolicy: Never # so a failed pod's log stays
           automountServiceAccountToken: false
           enableServiceLinks: false # they would set variables such as FENCEPOST_PORT, and those are read as flags
           securityContext:
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 65532
             runAsNonRoot: true
             runAsUser: 65532
-            runAsGroup: 65532
-            fsGroup: 65532
-            fsGroupChangePolicy: OnRootMismatch # or each start makes private files writable for the group
-            seccompProfile: {type: RuntimeDefault}
+            seccompProfile:
+              type: RuntimeDefault
           containers:
             - name: backup
               image: fencepost:0.5.0-dev
               securityContext:
                 allowPrivilegeEscalation: false
+                capabilities:
+                  drop:
+                  - ALL
                 readOnlyRootFilesystem: true
-                capabilities: {drop: [ALL]}
               args: [snapshot, save, /backups, --keep=7, --timeout=1m]
               env:
                 - {name: FENCEPOST_ENDPOINTS, value: "http://fencepost:7001"}
                 - {name: FENCEPOST_AUTH_TOKEN_FILE, value: /run/fencepost/token}
               resources:
-                requests: {cpu: 100m, memory: 128Mi}
-                limits: {memory: "1Gi"}
+                limits:
+                  memory: 1Gi
+                requests:
+                  cpu: 100m
+                  memory: 128Mi
               volumeMounts:
                 - {name: backups, mountPath: /backups}
                 - {name: token, mountPath: /run/fencepost, readOnly: true}

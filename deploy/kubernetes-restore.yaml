@@ -7,29 +7,37 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: "fencepost-backups"
+  labels:
+    app: fencepost-shell
 spec:
   restartPolicy: Never
   terminationGracePeriodSeconds: 1
   automountServiceAccountToken: false
   enableServiceLinks: false # they would set variables such as FENCEPOST_PORT, and those are read as flags
   securityContext:
+    fsGroup: 65532
+    fsGroupChangePolicy: OnRootMismatch
+    runAsGroup: 65532
     runAsNonRoot: true
     runAsUser: 65532
-    runAsGroup: 65532
-    fsGroup: 65532
-    fsGroupChangePolicy: OnRootMismatch # or each start makes private files writable for the group
-    seccompProfile: {type: RuntimeDefault}
+    seccompProfile:
+      type: RuntimeDefault
   containers:
     - name: shell
       image: busybox:1.37
       securityContext:
         allowPrivilegeEscalation: false
+        capabilities:
+          drop:
+          - ALL
         readOnlyRootFilesystem: true
-        capabilities: {drop: [ALL]}
       command: [sleep, "3600"]
       resources:
-        requests: {cpu: 10m, memory: 16Mi}
-        limits: {memory: 128Mi}
+        limits:
+          memory: 128Mi
+        requests:
+          cpu: 10m
+          memory: 32Mi
       volumeMounts:
         - {name: backups, mountPath: /backups, readOnly: true}
   volumes:

@@ -71,7 +71,8 @@ spec:
     matchLabels: {app: fencepost}
   template:
     metadata:
-      labels: {app: fencepost}
+      labels:
+        app: fencepost
     spec:
       terminationGracePeriodSeconds: 30
       affinity:
@@ -83,19 +84,22 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # they would set variables such as FENCEPOST_PORT, and those are read as flags
       securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch # or each start makes private files writable for the group
-        seccompProfile: {type: RuntimeDefault}
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: fencepost
           image: fencepost:0.5.0-dev
           securityContext:
             allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           args:
             - server
             - --name=$(POD_NAME)

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Renders deploy/kubernetes*.yaml from the Helm chart. Each file keeps its heading, up to the first "---".
+# It also copies the alerts into the chart, where a link would break when the chart is copied.
 #
 #   manifests.sh [DIR]   writes them to DIR instead of deploy/
 set -euo pipefail
@@ -18,3 +19,4 @@ render() {
 render kubernetes.yaml nodes.yaml
 render kubernetes-backup.yaml backup.yaml --set backup.enabled=true
 render kubernetes-restore.yaml task.yaml --set task.claim=fencepost-backups
+install -D -m 644 "$deploy/alerts.yaml" "$target/chart/alerts.yaml"

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,6 +26,8 @@ func newChartHookCommand(env *environment) *cobra.Command {
 			plan.Pods = env.endpoints
 			plan.TLS = env.tls
 			plan.Timeout = env.timeout
+			revision := os.Getenv("CHART_REVISION")
+			plan.Applied = revision != "" && revision == os.Getenv("CHART_APPLIED_REVISION")
 			if awaitCluster {
 				return plan.AwaitCluster(cmd.Context())
 			}
@@ -37,6 +40,7 @@ func newChartHookCommand(env *environment) *cobra.Command {
 	options.Number(c.Flags(), &plan.Replicas, "replicas", 1, options.MaxCount, "how many of the pods in --endpoints are to run")
 	options.Duration(c.Flags(), &plan.Stable, "stable-for", 0, time.Hour, "how long no node may have restarted")
 	c.Flags().StringVar(&plan.AuthFile, "auth-file", "", "the nodes' permissions file")
+	options.Declare(c.Flags(), "auth-file", options.File, options.Check, options.HandlesEmpty)
 	c.Flags().BoolVar(&awaitCluster, "await-cluster", false, "only wait until the pods have formed a cluster")
 	return c
 }

@@ -1,8 +1,10 @@
 # See docs/operations/kubernetes.md. NAME is the release's name, followed by -fencepost unless it contains that word.
+# As a sub-chart, it also accepts the value "enabled", for a condition such as fencepost.enabled.
 
 image:
   repository: "" # required: build deploy/Containerfile, and push it to your registry
   tag: "" # by default, the chart's version
+  pullPolicy: "" # Always, IfNotPresent or Never. By default, Kubernetes chooses
   pullSecrets: [] # names of Secrets
 
 replicas: 3 # 1, 3 or 5. Before you lower it, remove the members that will go
@@ -13,12 +15,14 @@ auth:
   existingSecret: ""
 
 tls:
-  enabled: true
+  enabled: true # the probes then use port 7201, which serves only /livez and /readyz
   # A Secret with tls.crt, tls.key and ca.crt. By default, cert-manager issues the certificate.
   existingSecret: ""
-  # Your own cert-manager issuer, such as {kind: ClusterIssuer, name: internal}. By default, the release gets its own CA.
+  # Your own cert-manager issuer, such as {kind: ClusterIssuer, name: internal}. It must fill in ca.crt.
+  # By default, the release gets its own CA.
   issuerRef: {}
-  # Clients need a certificate from the same CA. Backups and Prometheus use the one in the Secret NAME-client-tls.
+  # Clients need a certificate from the same CA, so give them one first.
+  # Backups and Prometheus use the one in the Secret NAME-client-tls. Without cert-manager, create it yourself.
   requireClientCertificates: false
 
 storage: # Kubernetes refuses to change these later. To grow a volume, edit its PersistentVolumeClaim
@@ -28,9 +32,30 @@ storage: # Kubernetes refuses to change these later. To grow a volume, edit its 
 resources: # no limit for the CPU: a node that gets none for a moment loses its leadership
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 1Gi}
+extraArgs: [] # more flags of 'fencepost server', such as --max-data-bytes=4GiB
+
+# These apply to all pods.
 nodeSelector: {}
 tolerations: []
-extraArgs: [] # more flags of 'fencepost server', such as --max-data-bytes=4GiB
+priorityClassName: ""
+podLabels: {} # any but "app"
+podAnnotations: {}
+podSecurityContext: # null removes a field. OpenShift assigns the three ids, so set them to null there
+  runAsNonRoot: true
+  runAsUser: 65532 # if you change it later, also change fsGroup, so that the new user gets access to the files
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch # or each start makes private files writable for the group
+  seccompProfile: {type: RuntimeDefault}
+securityContext: # of each container
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+jobs: # overrides for all pods but the nodes: hooks, backups and tasks
+  podLabels: {}
+  podAnnotations: {} # such as {linkerd.io/inject: disabled}, if a mesh's sidecar would keep a Job from ending
+  resources: {} # by default, they request little, and have the nodes' CPU limit. Backups and tasks also have their memory limit
 
 check: # refuses an upgrade or a rollback that could lose the quorum
   enabled: true
@@ -45,7 +70,7 @@ backup:
     size: 10Gi
     className: "" # choose one that outlives a machine
 
-serviceMonitor:
+serviceMonitor: # this and the alerts need the Prometheus operator
   enabled: false
   labels: {} # by which your Prometheus selects it
 
@@ -53,11 +78,13 @@ alerts: # they cover all clusters that a Prometheus scrapes, so enable them in o
   enabled: false
   labels: {}
 
-networkPolicy:
+networkPolicy: # opens the Raft port only to nodes
   enabled: false
-  clients: # who may reach the API, as in a NetworkPolicy's "from"
+  clients: # who may reach the API, as in a NetworkPolicy's "from". If Prometheus runs elsewhere, add it
     - podSelector: {} # all pods of this namespace
 
 task: # only for 'helm template': a pod that runs once, with a volume at /volume
   claim: "" # the name of a PersistentVolumeClaim
   args: [] # for fencepost. Without any, the pod has a shell, and can read the volume at /backups
+
+defaultsVersion: 2 # leave it: without it, the chart knows that --reuse-values has kept the defaults of 0.4.0

@@ -36,3 +36,8 @@
 {{- define "fencepost.connected" -}}
 {{ if lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" }}true{{ end }}
 {{- end }}
+
+{{- /* Not empty if the chart is to make the permissions, and Helm can see that there are none. */}}
+{{- define "fencepost.lacksPermissions" -}}
+{{ if and (not .Values.auth.existingSecret) (include "fencepost.connected" .) (not (lookup "v1" "Secret" .Release.Namespace (include "fencepost.name" .))) }}true{{ end }}
+{{- end }}

@@ -1,13 +1,10 @@
 {{- define "fencepost.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false # they would set variables such as FENCEPOST_PORT, and those are read as flags
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  fsGroupChangePolicy: OnRootMismatch # or each start makes private files writable for the group
-  seccompProfile: {type: RuntimeDefault}
+{{ include "fencepost.securityContext" (list . "podSecurityContext") }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
@@ -22,25 +19,83 @@ tolerations: {{ toJson . }}
 {{- end }}
 {{- end }}
 
-{{- define "fencepost.restricted" -}}
+{{- /* The labels and annotations of a pod. It takes a list: the top context, and for any pod but a node, its role. */}}
+{{- define "fencepost.podMetadata" -}}
+{{- $top := first . }}
+{{- $role := rest . }}
+{{- $own := and $role $top.Values.jobs | default dict }}
+{{- $app := prepend $role (include "fencepost.name" $top) | join "-" -}}
+labels:
+  {{- mergeOverwrite (dict "app" $app) ($top.Values.podLabels | default dict) ($own.podLabels | default dict) | toYaml | nindent 2 }}
+{{- with mergeOverwrite (dict) ($top.Values.podAnnotations | default dict) ($own.podAnnotations | default dict) }}
+annotations: {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{- /* With --reuse-values, a release of 0.4.0 never gets the defaults of a newer values.yaml. */}}
+{{- define "fencepost.contextsOf040" -}}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{- define "fencepost.container" -}}
-image: {{ required "set image.repository to your build of deploy/Containerfile" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
-{{ include "fencepost.restricted" . }}
+{{- /* It takes a list: the top context, and the name of the value. */}}
+{{- define "fencepost.securityContext" -}}
+{{- $values := (first .).Values }}
+{{- $context := dict }}
+{{- if not $values.defaultsVersion }}
+{{- $context = get (include "fencepost.contextsOf040" . | fromYaml) (last .) }}
+{{- end }}
+{{- range $field, $value := get $values (last .) | default dict }}
+{{- if kindIs "invalid" $value }}
+{{- $context = unset $context $field }}
+{{- else }}
+{{- $context = set $context $field $value }}
+{{- end }}
+{{- end -}}
+securityContext:
+  {{- toYaml $context | nindent 2 }}
 {{- end }}
 
-{{- /* For pods that read a whole backup or data directory. */}}
+{{- define "fencepost.containerSettings" -}}
+{{ include "fencepost.securityContext" (list . "securityContext") }}
+{{- with .Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+{{- end }}
+
+{{- define "fencepost.container" -}}
+image: {{ required "set image.repository to your build of deploy/Containerfile" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{ include "fencepost.containerSettings" . }}
+{{- end }}
+
+{{- /*
+For any pod but a node. It takes a list: the top context, and "small" or "large". A large pod reads a
+whole backup or data directory.
+*/}}
 {{- define "fencepost.jobResources" -}}
+{{- $values := (first .).Values }}
+{{- $own := ($values.jobs).resources | default dict }}
+{{- $limits := pick ($values.resources.limits | default dict) "cpu" "memory" }}
+{{- $requests := dict "cpu" "100m" "memory" "128Mi" }}
+{{- if eq (last .) "small" }}
+{{- $requests = dict "cpu" "10m" "memory" "32Mi" }}
+{{- if not ($own.requests).memory }}
+{{- $limits = set $limits "memory" "128Mi" }}
+{{- end }}
+{{- else if or $limits.cpu ($own.limits).cpu }}
+{{- $requests = set $requests "cpu" "10m" }}{{/* a request must not exceed its limit */}}
+{{- end -}}
 resources:
-  requests: {cpu: 100m, memory: 128Mi}
-  {{- with dig "limits" "memory" "" .Values.resources }}
-  limits: {memory: {{ toJson . }}}
-  {{- end }}
+  {{- mergeOverwrite (dict "requests" $requests "limits" $limits) $own | toYaml | nindent 2 }}
 {{- end }}
 
 {{- define "fencepost.claim" -}}
@@ -94,7 +149,7 @@ backoffLimit: 0
 ttlSecondsAfterFinished: 3600
 template:
   metadata:
-    labels: {app: {{ include "fencepost.name" $top }}-task}
+    {{- include "fencepost.podMetadata" (list $top "task") | nindent 4 }}
   spec:
     restartPolicy: Never
     {{- include "fencepost.pod" $top | nindent 4 }}
@@ -108,13 +163,15 @@ template:
           - --replicas={{ $top.Values.replicas }}
           - --auth-file=/etc/fencepost/auth.yaml
           {{- toYaml .args | nindent 10 }}
-        {{- if $top.Values.tls.enabled }}
+        {{- /* Variables, because an older image would refuse new flags. */}}
+        envFrom:
+          - configMapRef: {name: {{ include "fencepost.name" $top }}-revision, optional: true}
         env:
+          - {name: CHART_REVISION, value: "{{ if include "fencepost.connected" $top }}{{ $top.Release.Revision }}{{ end }}"}
+          {{- if $top.Values.tls.enabled }}
           {{- include "fencepost.certificateEnv" $top | nindent 10 }}
-        {{- end }}
-        resources:
-          requests: {cpu: 10m, memory: 32Mi}
-          limits: {memory: 128Mi}
+          {{- end }}
+        {{- include "fencepost.jobResources" (list $top "small") | nindent 8 }}
         volumeMounts:
           - {name: auth, mountPath: /etc/fencepost, readOnly: true}
           {{- if $top.Values.tls.enabled }}

@@ -12,7 +12,8 @@ spec:
       backoffLimit: 10
       template:
         metadata:
-          labels: {app: {{ $name }}-backup} # not the nodes' label: the Services would send requests here
+          # Not the nodes' label: the Services would send requests here.
+          {{- include "fencepost.podMetadata" (list . "backup") | nindent 10 }}
         spec:
           restartPolicy: Never # so a failed pod's log stays
           {{- include "fencepost.pod" . | nindent 10 }}
@@ -22,7 +23,7 @@ spec:
               args: [snapshot, save, /backups, --keep={{ .Values.backup.keep }}, --timeout=1m]
               env:
                 {{- include "fencepost.clientEnv" . | nindent 16 }}
-              {{- include "fencepost.jobResources" . | nindent 14 }}
+              {{- include "fencepost.jobResources" (list . "large") | nindent 14 }}
               volumeMounts:
                 - {name: backups, mountPath: /backups}
                 {{- include "fencepost.credentialMounts" . | nindent 16 }}

@@ -35,5 +35,5 @@ metadata:
   labels: {{ toJson .Values.alerts.labels }}
 spec:
   groups:
-    {{- (.Files.Get "alerts.yaml" | fromYaml).groups | required "the chart's alerts.yaml must be deploy/alerts.yaml, or a link to it" | toYaml | nindent 4 }}
+    {{- (.Files.Get "alerts.yaml" | fromYaml).groups | required "the chart's alerts.yaml must be a copy of deploy/alerts.yaml" | toYaml | nindent 4 }}
 {{- end }}

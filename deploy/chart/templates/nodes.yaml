@@ -24,7 +24,7 @@ spec:
     matchLabels: {app: {{ $name }}}
   template:
     metadata:
-      labels: {app: {{ $name }}}
+      {{- include "fencepost.podMetadata" (list .) | nindent 6 }}
     spec:
       terminationGracePeriodSeconds: 30
       affinity:

@@ -11,6 +11,14 @@
 {{- if and $tls.existingSecret $tls.issuerRef }}
 {{- fail "set only one of tls.existingSecret and tls.issuerRef" }}
 {{- end }}
+{{- if eq (toString .Values.enabled) "false" }}
+{{- fail "enabled is false, but that works only for a sub-chart: give the dependency a condition, such as fencepost.enabled" }}
+{{- end }}
+{{- range list .Values.podLabels (.Values.jobs).podLabels }}
+{{- if hasKey (. | default dict) "app" }}
+{{- fail "remove app from podLabels: the chart selects its pods by that label" }}
+{{- end }}
+{{- end }}
 {{- range .Values.extraArgs }}
 {{- if regexMatch "^--(name|data-dir|peers|expect|join-only|auth-file|config|(http|raft|probe)-addr|advertise-.*|(raft-)?tls-.*)(=|$)" . }}
 {{- fail (printf "remove %s from extraArgs: the chart sets that flag" .) }}
@@ -23,24 +31,5 @@
 {{- end }}
 {{- if and $tls.enabled (not $tls.existingSecret) (not (.Capabilities.APIVersions.Has "cert-manager.io/v1")) }}
 {{- fail "cert-manager is not installed: install it, or set tls.existingSecret" }}
-{{- end }}
-
-{{- if .Release.IsInstall }}
-{{- $hasData := false }}
-{{- range $i := until 5 }}
-{{- $claim := printf "data-%s-%d" $name $i }}
-{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
-{{- $hasData = true }}
-{{- if ge $i (int $.Values.replicas) }}
-{{- fail (printf "the volume %s is of a larger cluster: install with as many replicas as before. If its member was removed, delete it" $claim) }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- if and (not $hasData) (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-formed")) }}
-{{- fail "there was a cluster of this name, and its volumes are gone. A new one would issue old fencing tokens again: see 'All volumes are lost' in docs/operations/kubernetes.md" }}
-{{- end }}
-{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- fail (printf "the StatefulSet %s exists, and an install would change it unchecked: see 'Without Helm' in docs/operations/kubernetes.md" $name) }}
-{{- end }}
 {{- end }}
 {{- end }}

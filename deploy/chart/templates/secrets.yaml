@@ -1,14 +1,12 @@
 {{- $name := include "fencepost.name" . }}
 {{- /*
-Only an install that can see that there are no permissions makes them. As hooks, the Secrets are no
-part of the release, so no upgrade, rollback or uninstall touches them.
+Helm makes the permissions if it can see that there are none, also in an upgrade that adds this chart to a release.
+leftovers.yaml refuses that where data exists. As hooks, the Secrets are no part of the release, so no later
+upgrade, rollback or uninstall touches them.
 */}}
-{{- if and .Release.IsInstall (not .Values.auth.existingSecret) (include "fencepost.connected" .) (not (lookup "v1" "Secret" .Release.Namespace $name)) }}
+{{- if include "fencepost.lacksPermissions" . }}
 {{- $principals := dict "admin" (dict "admin" true "read" (list "") "watch" (list "")) "backup" (dict "backup" true) "metrics" (dict) }}
 {{- range $principal, $permissions := $principals }}
-{{- if lookup "v1" "Secret" $.Release.Namespace (print $name "-" $principal) }}
-{{- fail (printf "the Secret %[1]s-%[2]s exists, but the Secret %[1]s with the permissions does not. Put that back, or delete %[1]s-%[2]s to get new auth tokens" $name $principal) }}
-{{- end }}
 {{- $token := randAlphaNum 43 }}
 {{- $_ := set $permissions "token_sha256" (sha256sum $token) }}
 ---
@@ -17,7 +15,8 @@ kind: Secret
 metadata:
   name: {{ $name }}-{{ $principal }}
   annotations:
-    helm.sh/hook: pre-install
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-3"
 data:
   token: {{ b64enc $token }}
 {{- end }}
@@ -27,8 +26,8 @@ kind: Secret
 metadata:
   name: {{ $name }}
   annotations:
-    helm.sh/hook: pre-install
-    helm.sh/hook-weight: "1"
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-2"
 data:
   auth.yaml: {{ dict "node_secret" (randAlphaNum 43) "principals" $principals | toYaml | printf "%s\n" | b64enc }}
 {{- end }}

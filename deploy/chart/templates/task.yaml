@@ -5,7 +5,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   generateName: {{ $name }}-task- # 'kubectl apply' refuses this, so no sync can repeat the task
-  labels: {app: {{ $name }}-task}
+  {{- include "fencepost.podMetadata" (list . "task") | nindent 2 }}
 spec:
   restartPolicy: Never
   {{- include "fencepost.pod" . | nindent 2 }}
@@ -15,7 +15,7 @@ spec:
       args: {{ toJson $task.args | replace "$" "$$" }}
       env:
         {{- include "fencepost.clientEnv" . | nindent 8 }}
-      {{- include "fencepost.jobResources" . | nindent 6 }}
+      {{- include "fencepost.jobResources" (list . "large") | nindent 6 }}
       volumeMounts:
         - {name: volume, mountPath: /volume}
         {{- include "fencepost.credentialMounts" . | nindent 8 }}
@@ -30,6 +30,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ quote $task.claim }}
+  {{- include "fencepost.podMetadata" (list . "shell") | nindent 2 }}
 spec:
   restartPolicy: Never
   terminationGracePeriodSeconds: 1
@@ -37,11 +38,9 @@ spec:
   containers:
     - name: shell
       image: busybox:1.37
-      {{- include "fencepost.restricted" . | nindent 6 }}
+      {{- include "fencepost.containerSettings" . | nindent 6 }}
       command: [sleep, "3600"]
-      resources:
-        requests: {cpu: 10m, memory: 16Mi}
-        limits: {memory: 128Mi}
+      {{- include "fencepost.jobResources" (list . "small") | nindent 6 }}
       volumeMounts:
         - {name: backups, mountPath: /backups, readOnly: true}
   volumes:

@@ -21,6 +21,7 @@ import (
 
 const (
 	release030 = "98bb882d60084bee5ac8953b986692328e863ef6"
+	release040 = "a55bfa317274706ea7e3fb50bd0ddac69959a905"
 
 	showSecrets = "kubectl get secret fencepost fencepost-admin fencepost-backup fencepost-metrics -o jsonpath={..data}"
 	showPods    = "kubectl get pod fencepost-0 fencepost-1 fencepost-2 -o jsonpath={.items[*].metadata.uid}"
@@ -37,15 +38,18 @@ func TestChart(t *testing.T) {
 	t.Parallel()
 	scenarios := map[string]func(*operator){
 		"routine": routineSteps, "disasters": disasters, "one": oneNode, "rendered": renderedOnly, "manifests": manifestsOverOldRelease,
+		"released": upgradeOfReleasedChart, "pipeline": pipeline, "attempts": repeatedAttempts, "subchart": subchart,
 	}
-	chosen := append([]string{"routine"}, testtools.Sample([]string{"disasters", "one", "rendered", "manifests"})...)
+	chosen := append([]string{"routine", "released"}, testtools.Sample([]string{"disasters", "one", "rendered", "manifests", "pipeline", "attempts", "subchart"})...)
 	if !testnet.IsChild() {
 		testtools.Need(t, "helm", "openssl", "curl", "nsenter", "chroot", "git")
 		old := t.TempDir()
 		if slices.Contains(chosen, "manifests") {
-			buildOldRelease(t, old)
+			buildRelease(t, release030, old)
 		}
-		testnet.RunAsChild(t, "OLD_RELEASE="+old)
+		released := t.TempDir()
+		buildRelease(t, release040, released)
+		testnet.RunAsChild(t, "OLD_RELEASE="+old, "CHART_RELEASE="+released)
 		return
 	}
 	network := testnet.OfChild(t)
@@ -53,7 +57,8 @@ func TestChart(t *testing.T) {
 	k.must(chartSurroundings(), "create", "-f", "-")
 	program, version := testtools.Program(t), checkout.Version(t)
 	r := startRunner(k, network, map[string]string{
-		"registry.example.com/fencepost:" + version: program, "registry.example.com/report": program, "fencepost:" + version: program,
+		"registry.example.com/fencepost:" + version: program, "registry.example.com/report:1": program, "fencepost:" + version: program,
+		"registry.example.com/fencepost:0.4.0-dev": filepath.Join(os.Getenv("CHART_RELEASE"), "fencepost"),
 		"fencepost:old": filepath.Join(os.Getenv("OLD_RELEASE"), "fencepost"),
 	})
 	var running sync.WaitGroup
@@ -65,17 +70,24 @@ func TestChart(t *testing.T) {
 	running.Wait()
 }
 
-func buildOldRelease(t *testing.T, dir string) {
-	must(t, shell(`cd "$1"; git -C "$2" archive "$3" | tar x; go build -buildvcs=false -o fencepost ./cmd/fencepost`, dir, checkout.Root(t), release030))
+func buildRelease(t *testing.T, commit, dir string) {
+	must(t, shell(`cd "$1"; git -C "$2" archive "$3" | tar x; go build -buildvcs=false -o fencepost ./cmd/fencepost`, dir, checkout.Root(t), commit))
 }
 
-// chartSurroundings are machines, volumes, and the other projects' kinds, without their schemas.
+// chartSurroundings are machines, volumes that bind on first use, and the other projects' kinds, without their schemas.
 func chartSurroundings() (objects string) {
 	for i := range 5 {
 		objects += machine(fmt.Sprint("machine", i))
 	}
-	for i := range 40 {
-		objects += volume(fmt.Sprint("volume", i))
+	objects += `---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}
+provisioner: kubernetes.io/no-provisioner
+volumeBindingMode: WaitForFirstConsumer
+`
+	for i := range 70 {
+		objects += strings.Replace(volume(fmt.Sprint("volume", i)), "spec: {", "spec: {storageClassName: local, ", 1)
 	}
 	for kind, group := range map[string]string{
 		"Issuer": "cert-manager.io", "Certificate": "cert-manager.io", "ServiceMonitor": "monitoring.coreos.com", "PrometheusRule": "monitoring.coreos.com",
@@ -240,10 +252,6 @@ func disasters(o *operator) {
 		o.t.Errorf("got token %d after %d", after, before)
 	}
 	sameSecrets()
-
-	o.write("job.yaml", strings.Replace(o.blocks("Connect a job", "yaml")[0], "--, /report", "--, /fencepost, version", 1))
-	o.run(`kubectl label namespace disasters pod-security.kubernetes.io/enforce-
-kubectl create -f job.yaml; kubectl wait --for=condition=Complete --timeout=5m job/report`)
 }
 
 // One node forms no new cluster when it loses its volume, and grows to three and back.
@@ -346,8 +354,7 @@ kubectl rollout status statefulset/fencepost`)
 	o.run(o.blocks("Back up", "console")[0])
 	finish()
 
-	o.run(`kubectl apply --dry-run=server -f deploy/kubernetes-restore.yaml
-kubectl delete -f deploy/kubernetes.yaml
+	o.run(`kubectl delete -f deploy/kubernetes.yaml
 kubectl delete cronjob fencepost-backup
 kubectl create secret generic fencepost-admin --from-file=token=ops.token`)
 	o.follow("Your own certificate", "NS=default", "NS="+o.namespace)

@@ -92,6 +92,9 @@ func (r *runner) environment(p *pod) (map[string]string, error) {
 		if v.ValueFrom.FieldRef.FieldPath == "metadata.name" {
 			env[v.Name] = p.Metadata.Name
 		}
+		if label, ok := strings.CutPrefix(v.ValueFrom.FieldRef.FieldPath, "metadata.labels"); ok {
+			env[v.Name] = p.Metadata.Labels[strings.Trim(label, "[']")]
+		}
 	}
 	return env, nil
 }

@@ -76,18 +76,25 @@ func TestRenderingMakesNoSecretAndIsRepeatable(t *testing.T) {
 	}
 }
 
-func TestChartHasTheShippedAlerts(t *testing.T) {
-	out, err := render(t, "--set=alerts.enabled=true", "--show-only=templates/monitoring.yaml")
+func TestACopyOfTheChartHasTheShippedAlerts(t *testing.T) {
+	chart := filepath.Join(t.TempDir(), "chart")
+	_, err := offline(t, "cp", "-r", "deploy/chart", chart)
+	must(t, err)
+	out, err := offline(t, "helm", "template", chart, "--set=image.repository=example,alerts.enabled=true", "--show-only=templates/monitoring.yaml")
 	must(t, err)
 	got := decode[struct{ Spec any }](t, out)[0].Spec
 	if want := decode[any](t, checkout.Read(t, "deploy/alerts.yaml"))[0]; !reflect.DeepEqual(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Error("the chart's alerts differ from deploy/alerts.yaml: run 'make manifests'")
 	}
 }
 
 func TestChartRefusesBadValues(t *testing.T) {
 	for values, reason := range map[string]string{
 		"replicas=0":                                "replicas",
+		"podLabels.app=a":                           "selects its pods",
+		"jobs.podLabels.app=a":                      "selects its pods",
+		"image.pullPolicy=always":                   "pullPolicy",
+		"enabled=false":                             "only for a sub-chart",
 		"replicas=2":                                "replicas",
 		"replicaCount=5":                            "replicaCount",
 		"tls.enabled=null":                          "enabled",

@@ -32,13 +32,11 @@ func keepsQuorum(pods []survey.Answer, replicas int) error {
 		}
 		return fmt.Errorf("with the new settings, %w. A running cluster can't switch its TLS, its CA or its node secret in one step", err)
 	}
-	newest := slices.MaxFunc(pods, func(a, b survey.Answer) int { return cmp.Compare(a.Index, b.Index) })
-	members := newest.Members
-	for _, pod := range slices.Backward(pods[replicas:]) {
-		if slices.Contains(members, pod.ID) {
-			return fmt.Errorf("%[1]s would lose its pod, but is still a member. First run 'fencepost cluster remove %[1]s'", pod.Name)
-		}
+	if err := keepsMembers(pods, replicas); err != nil {
+		return err
 	}
+	newest := newestOf(pods)
+	members := newest.Members
 	if len(members) > replicas {
 		return fmt.Errorf("the cluster has %d members, but would have %d pods. First remove the others with 'fencepost cluster remove'", len(members), replicas)
 	}
@@ -56,6 +54,21 @@ func keepsQuorum(pods []survey.Answer, replicas int) error {
 	}
 	return fmt.Errorf("a member is down, so restarting another could lose the quorum. First repair it: see 'fencepost cluster status'. Not up: %s. %s",
 		strings.Join(down, ", "), repairAdvice)
+}
+
+// keepsMembers returns an error if one of the pods that Kubernetes would delete answers as a member.
+func keepsMembers(pods []survey.Answer, replicas int) error {
+	members := newestOf(pods).Members
+	for _, pod := range slices.Backward(pods[replicas:]) {
+		if slices.Contains(members, pod.ID) {
+			return fmt.Errorf("%[1]s would lose its pod, but is still a member. First run 'fencepost cluster remove %[1]s'", pod.Name)
+		}
+	}
+	return nil
+}
+
+func newestOf(pods []survey.Answer) survey.Answer {
+	return slices.MaxFunc(pods, func(a, b survey.Answer) int { return cmp.Compare(a.Index, b.Index) })
 }
 
 // mayRejectSettings reports whether the new TLS settings or permissions may be why a pod has not answered.

@@ -80,3 +80,14 @@ func TestOnlyARolloutThatKeepsTheQuorumPasses(t *testing.T) {
 		}
 	}
 }
+
+func TestARollbackThatRestartsNothingOnlyHasToKeepTheMembers(t *testing.T) {
+	for _, states := range []string{"U-U--", "DDS--", "DDD--"} {
+		if err := keepsMembers(answers(states, 3), 3); err != nil {
+			t.Errorf("%s: %v", states, err)
+		}
+	}
+	if keepsMembers(answers("UUU--", 3), 1) == nil {
+		t.Error("two of three members may lose their pods")
+	}
+}

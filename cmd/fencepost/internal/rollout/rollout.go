@@ -29,6 +29,7 @@ type Plan struct {
 	TLS      certs.Files
 	Timeout  time.Duration
 	Stable   time.Duration // how long no node may have restarted
+	Applied  bool          // it is a rollback to the revision that runs, so it restarts no pod
 }
 
 // Check returns an error unless the cluster keeps its quorum while Kubernetes carries out the plan.
@@ -46,6 +47,9 @@ func (p Plan) Check(ctx context.Context) error {
 	}
 	restarts := stability{needed: p.Stable}
 	return credentials.Await(ctx, p.Pods, p.Stable+p.Timeout, func(pods []survey.Answer) error {
+		if p.Applied {
+			return keepsMembers(pods, p.Replicas) // it would still undo a 'kubectl scale'
+		}
 		unstable := restarts.observe(pods, time.Now())
 		return cmp.Or(keepsQuorum(pods, p.Replicas), unstable)
 	})
