@@ -169,9 +169,6 @@ public final class Jobs {
                 Lease lease = CLIENT.lease("tenants").ttl(LONG).waitUpTo(LONG).acquire();
                 Fence fence = source.fence(lease, "orders");
                 Connection connection = source.getConnection()) {
-            if (poolSize == 1) {
-                pool.setConnectionTimeout(250); // no wait could bring a second connection
-            }
             connection.setAutoCommit(false);
             connection.createStatement().execute("SET LOCAL search_path = north");
             connection.createStatement().execute("INSERT INTO entries SELECT count(*) FROM orders");
