@@ -56,6 +56,7 @@ func TestVersionIsTheSameEverywhere(t *testing.T) {
 	wantInFile(t, "docs/guide/jdbc.md", mavenVersion)
 	wantInFile(t, "docs/guide/java.md", mavenVersion)
 	wantInFile(t, "docs/guide/spring.md", mavenVersion)
+	wantInFile(t, "scripts/tests/databases/testdata/orms/shop/pom.xml", mavenVersion)
 	wantInFile(t, "deploy/chart/Chart.yaml", "version: "+version+"\nappVersion: "+version+"\n")
 	wantInFile(t, "docs/operations/kubernetes.md", "/fencepost:"+version+"\n")
 	wantInFile(t, "docs/guide/testing.md", "/fencepost:"+version+"\n")
