@@ -11,6 +11,7 @@ import (
 
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/cmd/fencepost/internal/options"
+	"fencepost/cmd/fencepost/internal/pgfence"
 	"fencepost/guard"
 	"fencepost/guard/outbox"
 )
@@ -42,7 +43,12 @@ With --protect orders:tenant, the rows of tenant 7 are the resource 'orders/7'. 
 are in docs/guide/databases.md.
 
 --unprotect and --remove undo the set-up. Both keep the watermarks and the outbox, so old
-tokens are still refused after a new set-up. See docs/guide/database-life.md.`,
+tokens are still refused after a new set-up. See docs/guide/database-life.md.
+
+For a job under 'fencepost lock --fence-login', on PostgreSQL 17 or later, run this instead,
+as an administrator. It changes no table of yours. See docs/guide/fence-login.md.
+
+  fencepost guard sql --dialect postgres --protect-login jobs=payroll | psql shop`,
 		Args: func(c *cobra.Command, args []string) error { return failPipe(env, arguments(0)(c, args)) },
 		RunE: func(c *cobra.Command, _ []string) error {
 			setup.hasTimeout = c.Flags().Changed("takeover-timeout")
@@ -51,6 +57,12 @@ tokens are still refused after a new set-up. See docs/guide/database-life.md.`,
 			}
 			if c.Flags().Changed("unprotect") && len(setup.unprotect) == 0 {
 				return failPipe(env, exit.UsageError(errors.New("--unprotect is empty: name a table")))
+			}
+			if c.Flags().Changed("protect-login") && len(setup.protectLogin) == 0 {
+				return failPipe(env, exit.UsageError(errors.New("--protect-login is empty: write LOGIN=LEASE")))
+			}
+			if c.Flags().Changed("unprotect-login") && len(setup.unprotectLogin) == 0 {
+				return failPipe(env, exit.UsageError(errors.New("--unprotect-login is empty: name a login")))
 			}
 			text, err := setup.script()
 			if err != nil {
@@ -64,6 +76,8 @@ tokens are still refused after a new set-up. See docs/guide/database-life.md.`,
 	c.Flags().StringVar(&setup.dialect, "dialect", "", "the database: postgres, mariadb, mysql or sqlite")
 	c.Flags().StringSliceVar(&setup.protect, "protect", nil, "also refuse changes of this table by transactions without the guard; table:column has a resource for each value (not sqlite)")
 	c.Flags().StringSliceVar(&setup.unprotect, "unprotect", nil, "drop the triggers of --protect from this table, and keep its watermarks (not sqlite)")
+	c.Flags().StringSliceVar(&setup.protectLogin, "protect-login", nil, "LOGIN=LEASE: admit this login only with the lease's current token (PostgreSQL 17 or later)")
+	c.Flags().StringSliceVar(&setup.unprotectLogin, "unprotect-login", nil, "let this login connect freely again, and keep its lease's token; --remove does not do that")
 	c.Flags().BoolVar(&setup.remove, "remove", false, "drop the guard's triggers, functions and views, and keep the watermarks and the outbox")
 	c.Flags().BoolVar(&setup.outbox, "outbox", false, "also make the tables of the Go package fencepost/guard/outbox")
 	options.Duration(c.Flags(), &setup.timeout, "takeover-timeout", time.Second, 24*time.Hour, "how long a newer token waits before it ends a former holder's session (10s in a new database; not sqlite)")
@@ -75,6 +89,7 @@ tokens are still refused after a new set-up. See docs/guide/database-life.md.`,
 type guardSetup struct {
 	dialect                           string
 	protect, unprotect                []string
+	protectLogin, unprotectLogin      []string
 	timeout                           time.Duration
 	hasTimeout, outbox, plain, remove bool
 }
@@ -84,18 +99,27 @@ func (s guardSetup) script() (string, error) {
 		return "", fmt.Errorf("--dialect is missing: use one of %v", guard.Dialects())
 	}
 	d := guard.Dialect(s.dialect)
-	statements := s.install
-	if s.remove {
-		statements = s.uninstall
+	logins, err := pgfence.LoginSetUp(s.protectLogin, s.unprotectLogin)
+	if err != nil {
+		return "", err
 	}
-	text, err := statements(d)
+	if logins != "" && d != guard.Postgres {
+		return "", errors.New("only PostgreSQL can fence a login: use --dialect postgres, or --protect TABLE")
+	}
+	var tables string
+	switch {
+	case s.remove:
+		tables, err = s.uninstall(d)
+	case logins == "" || len(s.protect) > 0 || len(s.unprotect) > 0 || s.hasTimeout || s.outbox:
+		tables, err = s.install(d)
+	}
 	if err != nil {
 		return "", err
 	}
 	if s.plain {
-		return d.Plain(text), nil
+		return d.Plain(logins, tables), nil
 	}
-	return d.Script(text), nil
+	return d.Script(logins, tables), nil
 }
 
 func (s guardSetup) uninstall(d guard.Dialect) (string, error) {

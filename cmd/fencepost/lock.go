@@ -103,7 +103,7 @@ and waits until that job has ended.
 Exit codes:
 
   75        the command was not started: the lease is held (see --conflict-exit-code),
-            or the cluster or the database of --fence is unavailable or refuses
+            or the cluster or the fenced database is unavailable or refuses
   76        the lease was lost, and the command stopped
   77        the command exited with 0, but its run may not be recorded, and may be repeated
   2         the command line is wrong

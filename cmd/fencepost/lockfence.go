@@ -11,42 +11,53 @@ import (
 	"fencepost/cmd/fencepost/internal/pgfence"
 )
 
-const fenceHelp = `With --fence, a PostgreSQL table refuses the command's writes once a newer holder has started:
+const fenceHelp = `With --fence-login, PostgreSQL 17 or later admits the command's login only with the current
+token. lock ends the sessions of former holders before it starts the command:
+
+  fencepost guard sql --dialect postgres --protect-login jobs=payroll | psql    # once
+  PGUSER=jobs fencepost lock payroll --fence-login -- dbt build
+
+With --fence, a table refuses the command's writes once a newer holder has started. That also
+works on older servers, but not for a command that replaces the table or turns triggers off:
 
   fencepost guard sql --dialect postgres --protect orders | psql    # once
-  fencepost lock payroll --fence orders -- ./any-program
+  fencepost lock payroll --fence orders -- ./payroll
 
-lock finds the database as psql does, shuts former holders out, and adds the lease and its
-token to the command's PGOPTIONS. The command must use the same database and login. See
-docs/guide/fence.md.`
+lock finds the database in --fence-url, or in PGHOST, PGPORT, PGUSER, PGDATABASE or PGSERVICE,
+and the password in PGPASSWORD or ~/.pgpass. It adds the lease and its token to PGOPTIONS.
+The command must send those, and use the same database and login, without a pooler. See
+docs/guide/fence-login.md and docs/guide/fence.md.`
 
 // fenceFlags are the flags of 'lock' that concern the job's database.
 type fenceFlags struct {
+	login     bool
 	resources []string
 	url       string
 }
 
 func (c *fenceFlags) add(f *pflag.FlagSet) {
+	f.BoolVar(&c.login, "fence-login", false, "have PostgreSQL 17 or later admit the command's protected login only with its token, and end the sessions of former holders")
 	f.StringSliceVar(&c.resources, "fence", nil, "have this protected PostgreSQL table check the token of the command's writes; by column, table/value (can be repeated)")
-	f.StringVar(&c.url, "fence-url", "", "the database of --fence, if the PG variables don't name it; to keep a password out of the process list, set FENCEPOST_FENCE_URL")
+	f.StringVar(&c.url, "fence-url", "", "the database of --fence-login or --fence, if the PG variables don't name it; to keep a password out of the process list, set FENCEPOST_FENCE_URL")
 }
 
 // apply sets k.Fence, if the flags ask for one.
 func (c *fenceFlags) apply(f *pflag.FlagSet, sources options.Sources, k *lock.Config) (err error) {
 	// A variable or a file may name the database for all locks of a machine.
 	typedURL := f.Changed("fence-url") && sources["fence-url"] == ""
+	fenced := c.login || f.Changed("fence")
 	switch {
-	case !f.Changed("fence") && typedURL:
-		return errors.New("--fence-url needs --fence: name the tables")
-	case !f.Changed("fence"):
+	case !fenced && typedURL:
+		return errors.New("--fence-url needs --fence-login, or --fence with the tables")
+	case !fenced:
 		return nil
-	case len(c.resources) == 0:
+	case f.Changed("fence") && len(c.resources) == 0:
 		return errors.New("--fence is empty: name a table")
 	case f.Changed("fence-url") && c.url == "":
 		return errors.New("--fence-url is empty: name the database, or leave the flag out")
 	case k.Take < k.Slots:
-		return fmt.Errorf("a command with --fence must hold its lease alone: add --take %d", k.Slots)
+		return fmt.Errorf("a command with --fence-login or --fence must hold its lease alone: add --take %d", k.Slots)
 	}
-	k.Fence, err = pgfence.New(c.url, k.Name, c.resources, k.Timeout)
+	k.Fence, err = pgfence.New(c.url, k.Name, c.login, c.resources, k.Timeout)
 	return err
 }

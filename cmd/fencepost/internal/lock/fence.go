@@ -41,3 +41,17 @@ func (k *lock) beforeStart(ctx context.Context, step func(context.Context) error
 	}
 	return NotStarted("the command was not started", err)
 }
+
+// recheckFence warns if the command has left a table unprotected. A signal ends the check.
+func (k *lock) recheckFence() {
+	if k.Fence == nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	var err error
+	ended := k.untilSignal(cancel, func() { err = k.Fence.Recheck(ctx) })
+	if ended == nil && err != nil {
+		say(k.Stderr, "warning: checking the fence after the command: %v", err)
+	}
+}

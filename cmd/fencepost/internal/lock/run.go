@@ -150,6 +150,7 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	default:
 		k.release(l, releaseBound)
 	}
+	k.recheckFence()
 	// A record that the cluster takes shows that nobody else has had the lease.
 	if lost != nil && (!recording || k.Once.AtMostOnce) {
 		return exit.With(ExitLost, lost)

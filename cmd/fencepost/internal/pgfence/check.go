@@ -31,8 +31,13 @@ func parseResource(name string) (resource, error) {
 
 func (r resource) quotedTable() string { return `"` + strings.Replace(r.table, ".", `"."`, 1) + `"` }
 
-// check fails unless every table refuses this login's writes without the current token.
+// check fails unless the database refuses this login, or its writes to every table, without the current token.
 func (f *Fence) check(ctx context.Context, conn *pgconn.PgConn) error {
+	if f.login {
+		if err := f.checkLogin(ctx, conn); err != nil || len(f.resources) == 0 {
+			return err
+		}
+	}
 	for _, r := range f.resources {
 		if err := f.checkTable(ctx, conn, r); err != nil {
 			return err
@@ -63,7 +68,7 @@ func (f *Fence) checkTable(ctx context.Context, conn *pgconn.PgConn, r resource)
 		return fmt.Errorf("looking for table %s: %w", r.table, err)
 	}
 	column := table["by_column"]
-	setUp := "As the owner of the table and the guard, run: " + f.setUpCommand(r, column, table["database"])
+	setUp := "As the owner of the table and the guard, run: " + setUpCommand(r, column, psqlCommand(conn, table["database"]))
 	switch {
 	case table["relation"] == "":
 		return fmt.Errorf("database %s has no table %s on the search_path. Check PGDATABASE, or write schema.table", table["database"], r.table)
@@ -91,17 +96,16 @@ func (f *Fence) checkTable(ctx context.Context, conn *pgconn.PgConn, r resource)
 }
 
 // setUpCommand is the shell command that protects the resource's table. column is "" if it is unknown.
-func (f *Fence) setUpCommand(r resource, column, database string) string {
+func setUpCommand(r resource, column, psql string) string {
 	target := r.table
 	if r.hasValue {
 		target += ":" + cmp.Or(column, "COLUMN")
 	}
-	return fmt.Sprintf("fencepost guard sql --dialect postgres --protect %s | psql -h %s -p %d -d %s",
-		shellWord(target), shellWord(f.config.Host), f.config.Port, shellWord(database))
+	return fmt.Sprintf("fencepost guard sql --dialect postgres --protect %s | %s", shellWord(target), psql)
 }
 
 func shellWord(text string) string {
-	if strings.Trim(strings.ToLower(text), "abcdefghijklmnopqrstuvwxyz0123456789_.:/-") == "" {
+	if strings.Trim(strings.ToLower(text), "abcdefghijklmnopqrstuvwxyz0123456789_.:/=-") == "" {
 		return text
 	}
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"

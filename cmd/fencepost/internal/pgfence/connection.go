@@ -17,9 +17,11 @@ import (
 const (
 	protocolViolation     = "08P01" // PgBouncer's code for all errors
 	invalidPassword       = "28P01"
+	unknownDatabase       = "3D000"
 	insufficientPrivilege = "42501"
 	undefinedObject       = "42704"
 	lockNotAvailable      = "55P03"
+	adminShutdown         = "57P01" // also from pg_terminate_backend
 	wrongLease            = "LF002"
 )
 
@@ -40,14 +42,14 @@ func withSetting(options, name, value string) string {
 // parseConfig returns errors that have no part of url: nobody can tell the password in a malformed one.
 func parseConfig(url string) (*pgconn.Config, error) {
 	if strings.Contains(strings.ToLower(os.Getenv("PGOPTIONS")), "fencepost.token=") {
-		return nil, errors.New("--fence can't be nested: PGOPTIONS already has a token, and a connection carries only one. Give all tables to the outer lock")
+		return nil, errors.New("--fence and --fence-login can't be nested: PGOPTIONS already has a token, and a connection carries only one. Give all tables to the outer lock")
 	}
 	if os.Getenv("PGHOSTADDR") != "" { // the driver would ignore it, and check another server than the job's
-		return nil, errors.New("--fence does not support PGHOSTADDR: put the address into PGHOST")
+		return nil, errors.New("lock does not support PGHOSTADDR: put the address into PGHOST")
 	}
 	config, err := pgconn.ParseConfig(url)
 	if err != nil && url == "" {
-		return nil, fmt.Errorf("--fence: a PG variable is wrong: %w", err)
+		return nil, fmt.Errorf("a PG variable is wrong: %w", err)
 	}
 	if unreadable, ok := errors.AsType[*fs.PathError](err); ok {
 		return nil, fmt.Errorf("--fence-url: reading a certificate, key or service file: %w", unreadable.Err)
@@ -88,35 +90,6 @@ func hasLoosePassword(url string) bool {
 func hasMisplacedPassword(config *pgconn.Config) bool {
 	values := fmt.Sprint(config.Host, config.User, config.Database, config.RuntimeParams)
 	return strings.Contains(strings.ToLower(values), "password=")
-}
-
-// connect opens a session like the job's, with the lease but without a token.
-func (f *Fence) connect(ctx context.Context) (*pgconn.PgConn, error) {
-	options := withSetting(f.config.RuntimeParams["options"], "fencepost.lease", f.lease)
-	// At a higher level, a takeover fails whenever the former holder commits meanwhile.
-	options = withSetting(options, "default_transaction_isolation", "read committed")
-	options = withSetting(options, "default_transaction_read_only", "off")
-	config := f.config.Copy()
-	config.RuntimeParams["options"] = options
-	ctx, cancel := context.WithTimeout(ctx, f.timeout)
-	defer cancel()
-	conn, err := pgconn.ConnectConfig(ctx, config)
-	if err == nil {
-		return conn, nil
-	}
-	cause := strings.Join(strings.Fields(err.Error()), " ") // it has a line for each attempt
-	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
-		cause = fmt.Sprintf("connecting to %s:%d as %s: %v", config.Host, config.Port, config.User, refusal)
-	}
-	switch sqlState(err) {
-	case protocolViolation:
-		return nil, fmt.Errorf("%s. %s", cause, poolerAdvice)
-	case undefinedObject: // its name may be the rest of a password
-		return nil, errors.New("the database does not know a parameter in --fence-url or PGOPTIONS: remove those that are only for your driver, such as schema")
-	case invalidPassword:
-		return nil, fmt.Errorf("%s. Put the password into PGPASSWORD or ~/.pgpass, and try it with: psql -c 'SELECT 1'", cause)
-	}
-	return nil, fmt.Errorf("%s. Name the database in PGHOST, PGUSER and PGDATABASE, or in FENCEPOST_FENCE_URL, and try it with: psql -c 'SELECT 1'", cause)
 }
 
 // sqlState returns the code of an error of the server, or "".

@@ -1,5 +1,5 @@
 // Package pgfence prepares a PostgreSQL database for a job whose connections carry the fencing
-// token. The tables' side is in guard/schema/postgres-fence.sql.
+// token. The tables' side is in guard/schema/postgres-fence.sql, and the login's in login-protect.sql.
 package pgfence
 
 import (
@@ -18,21 +18,23 @@ const evictionTime = 10 * time.Second
 // leastWait is how long a former holder's transaction may still take once the takeover is overdue.
 const leastWait = 250 * time.Millisecond
 
-// A Fence is the resources that a lease guards in one database.
+// A Fence is the login and the resources that a lease guards in one database.
 type Fence struct {
-	config    *pgconn.Config
+	hosts     []*pgconn.Config
 	lease     string
+	login     bool // whether the login is fenced
 	resources []resource
-	timeout   time.Duration // of each step, beyond the wait for a former holder
+	tableIDs  map[string]string // by name, as Raise found them
+	timeout   time.Duration     // of each step, beyond the wait for a former holder
 }
 
 // New checks the arguments, and connects to nothing. The PG variables fill in what url leaves out.
-func New(url, lease string, resources []string, timeout time.Duration) (*Fence, error) {
-	config, err := parseConfig(url)
+func New(url, lease string, login bool, resources []string, timeout time.Duration) (*Fence, error) {
+	hosts, err := parseHosts(url)
 	if err != nil {
 		return nil, err
 	}
-	f := &Fence{config: config, lease: lease, timeout: timeout}
+	f := &Fence{hosts: hosts, lease: lease, login: login, timeout: timeout}
 	for _, name := range resources {
 		r, err := parseResource(name)
 		if err != nil {
@@ -44,26 +46,38 @@ func New(url, lease string, resources []string, timeout time.Duration) (*Fence, 
 }
 
 // Check fails unless the database would refuse the job's late writes. It changes nothing.
-func (f *Fence) Check(ctx context.Context) error {
-	conn, err := f.connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer conn.Close(ctx)
-	return f.check(ctx, conn)
+func (f *Fence) Check(ctx context.Context) error { return f.inSession(ctx, f.check) }
+
+// Raise repeats Check, stores the token durably, and shuts former holders out.
+func (f *Fence) Raise(ctx context.Context, token uint64) error {
+	return f.inSession(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
+		if err := f.check(ctx, conn); err != nil {
+			return err
+		}
+		if _, err := queryRow(ctx, conn, f.timeout, durableQuery, strconv.FormatBool(f.login)); err != nil {
+			return fmt.Errorf("turning synchronous_commit on: %w", err)
+		}
+		if f.login {
+			if err := f.raiseLogin(ctx, conn, token); err != nil || len(f.resources) == 0 {
+				return err
+			}
+		}
+		if err := f.rememberTables(ctx, conn); err != nil {
+			return err
+		}
+		return f.raiseTables(ctx, conn, token)
+	})
 }
 
-// Raise repeats Check, and makes the token the watermark of all resources. It waits for the
+// durableQuery keeps a crash from bringing the former holder's token back. A login's token ($1) must also
+// reach the synchronous standbys. For tables, a job that has chosen not to wait for them still doesn't.
+const durableQuery = `
+	SELECT set_config('synchronous_commit', CASE WHEN $1 THEN 'on' ELSE 'local' END, false)
+	WHERE current_setting('synchronous_commit') IN ('off', 'local')`
+
+// raiseTables makes the token the watermark of all resources. It waits for the
 // transactions of former holders, and ends them after the takeover timeout.
-func (f *Fence) Raise(ctx context.Context, token uint64) error {
-	conn, err := f.connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer conn.Close(ctx)
-	if err := f.check(ctx, conn); err != nil {
-		return err
-	}
+func (f *Fence) raiseTables(ctx context.Context, conn *pgconn.PgConn, token uint64) error {
 	takeover, err := f.takeoverTimeout(ctx, conn)
 	if err != nil {
 		return fmt.Errorf("reading the takeover timeout: %w", err)

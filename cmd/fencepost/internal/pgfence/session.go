@@ -1,0 +1,127 @@
+package pgfence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// Another lock ends our session at most once, so few attempts are enough.
+const (
+	maxAttempts = 10
+	retryAfter  = 50 * time.Millisecond
+)
+
+// hostKey is where a connection's custom data has its *pgconn.Config.
+const hostKey = "host"
+
+// inSession runs work in a new session. If that session is ended, it tries again.
+func (f *Fence) inSession(ctx context.Context, work func(context.Context, *pgconn.PgConn) error) error {
+	for attempt := 1; ; attempt++ {
+		conn, err := f.connect(ctx)
+		if err == nil {
+			err = work(ctx, conn)
+			conn.Close(ctx)
+		}
+		if !wasEnded(err) || attempt == maxAttempts {
+			return err
+		}
+		select {
+		case <-time.After(retryAfter):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// wasEnded reports whether the server has closed the connection. Its last message can get lost.
+func wasEnded(err error) bool {
+	if state := sqlState(err); state != "" {
+		return state == adminShutdown
+	}
+	closed := []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE, pgconn.ErrConnClosed}
+	return slices.ContainsFunc(closed, func(target error) bool { return errors.Is(err, target) })
+}
+
+// connect opens a session like the job's, with the lease but without a token, on the first host that fits.
+func (f *Fence) connect(ctx context.Context) (*pgconn.PgConn, error) {
+	var failures []error
+	for _, host := range f.hosts {
+		conn, err := f.connectTo(ctx, host)
+		if err == nil {
+			conn.CustomData()[hostKey] = host
+			return conn, nil
+		}
+		failures = append(failures, connectError{host, err})
+		if slices.Contains([]string{invalidPassword, unknownDatabase, insufficientPrivilege}, sqlState(err)) {
+			break
+		}
+	}
+	if i := slices.IndexFunc(failures, wasEnded); i >= 0 {
+		return nil, failures[i]
+	}
+	return nil, errors.Join(failures...)
+}
+
+func (f *Fence) connectTo(ctx context.Context, host *pgconn.Config) (*pgconn.PgConn, error) {
+	config := host.Copy()
+	options := withSetting(config.RuntimeParams["options"], "fencepost.lease", f.lease)
+	// At a higher level, a takeover fails whenever the former holder commits meanwhile.
+	options = withSetting(options, "default_transaction_isolation", "read committed")
+	options = withSetting(options, "default_transaction_read_only", "off")
+	if f.login {
+		// A parameter of its own would override the options, and evict would then see an old token.
+		delete(config.RuntimeParams, "default_transaction_isolation")
+		delete(config.RuntimeParams, "default_transaction_read_only")
+		options = withSetting(options, "fencepost.lock", "connecting")
+		options = withSetting(options, "statement_timeout", "0")
+		options = withSetting(options, "lock_timeout", "0")
+		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
+	}
+	config.RuntimeParams["options"] = options
+	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+	defer cancel()
+	return pgconn.ConnectConfig(ctx, config)
+}
+
+// A connectError says what to do about a failure to connect.
+type connectError struct {
+	host *pgconn.Config
+	err  error
+}
+
+func (e connectError) Unwrap() error { return e.err }
+
+func (e connectError) Error() string {
+	cause := strings.Join(strings.Fields(e.err.Error()), " ") // it has a line for each attempt
+	refusal, refused := errors.AsType[*pgconn.PgError](e.err)
+	if refused {
+		cause = fmt.Sprintf("connecting to %s:%d as %s: %v", e.host.Host, e.host.Port, e.host.User, refusal)
+	}
+	switch state := sqlState(e.err); {
+	case errors.Is(e.err, pgconn.ErrStandbyConnection):
+		return fmt.Sprintf("%s:%d is a standby. Run lock with the primary among the hosts of PGHOST or FENCEPOST_FENCE_URL", e.host.Host, e.host.Port)
+	case state == protocolViolation:
+		return cause + ". " + poolerAdvice
+	case state == undefinedObject: // its name may be the rest of a password
+		return "the database does not know a parameter in --fence-url or PGOPTIONS: remove those that are only for your driver, such as schema"
+	case state == invalidPassword:
+		return cause + ". Put the password into PGPASSWORD or ~/.pgpass, and try it with: psql -c 'SELECT 1'"
+	case refused && refusal.Hint != "":
+		return cause + ". " + refusal.Hint
+	}
+	return cause + ". Name the database in PGHOST, PGUSER and PGDATABASE, or in FENCEPOST_FENCE_URL, and try it with: psql -c 'SELECT 1'"
+}
+
+// psqlCommand is a shell command that connects to the same server as conn.
+func psqlCommand(conn *pgconn.PgConn, database string) string {
+	host := conn.CustomData()[hostKey].(*pgconn.Config)
+	return fmt.Sprintf("psql -h %s -p %d -d %s", shellWord(host.Host), host.Port, shellWord(database))
+}
