@@ -58,12 +58,6 @@ as an administrator. It changes no table of yours. See docs/guide/fence-login.md
 			if c.Flags().Changed("unprotect") && len(setup.unprotect) == 0 {
 				return failPipe(env, exit.UsageError(errors.New("--unprotect is empty: name a table")))
 			}
-			if c.Flags().Changed("protect-login") && len(setup.protectLogin) == 0 {
-				return failPipe(env, exit.UsageError(errors.New("--protect-login is empty: write LOGIN=LEASE")))
-			}
-			if c.Flags().Changed("unprotect-login") && len(setup.unprotectLogin) == 0 {
-				return failPipe(env, exit.UsageError(errors.New("--unprotect-login is empty: name a login")))
-			}
 			text, err := setup.script()
 			if err != nil {
 				return failPipe(env, exit.UsageError(err))
@@ -76,8 +70,8 @@ as an administrator. It changes no table of yours. See docs/guide/fence-login.md
 	c.Flags().StringVar(&setup.dialect, "dialect", "", "the database: postgres, mariadb, mysql or sqlite")
 	c.Flags().StringSliceVar(&setup.protect, "protect", nil, "also refuse changes of this table by transactions without the guard; table:column has a resource for each value (not sqlite)")
 	c.Flags().StringSliceVar(&setup.unprotect, "unprotect", nil, "drop the triggers of --protect from this table, and keep its watermarks (not sqlite)")
-	c.Flags().StringSliceVar(&setup.protectLogin, "protect-login", nil, "LOGIN=LEASE: admit this login only with the lease's current token (PostgreSQL 17 or later)")
-	c.Flags().StringSliceVar(&setup.unprotectLogin, "unprotect-login", nil, "let this login connect freely again, and keep its lease's token; --remove does not do that")
+	c.Flags().StringArrayVar(&setup.protectLogin, "protect-login", nil, "LOGIN=LEASE: admit this login only with the lease's current token (PostgreSQL 17 or later; can be repeated)")
+	c.Flags().StringArrayVar(&setup.unprotectLogin, "unprotect-login", nil, "let this login connect freely again, and keep its lease's token; --remove does not do that")
 	c.Flags().BoolVar(&setup.remove, "remove", false, "drop the guard's triggers, functions and views, and keep the watermarks and the outbox")
 	c.Flags().BoolVar(&setup.outbox, "outbox", false, "also make the tables of the Go package fencepost/guard/outbox")
 	options.Duration(c.Flags(), &setup.timeout, "takeover-timeout", time.Second, 24*time.Hour, "how long a newer token waits before it ends a former holder's session (10s in a new database; not sqlite)")

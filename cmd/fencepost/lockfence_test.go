@@ -13,6 +13,8 @@ func TestWrongFenceFlagsAreRefusedWithoutThePassword(t *testing.T) {
 	const withURL = "--fence orders --fence-url "
 	for flags, want := range map[string]string{
 		"--fence=":                                          "name a table",
+		"--fence-login --slots 2":                           "--take 2",
+		"--fence-login --fence=":                            "name a table",
 		"--fence orders,":                                   "takes a table",
 		"--fence orders:tenant":                             "table/value",
 		"--fence orders/":                                   "no value",
@@ -34,6 +36,23 @@ func TestWrongFenceFlagsAreRefusedWithoutThePassword(t *testing.T) {
 		code, _, stderr := command(t, "", args...)
 		if code != exitUsage || !strings.Contains(stderr, want) || strings.Contains(stderr, "hush") {
 			t.Errorf("%s: got exit code %d and %q, want %d and %q", flags, code, stderr, exitUsage, want)
+		}
+	}
+}
+
+func TestWrongLoginsAreRefusedWithoutSQL(t *testing.T) {
+	for flags, want := range map[string]string{
+		"postgres --protect-login=":                             "LOGIN=LEASE",
+		"postgres --protect-login jobs":                         "LOGIN=LEASE",
+		"postgres --protect-login jobs=":                        "the lease's name",
+		"postgres --protect-login =payroll":                     "the login's name",
+		"postgres --unprotect-login=":                           "empty",
+		"postgres --unprotect-login " + strings.Repeat("x", 64): "63",
+		"mysql --protect-login jobs=payroll":                    "only PostgreSQL",
+	} {
+		code, stdout, stderr := command(t, "", strings.Fields("guard sql --dialect "+flags)...)
+		if code != exitUsage || stdout != "" || !strings.Contains(stderr, want) {
+			t.Errorf("%s: got exit code %d, %q and %q, want %d and only %q", flags, code, stdout, stderr, exitUsage, want)
 		}
 	}
 }

@@ -115,7 +115,7 @@ BEGIN
   DECLARE
     pids     int[];
     starts   timestamptz[];
-    prepared xid[];
+    suspects xid[];
     blocker  record;
   BEGIN
     PERFORM pg_stat_clear_snapshot();
@@ -138,10 +138,10 @@ BEGIN
     END LOOP;
 
     -- A prepared transaction outlives its session, and shows only its role. Those of a healthy program end in a moment.
-    prepared := ARRAY (SELECT transaction FROM pg_prepared_xacts
+    suspects := ARRAY (SELECT transaction FROM pg_prepared_xacts
       WHERE database = current_database() AND (owner IS NULL OR pg_has_role(session_user, owner, 'MEMBER')));
     FOR attempt IN 1..40 LOOP
-      SELECT gid, owner INTO blocker FROM pg_prepared_xacts WHERE transaction = ANY (prepared) LIMIT 1;
+      SELECT gid, owner INTO blocker FROM pg_prepared_xacts WHERE transaction = ANY (suspects) LIMIT 1;
       IF NOT FOUND THEN
         RETURN;
       END IF;

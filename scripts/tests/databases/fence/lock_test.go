@@ -96,6 +96,7 @@ func TestLock(t *testing.T) {
 		"a URL, whose password is not printed":   byURL,
 		"a pooler":                               pooler,
 		"nested locks":                           nested,
+		"a table loses its triggers":             tableLosesItsTriggers,
 		"the wait for a former holder":           waitForFormerHolder,
 	} {
 		t.Run(name, func(t *testing.T) { check(newSite(store.Shop(t, "patient"), cluster)) })
@@ -300,5 +301,25 @@ func waitForFormerHolder(s site) {
 	second.WantExit(0)
 	if got := append(first.Written(), second.Written()...); !slices.Equal(got, []string{"1"}) {
 		s.T.Errorf("the jobs printed %q, want only the second to run, and to see the former holder's commit", got)
+	}
+}
+
+func tableLosesItsTriggers(s site) {
+	for i, c := range []struct{ change, warning string }{
+		{"TRUNCATE $T; ALTER TABLE $T ADD note text", ""},
+		{"DROP TABLE $T", "dropped or replaced"},
+		{"CREATE TABLE new$T (LIKE $T); ALTER TABLE $T RENAME TO old$T; ALTER TABLE new$T RENAME TO $T", "dropped or replaced"},
+		{"DROP TABLE $T; CREATE TABLE $T (); SELECT fencepost.protect('$T')", "dropped or replaced"},
+		{"ALTER TABLE $T DISABLE TRIGGER USER", "disabled"},
+	} {
+		table := fmt.Sprintf("t%d%s", i, s.Table)
+		s.Create(table, "(n int)")
+		s.Protect(table, "")
+		code := 3 * (i % 2)
+		l := s.with("PGUSER=keeper", "T="+table).lock("--quiet --fence "+table, "sh", "-ec", fmt.Sprintf(`psql -c "%s"; exit %d`, c.change, code))
+		l.WantExit(code)
+		if got := l.Stderr.String(); strings.Contains(got, "warning") != (c.warning != "") || !strings.Contains(got, c.warning) {
+			s.T.Errorf("%s: lock said %q, want %q", c.change, got, c.warning)
+		}
 	}
 }

@@ -34,6 +34,9 @@ func TestMain(m *testing.M) {
 	}
 	dir := must.Get(os.MkdirTemp("", "fencepost-fence-"))
 	defer os.RemoveAll(dir)
+	if err := os.Chmod(dir, 0o755); err != nil { // servers are installed here, and run as another user
+		log.Panic(err)
+	}
 	tools = orms.NewTools(must.Get(filepath.Abs("../../../..")), dir)
 	m.Run()
 }
@@ -170,7 +173,7 @@ func TestTheGuidesLineForAsyncpg(t *testing.T) {
 	t.Parallel()
 	s := newSite(shop.NewStore(t, guard.Postgres).Shop(t, "patient"), startNode(t))
 	s.Protect("@", "")
-	documented := regexp.MustCompile("asyncpg.connect\\([^`]*").FindString(checkout.Read(t, "docs/guide/fence.md"))
+	documented := regexp.MustCompile("asyncpg.connect\\([^`]*").FindString(checkout.Read(t, loginGuide))
 	for connect, want := range map[string]string{documented: "", "asyncpg.connect()": "token_required"} {
 		program := fmt.Sprintf("import asyncio, asyncpg, os\nasync def main(): await (await %s).execute(%q)\nasyncio.run(main())", connect, s.SQL(shop.AddToFirst))
 		l := s.lock("--fence @", tools.Python(t), "-c", program)

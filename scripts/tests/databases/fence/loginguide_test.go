@@ -1,0 +1,120 @@
+package fence
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"fencepost/scripts/testkit/checkout"
+	"fencepost/scripts/testkit/testdocs"
+	"fencepost/scripts/testkit/testtools"
+	"fencepost/scripts/tests/databases/internal/dbserver"
+)
+
+const loginGuide = "docs/guide/fence-login.md"
+
+func (d database) runGuide(heading string) {
+	d.t.Helper()
+	d.paste(testdocs.Blocks(d.t, loginGuide, heading, "console")...)
+}
+
+// paste runs the commands of console blocks as an administrator, and looks for the output that they show.
+func (d database) paste(blocks ...testdocs.Block) {
+	d.t.Helper()
+	var script, shown string
+	for _, block := range blocks {
+		for line := range strings.Lines(block.Text) {
+			if command, ok := strings.CutPrefix(line, "$ "); ok || block.Language == "sh" {
+				script += command
+			} else {
+				shown += strings.ReplaceAll(regexp.QuoteMeta(strings.TrimSpace(line))+"…", "…", "(?s:.*)")
+			}
+		}
+	}
+	if out := d.as("postgres").run(script); !regexp.MustCompile(shown).MatchString(out) {
+		d.t.Fatalf("%s\nprinted %q, want %q", script, out, shown)
+	}
+}
+
+func TestLoginGuide(t *testing.T) {
+	eachVersion(t, func(t *testing.T, bin string) {
+		d := onServer(t, dbserver.StartPostgres(t, bin))
+		d.runGuide("An example")
+		d.name = "shop"
+		d = d.with("PGDATABASE=shop")
+		for name, check := range map[string]func(database){"cron": cronLine, "JDBC": jdbcURL, "postgres.js": postgresJSURL, "sudo": underSudo} {
+			t.Run(name, func(t *testing.T) {
+				d := d
+				d.t = t
+				check(d)
+			})
+		}
+		d.runGuide("See and reset the token")
+		d.equal(d.admin("SELECT token FROM fencepost_login.tokens"), "0")
+		d.runGuide("Dumps")
+		d.equal(d.run("psql -U shop -d copy -Atc \"SELECT to_regnamespace('fencepost_login'), total FROM report\""), "|7")
+		d.runGuide("Free the login")
+		d.run("psql -c 'TABLE report'")
+		d.awaitNoSession("jobs")
+
+		d.admin("CREATE OR REPLACE FUNCTION fencepost_login.admit() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'broken'; END $$")
+		d.refuses("postgres", "", "broken")
+		d.runGuide("If nobody can connect")
+		d.refuses("jobs", "", "token_required")
+	})
+}
+
+func TestReadmeShowsTheLoginFence(t *testing.T) {
+	eachVersion(t, func(t *testing.T, bin string) {
+		for _, block := range testdocs.Blocks(t, "README.md", "", "") {
+			if strings.Contains(block.Text, "--protect-login") {
+				onServer(t, dbserver.StartPostgres(t, bin)).paste(block)
+				return
+			}
+		}
+		t.Error("the README has no example with --protect-login")
+	})
+}
+
+func cronLine(d database) {
+	_, line, _ := strings.Cut(testdocs.Blocks(d.t, loginGuide, "In cron", "crontab")[0].Text, " root ")
+	d.equal(d.run(strings.Replace(line, "/usr/local/bin/payroll", "psql -Atc 'TABLE report'", 1)), "7")
+}
+
+const underPayroll = "fencepost lock payroll --fence-login -- "
+
+// wantURL checks that a program needs the guide's URL with this prefix, and works with it.
+func (d database) wantURL(prefix, program string) {
+	url := regexp.MustCompile(`"` + prefix + `[^"]*"`).FindString(checkout.Read(d.t.(*testing.T), loginGuide))
+	url = strings.Replace(url, "db.example", fmt.Sprint("127.0.0.1:", d.server.Port), 1)
+	d.run(underPayroll + "sh -c '" + program + " " + url + "'")
+	plain, _, _ := strings.Cut(url, "?")
+	d.fails(underPayroll+program+" "+plain+`"`, "token_required")
+}
+
+func jdbcURL(d database) {
+	testtools.Need(d.t, "java", "mvn")
+	jar := tools.Jar(d.t, "org.postgresql:postgresql:42.7.7")
+	d.run(`echo 'class Job { public static void main(String[] args) throws Exception {
+		java.sql.DriverManager.getConnection(args[0], "jobs", "").close(); } }' >Job.java`)
+	d.wantURL("jdbc:", "java -XX:TieredStopAtLevel=1 -cp "+jar+" Job.java")
+}
+
+func postgresJSURL(d database) {
+	testtools.Need(d.t, "npm")
+	dir := tools.Install(d.t, "npm install --silent --no-audit --no-fund --no-update-notifier --ignore-scripts --prefix . postgres@3.4.7")
+	d.run(`echo 'const sql = require("postgres")(process.argv[2]); sql.unsafe("TABLE report").finally(() => sql.end())' >job.cjs`)
+	d.with("NODE_PATH="+dir+"/node_modules").wantURL("postgres:", "node job.cjs")
+}
+
+func underSudo(d database) {
+	testtools.Need(d.t, "sudo")
+	if os.Getuid() != 0 {
+		d.t.Skip("only root can use sudo without a password")
+	}
+	psql := ` "$(command -v psql)" -X -h 127.0.0.1 -p $PGPORT -U jobs -d shop -c 'TABLE report'`
+	d.run(underPayroll + regexp.MustCompile(`sudo --\S*`).FindString(checkout.Read(d.t.(*testing.T), loginGuide)) + psql)
+	d.fails(underPayroll+"sudo"+psql, "token_required")
+}

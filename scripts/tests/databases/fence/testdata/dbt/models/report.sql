@@ -1,0 +1,2 @@
+{{ config(materialized='table') }}
+SELECT sum(n) AS total FROM orders
