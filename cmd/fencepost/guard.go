@@ -17,7 +17,8 @@ import (
 )
 
 func newGuardCommand(env *environment) *cobra.Command {
-	return newGroupCommand("guard", "Have your own database refuse outdated tokens", newGuardSQLCommand(env))
+	c := newGroupCommand("guard", "Have your own database refuse outdated tokens", newGuardSQLCommand(env))
+	return options.DeclareCommand(c, options.ObviouslyLocal, options.NoJSON)
 }
 
 func newGuardSQLCommand(env *environment) *cobra.Command {
@@ -68,9 +69,12 @@ as an administrator. It changes no table of yours. See docs/guide/fence-login.md
 	}
 	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return failPipe(env, c.Parent().FlagErrorFunc()(c, err)) })
 	c.Flags().StringVar(&setup.dialect, "dialect", "", "the database: postgres, mariadb, mysql or sqlite")
+	options.DeclareChoices(c.Flags(), "dialect", dialects()...)
 	c.Flags().StringSliceVar(&setup.protect, "protect", nil, "also refuse changes of this table by transactions without the guard; table:column has a resource for each value (not sqlite)")
+	options.Declare(c.Flags(), "protect", options.Check, options.SpacesInItems)
 	c.Flags().StringSliceVar(&setup.unprotect, "unprotect", nil, "drop the triggers of --protect from this table, and keep its watermarks (not sqlite)")
 	c.Flags().StringArrayVar(&setup.protectLogin, "protect-login", nil, "LOGIN=LEASE: admit this login only with the lease's current token (PostgreSQL 17 or later; can be repeated)")
+	options.Declare(c.Flags(), "protect-login", options.Check)
 	c.Flags().StringArrayVar(&setup.unprotectLogin, "unprotect-login", nil, "let this login connect freely again, and keep its lease's token; --remove does not do that")
 	c.Flags().BoolVar(&setup.remove, "remove", false, "drop the guard's triggers, functions and views, and keep the watermarks and the outbox")
 	c.Flags().BoolVar(&setup.outbox, "outbox", false, "also make the tables of the Go package fencepost/guard/outbox")

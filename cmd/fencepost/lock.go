@@ -63,14 +63,22 @@ func newLockCommand(env *environment) *cobra.Command {
 	options.Duration(f, &k.KillAfter, "kill-after", 0, options.MaxSpan, "time between TERM and KILL; at most a fifth of the TTL if the lease is running out")
 	f.StringVar(&k.Holder, "holder", "", "who holds the lease, for others to see (default user@host/pid)")
 	options.Number(f, &k.ConflictCode, "conflict-exit-code", 0, 255, "exit code if somebody else holds the lease, and for no other failure")
+	options.Declare(f, "conflict-exit-code", options.Check)
 	options.Duration(f, &k.Once.Per, "once-per", time.Second, options.MaxSpan, "run once in each period of this length; days begin at midnight, and weeks on Monday")
+	options.Declare(f, "once-per", options.Check)
 	f.StringVar(&zone, "once-zone", "", "time zone of the periods, such as Europe/Berlin: give your scheduler's (default UTC)")
+	options.Declare(f, "once-zone", options.Check)
 	f.StringVar(&k.Once.For, "once-for", "", "run once for this value, such as the scheduled time or the month (at most 128 bytes)")
+	options.Declare(f, "once-for", options.Check)
 	f.StringVar(&k.Once.Name, "once-name", "", "name of the job, if several share the lease: each name has its own record of runs")
+	options.Declare(f, "once-name", options.Check, options.HandlesEmpty)
 	f.BoolVar(&k.Once.AtMostOnce, "at-most-once", false, "record the run before it starts, so that a failed one is not repeated")
+	options.Declare(f, "at-most-once", options.Check)
 	f.BoolVar(&k.Quiet, "quiet", false, "print only warnings and failures: nothing about a wait, or about a skip that exits with 0")
 	fence.add(f)
-	return c
+	notOnWindows(c, "stop the command when the lease is lost")
+	warnOutsideLinux(c, "the command outlives a fencepost that is killed, and processes that leave its group are not stopped: write with the token")
+	return options.DeclareCommand(c, options.LeaseArgument, options.NoJSON)
 }
 
 const lockHelp = `Run a command while holding a lease.

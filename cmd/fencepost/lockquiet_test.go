@@ -9,6 +9,7 @@ import (
 )
 
 func TestQuietLockPrintsOnlyWarningsAndFailures(t *testing.T) {
+	testtools.NeedLinux(t, "a lock that prints no warning")
 	t.Parallel()
 	c := testtools.StartNodes(t, 1)
 	wantSilence := func(l *cli.Lock, wrote string) {

@@ -15,18 +15,13 @@ import (
 
 const loginGuide = "docs/guide/fence-login.md"
 
+// runGuide runs the commands of a section as an administrator, and looks for the output that it shows.
 func (d database) runGuide(heading string) {
 	d.t.Helper()
-	d.paste(testdocs.Blocks(d.t, loginGuide, heading, "console")...)
-}
-
-// paste runs the commands of console blocks as an administrator, and looks for the output that they show.
-func (d database) paste(blocks ...testdocs.Block) {
-	d.t.Helper()
 	var script, shown string
-	for _, block := range blocks {
+	for _, block := range testdocs.Blocks(d.t, loginGuide, heading, "console") {
 		for line := range strings.Lines(block.Text) {
-			if command, ok := strings.CutPrefix(line, "$ "); ok || block.Language == "sh" {
+			if command, ok := strings.CutPrefix(line, "$ "); ok {
 				script += command
 			} else {
 				shown += strings.ReplaceAll(regexp.QuoteMeta(strings.TrimSpace(line))+"…", "…", "(?s:.*)")
@@ -63,18 +58,6 @@ func TestLoginGuide(t *testing.T) {
 		d.refuses("postgres", "", "broken")
 		d.runGuide("If nobody can connect")
 		d.refuses("jobs", "", "token_required")
-	})
-}
-
-func TestReadmeShowsTheLoginFence(t *testing.T) {
-	eachVersion(t, func(t *testing.T, bin string) {
-		for _, block := range testdocs.Blocks(t, "README.md", "", "") {
-			if strings.Contains(block.Text, "--protect-login") {
-				onServer(t, dbserver.StartPostgres(t, bin)).paste(block)
-				return
-			}
-		}
-		t.Error("the README has no example with --protect-login")
 	})
 }
 

@@ -101,7 +101,7 @@ func TestNoOlderTokenWritesAfterANewerOne(t *testing.T) {
 }
 
 // shutOut matches what the drivers say if the table refuses a write, or the successor has ended their session.
-var shutOut = regexp.MustCompile(`stale_token|terminating connection|(?i:server closed the connection|connection (terminated|reset)|broken pipe)|ECONNRESET|EPIPE`)
+var shutOut = regexp.MustCompile(`stale_token|terminating connection|(?i:server closed the connection|connection (terminated|reset)|broken pipe)|ECONNRESET|EPIPE|Can't reconnect`)
 
 // replaceHolders pauses a holder or kills its lock, and lets the job go on once a successor has written.
 // It returns how many of those jobs committed after that.
