@@ -71,6 +71,8 @@ var layers = map[string][]string{
 	"internal/fencing": {},
 	"internal/peers":   {"cluster/certs", "httpapi/wire"},
 
+	"examples": {"client"},
+
 	"guard":   {"internal/fencing"},
 	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
 	"scripts": {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
