@@ -3,11 +3,9 @@
 package java
 
 import (
-	"bufio"
 	"fmt"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -16,6 +14,7 @@ import (
 	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/clienttest"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/testpostgres"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -134,28 +133,7 @@ func (s shop) replace(file, old, replacement string) {
 }
 
 func startPostgres(t *testing.T) *url.URL {
-	cmd := exec.Command(filepath.Join(checkout.Root(t), "scripts/test-database.sh"), "postgres")
-	cmd.Stderr = os.Stderr
-	stdin, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		stdin.Close()
-		cmd.Wait()
-	})
-	line, err := bufio.NewReader(stdout).ReadString('\n')
-	if err != nil {
-		t.Fatalf("starting PostgreSQL: %v", err)
-	}
-	server, err := url.Parse(strings.TrimSpace(line))
+	server, err := url.Parse(testpostgres.Start(t))
 	if err != nil {
 		t.Fatal(err)
 	}
