@@ -28,7 +28,7 @@ func Text() (string, error) {
 	users := map[string][]string{} // of each text
 	var texts []string
 	for _, library := range libraries {
-		dir, name, ok := strings.Cut(library, " ")
+		name, dir, ok := strings.Cut(library, "\t")
 		if !ok {
 			continue
 		}
@@ -49,18 +49,18 @@ func Text() (string, error) {
 	return out, nil
 }
 
-// linkedLibraries lists the libraries of all systems. Each is its directory, a space, and its name.
+// linkedLibraries lists the libraries of all systems. Each is its name, a tab, and its directory.
 func linkedLibraries() ([]string, error) {
 	goRoot, err := goCommand("linux", "env", "GOROOT")
 	if err != nil {
 		return nil, err
 	}
 	libraries := []string{
-		goRoot + " The Go standard library",
-		"./httpapi/ui/static/preact HTM 3.1.1 and Preact 10.7 (in the web page)",
+		"The Go standard library\t" + goRoot,
+		"HTM 3.1.1 and Preact 10.7 (in the web page)\t./httpapi/ui/static/preact",
 	}
 	for _, system := range []string{"linux", "darwin", "windows"} {
-		list, err := goCommand(system, "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Dir}} {{.Path}} {{.Version}}{{end}}{{end}}", "./cmd/fencepost")
+		list, err := goCommand(system, "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}}\t{{.Dir}}{{end}}{{end}}", "./cmd/fencepost")
 		if err != nil {
 			return nil, err
 		}
