@@ -1,2 +1,2 @@
-// Package fence tests 'fencepost lock --fence' with real programs, and the settings that carry its token.
+// Package fence tests 'fencepost lock --fence-login' and '--fence' with real programs, and the settings that carry the token.
 package fence
