@@ -16,6 +16,7 @@ func excerpts(t *testing.T, tools *Tools, server *Server) {
 	for _, c := range []struct{ program, page, heading, language string }{
 		{"payroll_asyncio.py", "guide/sqlalchemy.md", "With asyncio", "python"},
 		{"payroll_threads.py", "reference/python-adapters.md", "Fence all threads", "python"},
+		{"by_hand.mjs", "guide/databases.md", "In Node.js", "js"},
 		{"drizzle.mjs", "guide/node-postgres.md", "Drizzle and knex", "js"},
 		{"knex.mjs", "guide/node-postgres.md", "Drizzle and knex", "js"},
 		{"gorm/main.go", "guide/go-sql.md", "GORM", "go"},

@@ -34,7 +34,6 @@ func Guide(t *testing.T, tools *Tools, server *Server) {
 	t.Run("listener", func(t *testing.T) { listenerGuide(t, tools, server) })
 	t.Run("excerpts", func(t *testing.T) { excerpts(t, tools, server) })
 	for _, page := range []string{
-		"docs/guide/databases.md",
 		"docs/guide/sqlalchemy.md",
 		"docs/guide/node-postgres.md",
 		"docs/guide/go-sql.md",

@@ -3,6 +3,8 @@ package orms
 import (
 	"strings"
 	"testing"
+
+	"fencepost/scripts/testkit/checkout"
 )
 
 // endSession stalls a job until its session has been ended, in the way that a successor's guard does it.
@@ -17,7 +19,7 @@ console.log("the job has", "survived");
 // The program must survive that, and must die without the listener that the page shows.
 func listenerGuide(t *testing.T, tools *Tools, server *Server) {
 	t.Parallel()
-	program := filesOn(t, "docs/guide/databases.md", ".mjs")[0].Text
+	program := checkout.Read(t, runners+"guide/by_hand.mjs")
 	const commit, listener = `await client.query("COMMIT")`, `pool.on("connect"`
 	stalled := strings.NewReplacer(commit, endSession+commit, "waitMs:", "ttlMs: 600_000, waitMs:").Replace(program)
 	node := tools.StartNode(t)
