@@ -40,7 +40,9 @@ tolerations: []
 priorityClassName: ""
 podLabels: {} # any but "app"
 podAnnotations: {}
-podSecurityContext: # null removes a field. OpenShift assigns the three ids, so set them to null there
+# null removes a field. OpenShift assigns the three ids, so set them to null there.
+# For a sub-chart, pass that with -f or --set: Helm 4.2 ignores a null in the parent's own values.yaml.
+podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532 # if you change it later, also change fsGroup, so that the new user gets access to the files
   runAsGroup: 65532
