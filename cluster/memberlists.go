@@ -17,7 +17,7 @@ import (
 // remove the members that it doesn't know.
 
 const otherMembersProblem = "it has caught up, but its member list differs from the leader's, which can split the cluster. " +
-	"Stop it, empty its data directory and start it again, before you restart the leader. If most followers differ, do that with the leader instead"
+	"Stop it, empty its data directory and start it again, before you restart the leader. If several nodes differ, or members are missing, first read docs/operations/runbook.md#member-lists-differ"
 
 // A memberList is Raft's configuration as one node has it.
 type memberList struct {
@@ -47,13 +47,15 @@ func (l memberList) differs(other memberList) bool {
 		l.addresses != nil && other.addresses != nil && !maps.Equal(l.addresses, other.addresses)
 }
 
-// memberListOf returns the list of the node that has given this answer at a URL.
-func (p peerAPI) memberListOf(ctx context.Context, url string, answer PeerStatus) memberList {
-	voters := answer.Voters
-	if voters == nil && len(answer.Members) > 0 {
-		voters, _ = p.Voters(ctx, url) // an older node; without an answer, they stay unknown
+// memberListOf returns the list of the node that has given this answer at a URL. An older node takes a
+// second question for its voters, which is left out if its members already differ from this node's own.
+func (p peerAPI) memberListOf(ctx context.Context, url string, answer PeerStatus, own memberList) memberList {
+	list := memberList{ids: slices.Sorted(slices.Values(answer.Members)), voters: answer.Voters, addresses: answer.RaftAddrs}
+	if list.voters == nil && !list.differs(own) {
+		list.voters, _ = p.Voters(ctx, url) // without an answer, they stay unknown
 	}
-	return memberList{slices.Sorted(slices.Values(answer.Members)), slices.Sorted(slices.Values(voters)), answer.RaftAddrs}
+	slices.Sort(list.voters)
+	return list
 }
 
 // listFindings are the nodes whose member list was last found to differ from the leader's.
@@ -86,30 +88,32 @@ func (f *listFindings) has(id string, own memberList) bool {
 	return found && !then.differs(own)
 }
 
-// checkFollowersList compares this leader's list with that of a follower, which has just answered.
-// A difference counts only if it outlasts the replication of all that the leader has now.
-func (ro *roster) checkFollowersList(ctx context.Context, mb *member, url string, answer PeerStatus) {
+// checkFollowersList reports whether a follower, which has just answered, may have another list than
+// this leader. That becomes a finding only if it outlasts the replication of all that the leader has now.
+func (ro *roster) checkFollowersList(ctx context.Context, mb *member, url string, answer PeerStatus) (mayDiffer bool) {
 	term := mb.raft.CurrentTerm()
 	own := mb.memberList()
 	last := mb.raft.LastIndex()
-	theirs := ro.peers.memberListOf(ctx, url, answer)
+	theirs := ro.peers.memberListOf(ctx, url, answer, own)
 	if !theirs.differs(own) {
 		if theirs.voters != nil {
 			ro.report.otherLists.clear(answer.ID)
 		}
-		return
+		return false
 	}
-	if !await.Until(ctx, ro.cfg.Election, func() bool { return mb.transport.Matched(raft.ServerID(answer.ID), term) >= last }) {
-		return
+	hasAll := func() bool { return mb.transport.Matched(raft.ServerID(answer.ID), term) >= last }
+	if !mb.transport.IsUpToDate(answer.ID, 3*ro.cfg.Heartbeat) || !await.Until(ctx, ro.cfg.Election, hasAll) {
+		return true
 	}
 	again, err := ro.peers.ask(ctx, url)
 	if err != nil || again.ID != answer.ID {
-		return
+		return true
 	}
-	now := ro.peers.memberListOf(ctx, url, again)
+	now := ro.peers.memberListOf(ctx, url, again, own)
 	if now.differs(own) && !now.differs(theirs) && !mb.memberList().differs(own) && mb.leads(term) {
 		ro.report.otherLists.set(answer.ID, own)
 	}
+	return now.voters == nil || now.differs(mb.memberList())
 }
 
 // markOtherLists marks the followers whose list is known to differ, also if they don't answer now.
@@ -137,11 +141,11 @@ func (ro *roster) checkOwnList(ctx context.Context, mb *member) {
 			ro.report.otherLists.clear(self)
 			continue
 		}
-		leaders, ok := ro.leadersList(ctx, status)
+		own := mb.memberList()
+		leaders, ok := ro.leadersList(ctx, status, own)
 		if !ok {
 			continue
 		}
-		own := mb.memberList()
 		if !own.differs(leaders) {
 			ro.report.otherLists.clear(self)
 			return
@@ -149,15 +153,15 @@ func (ro *roster) checkOwnList(ctx context.Context, mb *member) {
 		if ro.report.otherLists.has(self, own) || !ro.catchUp(ctx) {
 			continue
 		}
-		again, ok := ro.leadersList(ctx, status)
+		again, ok := ro.leadersList(ctx, status, own)
 		if ok && !again.differs(leaders) && !mb.memberList().differs(own) && mb.raft.CurrentTerm() == status.Term {
 			ro.report.otherLists.set(self, own)
-			ro.cfg.Logger.Error("this node needs a repair: "+otherMembersProblem, "voters", own.voters, "leaders_voters", leaders.voters)
+			ro.cfg.Logger.Error("this node needs a repair: "+otherMembersProblem, "voters", own.voters)
 		}
 	}
 }
 
-func (ro *roster) leadersList(ctx context.Context, status Status) (list memberList, ok bool) {
+func (ro *roster) leadersList(ctx context.Context, status Status, own memberList) (list memberList, ok bool) {
 	if status.LeaderURL == "" {
 		return list, false
 	}
@@ -165,8 +169,8 @@ func (ro *roster) leadersList(ctx context.Context, status Status) (list memberLi
 	if err != nil || answer.ID != status.LeaderID {
 		return list, false
 	}
-	list = ro.peers.memberListOf(ctx, status.LeaderURL, answer)
-	return list, list.voters != nil
+	list = ro.peers.memberListOf(ctx, status.LeaderURL, answer, own)
+	return list, list.voters != nil || list.differs(own)
 }
 
 // catchUp waits until this follower has all that the leader has now. That may not be committed

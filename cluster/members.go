@@ -337,8 +337,8 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			lately := 3 * ro.cfg.Heartbeat
 			list[i].Healthy = s.ID != "" && !f.Unfit && f.LastContactMS <= lately.Milliseconds() &&
 				(!status.IsLeader || mb.transport.IsUpToDate(node.Id, lately)) // else it could not stand in for another
-			if status.IsLeader && (list[i].Healthy || f.Problem == otherMembersProblem) {
-				ro.checkFollowersList(ctx, mb, url, f)
+			if status.IsLeader && ro.checkFollowersList(ctx, mb, url, f) {
+				list[i].Unfit = true
 			}
 		})
 	}

@@ -53,7 +53,7 @@ func (ms *membership) Transfer(ctx context.Context, to string) (leader string, e
 	}
 	alive := ms.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool { _, ok := alive[id]; return ok })
 	target, ok := alive[id]
-	if !ok {
+	if !ok || target.Unfit {
 		return "", fmt.Errorf("%w: %s has no vote, does not answer, or should not lead now", ErrNotEligible, to)
 	}
 	if err := ms.transfers.handOverTo(ctx, mb, target); err != nil {

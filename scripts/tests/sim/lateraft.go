@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -75,21 +76,37 @@ func (l *lateMessages) deliverRaft(from string, m raftMessage, how string) {
 		for _, h := range l.w.machines() {
 			if p := h.up.Load(); p != nil && p.trans.LocalAddr() == m.to {
 				l.count(how, m.kind().name)
-				m.sendTo(p.trans)
+				m.sendTo(p.trans, l.bodyOf(m))
 				return
 			}
 		}
 	}()
 }
 
-func (m raftMessage) sendTo(receiver *raft.InmemTransport) {
+// bodyOf returns the data of a late snapshot. Sometimes only a part had fit into the sender's buffer.
+func (l *lateMessages) bodyOf(m raftMessage) io.Reader {
+	if m.data == nil || !l.happens(0.2) {
+		return bytes.NewReader(m.data)
+	}
+	return io.MultiReader(bytes.NewReader(m.data[:len(m.data)/2]), stalledEnd(l.upTo(5*rpcBound)))
+}
+
+// stalledEnd is a connection that is silent for so long, and then ends.
+type stalledEnd time.Duration
+
+func (s stalledEnd) Read([]byte) (int, error) {
+	time.Sleep(time.Duration(s))
+	return 0, io.EOF
+}
+
+func (m raftMessage) sendTo(receiver *raft.InmemTransport, body io.Reader) {
 	_, kernel := raft.NewInmemTransportWithTimeout("kernel", rpcBound)
 	kernel.Connect(m.to, receiver)
 	switch q := m.request.(type) {
 	case *raft.AppendEntriesRequest:
 		_ = kernel.AppendEntries("", m.to, q, new(raft.AppendEntriesResponse))
 	case *raft.InstallSnapshotRequest:
-		_ = kernel.InstallSnapshot("", m.to, q, new(raft.InstallSnapshotResponse), bytes.NewReader(m.data))
+		_ = kernel.InstallSnapshot("", m.to, q, new(raft.InstallSnapshotResponse), body)
 	case *raft.RequestPreVoteRequest:
 		_ = kernel.RequestPreVote("", m.to, q, new(raft.RequestPreVoteResponse))
 	case *raft.RequestVoteRequest:
