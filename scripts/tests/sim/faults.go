@@ -33,7 +33,7 @@ var faults = []fault{
 	{"N7 two nodes cannot reach each other", 3, cutPair},
 	{"N8 links are slow", 3, slowLinks},
 	{"N5 a client is cut off", 4, cutClient},
-	{"N9 answered acquires are repeated during a stall, and given up", 4, repeatAnswered},
+	{"N47 answered acquires are repeated during a stall, and given up", 4, repeatAnswered},
 	{"N11 the leader's disk is slow", 3, slowDisk},
 	{"N11L some disks, or all, are slow for long", 2, lastingSlowDisks},
 	{"N11U disks are uneven, and the leader crashes", 2, crashOnUnevenDisks},
