@@ -13,7 +13,6 @@ import (
 	"fencepost/cluster/internal/pipeline"
 	"fencepost/cluster/storage"
 	"fencepost/cluster/transport"
-	"fencepost/internal/simulation"
 )
 
 // parts are what Raft stands on. Tests bring their own.
@@ -22,7 +21,15 @@ type parts struct {
 	transport transport.Network
 	bootstrap []datadir.Server // not empty: form a cluster of these, unless there is a log already
 	close     func() error
-	inspector simulation.Inspector // nil outside the simulator
+	inspector inspector // nil outside the simulator
+}
+
+// An inspector is how the simulator looks inside a node. OpenOn uses the log store as one, if it has these methods.
+type inspector interface {
+	// WrapFSM returns the state machine that Raft is given in place of the node's.
+	WrapFSM(raft.FSM) raft.FSM
+	// Started is called with the node's Raft, before that gets any message.
+	Started(*raft.Raft)
 }
 
 func (n *Node) openParts() (*parts, error) {
@@ -122,7 +129,7 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	store := storage.New(s.Logs, s.Stable, s.Snapshots, s.HasRoom, storage.Options{Exit: cfg.Exit, Log: n.cfg.Logger, DiskFull: n.metrics.diskFull})
 	stopWatching := store.Watch(cfg.DiskBound, cfg.Exit)
 	p := &parts{store: store, transport: s.Transport, close: func() error { defer stopWatching(); return store.Close() }}
-	p.inspector, _ = s.Logs.(simulation.Inspector)
+	p.inspector, _ = s.Logs.(inspector)
 	for id, addr := range s.Voters {
 		p.bootstrap = append(p.bootstrap, datadir.Server{ID: id, Addr: addr})
 	}

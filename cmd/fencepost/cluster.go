@@ -19,6 +19,7 @@ import (
 	"fencepost/cluster"
 	"fencepost/cluster/certs"
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/cmd/fencepost/internal/status"
 	"fencepost/httpapi/wire"
 )
@@ -154,7 +155,7 @@ with SIGTERM hands over by itself.`,
 	}
 	// Not MarkDeprecated: cobra would print its warning to stdout, in front of the JSON.
 	c.Flags().StringVar(&to, "to", "", "deprecated: the same as NAME")
-	return c
+	return options.DeclareCommand(c, options.NodeArgument)
 }
 
 func newRemoveCommand(env *environment) *cobra.Command {
@@ -188,7 +189,7 @@ comes back with an empty data directory, under its old name, takes its own place
 		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "remove it even if the other nodes can't form a majority: the cluster may stop")
-	return c
+	return options.DeclareCommand(c, options.NodeArgument)
 }
 
 func newJoinCommand(env *environment) *cobra.Command {

@@ -147,7 +147,6 @@ environment overrides the file:
 	add(root, "Leases and keys:", newLockCommand(env), newAcquireCommand(env), newRenewCommand(env), newReleaseCommand(env), newLeasesCommand(env), newKVCommand(env), newWatchCommand(env), newHistoryCommand(env), newGuardCommand(env))
 	add(root, "Running a cluster:", newInitCommand(env), newServerCommand(env), newDevCommand(env), newClusterCommand(env), newSnapshotCommand(env), newBenchCommand(env), newDemoCommand(env), newRecoverCommand(env), newUnblockCommand(env), updatingFolders(env, newAuthCommand(env)), newDebugCommand(env))
 	root.AddCommand(newVersionCommand(env), &cobra.Command{Use: "exit-codes", Short: "What the exit codes mean", Long: exit.Help})
-	declareRemaining(root)
 	options.AcceptSpellings(root)
 	addCompletions(env, root)
 	return root

@@ -86,6 +86,9 @@ type History struct {
 	// Punctual is how long after an end is due it may come, in cluster time, while one
 	// node leads; 0: that is not judged. It is not written.
 	Punctual time.Duration
+	// Resent counts, by idempotency key, the forwarded requests without a body that arrived after their
+	// connection broke. The node may have sent each again by itself. It is not written.
+	Resent map[string]int
 }
 
 // A Verdict is what one check found. No finding is a pass, unless there was nothing to

@@ -32,9 +32,7 @@ var layers = map[string][]string{
 	"cluster/backup":    {"fsm"},
 	"cluster/recovery":  {"cluster/storage", "cluster/datadir", "fsm"},
 	"cluster/feed":      {"cluster/internal/await", "fsm"},
-	"cluster":           {"cluster", "fsm", "internal/peers", "internal/simulation"},
-
-	"internal/simulation": {},
+	"cluster":           {"cluster", "fsm", "internal/peers"},
 
 	"httpapi/wire":                {},
 	"httpapi/access":              {"cluster/certs", "cluster/datadir", "fsm"},

@@ -59,7 +59,7 @@ func (v *invariants) countList() {
 	v.lists++
 }
 
-// An inspector is the disk of one process, and its simulation.Inspector.
+// An inspector is the disk of one process, through which cluster.OpenOn shows it Raft and the state machine.
 type inspector struct {
 	*mounted
 	w     *world

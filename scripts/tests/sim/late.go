@@ -23,11 +23,12 @@ type lateMessages struct {
 	mu      sync.Mutex // guards what follows
 	rng     *rand.Rand
 	arrived map[string]int           // by lateName
+	resent  map[string]int           // see check.History
 	flushes map[string]chan struct{} // by host; closed by flush
 }
 
 func newLateMessages(w *world) *lateMessages {
-	l := &lateMessages{w: w, rng: rand.New(rand.NewPCG(w.opts.Seed, 1)), arrived: map[string]int{}, flushes: map[string]chan struct{}{}}
+	l := &lateMessages{w: w, rng: rand.New(rand.NewPCG(w.opts.Seed, 1)), arrived: map[string]int{}, resent: map[string]int{}, flushes: map[string]chan struct{}{}}
 	l.ctx, l.end = context.WithCancel(context.Background())
 	return l
 }

@@ -1,10 +1,12 @@
 package sim
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"io"
 	"net"
+	"net/http"
 	"sync"
 	"time"
 
@@ -129,6 +131,18 @@ func (l *lateMessages) deliverHTTP(from, to string, request []byte) {
 		return
 	}
 	l.count("late", kindOfHTTP(request).name)
+	l.noteResent(request)
 	_ = c.SetDeadline(time.Now().Add(l.upTo(rpcBound)))
 	_, _ = io.Copy(io.Discard, c)
+}
+
+// noteResent notes a request that net/http retries by itself when its connection breaks.
+func (l *lateMessages) noteResent(request []byte) {
+	q, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(request)))
+	if err != nil || q.ContentLength != 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.resent[q.Header.Get(wire.HeaderIdempotencyKey)]++
 }

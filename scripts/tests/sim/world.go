@@ -160,6 +160,7 @@ func Run(opts Options) *Report {
 	report.Exits = w.exits.all
 	report.History = w.rec.History()
 	report.History.Drift, report.History.Punctual = maxDrift, punctual
+	report.History.Resent = w.lateMessages.resent
 	report.Log = w.entries(last)
 	report.Operations, report.Entries = len(report.History.Exchanges), len(report.Log)
 	report.Installs = int(w.net.installs.Load())

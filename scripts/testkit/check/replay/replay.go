@@ -87,7 +87,7 @@ func newReplay(h *check.History) *replay {
 	seen := newVisibility(h)
 	r := &replay{
 		m: model.New(), at: map[uint64][]*asked{}, own: map[requestID][]attempt{}, unkeyed: map[requestID][]attempt{},
-		requests: newRequests(), promises: newPromises(), honoured: newHonoured(seen),
+		requests: newRequests(h.Resent), promises: newPromises(), honoured: newHonoured(seen),
 		pace: newPace(seen, h.Drift), tenure: newTenure(seen, h.Punctual),
 		kept:     check.Verdict{Name: "P9 what was acknowledged is in the log"},
 		answers:  check.Verdict{Name: "P10 an answer is what its entry decided"},

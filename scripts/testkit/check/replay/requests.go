@@ -64,6 +64,7 @@ type requests struct {
 	byServer map[requestID]int // requests whose key no client knows, by what they want
 	asks     map[string]bool   // all that is wanted, by anybody
 	renewals map[renewal]int
+	resent   map[string]int // see check.History
 
 	entries        map[requestID][]uint64 // indexes
 	serverKeys     map[requestID]bool
@@ -72,11 +73,11 @@ type requests struct {
 	total, refused int
 }
 
-func newRequests() *requests {
+func newRequests(resent map[string]int) *requests {
 	return &requests{
 		allowed: map[requestID]int{}, wants: map[requestID][]string{}, byServer: map[requestID]int{}, asks: map[string]bool{},
 		renewals: map[renewal]int{}, entries: map[requestID][]uint64{}, serverKeys: map[requestID]bool{},
-		ofServer: map[requestID]int{}, renewed: map[renewal]int{},
+		ofServer: map[requestID]int{}, renewed: map[renewal]int{}, resent: resent,
 	}
 }
 
@@ -160,7 +161,7 @@ func (q *requests) see(e check.Entry, o *fsmpb.Outcome, phantom *check.Verdict) 
 // judge compares the counts, at the end.
 func (q *requests) judge(surplus, phantom *check.Verdict) {
 	for id, at := range q.entries {
-		if len(at) > q.allowed[id] {
+		if q.allowed[id] == 0 || len(at) > q.allowed[id]+q.resent[id.key] {
 			surplus.Find("key %q of %s has %d entries, %v, and %d exchanges that may have left one", id.key, id.scope, len(at), at, q.allowed[id])
 		}
 	}
