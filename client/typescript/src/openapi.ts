@@ -2628,7 +2628,7 @@ export interface components {
         "Fencepost-Cluster": string;
         /** @description Index that the answer reflects. */
         "Fencepost-Index": number;
-        /** @description Of a stale read: time since the node last had all that the leader had committed, or else since it started. */
+        /** @description Of a stale read: time since the node last had all that the leader had committed. It is 1000000000000 until the node has caught up once after its start. */
         "Fencepost-Lag-Ms": number;
         /** @description URL of the leader, if known. */
         "Fencepost-Leader": string;
