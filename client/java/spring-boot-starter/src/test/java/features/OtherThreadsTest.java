@@ -74,6 +74,15 @@ class OtherThreadsTest {
         }
     }
 
+    record Ready(Object call) implements Callable<Object> { }
+
+    record Total(long cents) implements Callable<String> {
+        @Override
+        public String call() {
+            return cents / 100.0 + " of " + Math.max(cents, 100_000L);
+        }
+    }
+
     static class Returning<T> {
         @Leased("job")
         public T run() {
@@ -176,6 +185,7 @@ class OtherThreadsTest {
                 response.getBody(),
                 ((Optional<?>) jobs.call("job", () -> Optional.of(task))).orElseThrow(),
                 ((Callable<?>) jobs.call("job", () -> outer)).call(),
+                ((Callable<?>) jobs.call("job", () -> new Ready(task))).call(),
                 jobs.async(() -> CompletableFuture.completedFuture(task)).get());
 
         for (Object result : results) {
@@ -195,6 +205,7 @@ class OtherThreadsTest {
                 .hasStackTraceContaining("LeaseLostException");
 
         assertThat(((Supplier<?>) jobs.call("job", () -> pure)).get()).isEqualTo("value");
+        assertThat(jobs.call("job", () -> new Total(7))).isInstanceOf(Total.class);
         jobs.stream(Stream.of(1, 2)).forEach(number -> write("caller " + number));
         assertThat(Databases.labels(URL)).containsExactly("caller 1", "caller 2");
     }

@@ -17,6 +17,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.stream.Stream;
 import java.util.stream.StreamSupport;
+import org.springframework.beans.BeanUtils;
 import org.springframework.http.HttpEntity;
 import org.springframework.http.ResponseEntity;
 import org.springframework.util.ClassUtils;
@@ -61,7 +62,9 @@ final class LazyResult {
 
     /** Tells whether Spring MVC would run this type later, and it might then reach a database. */
     static boolean isActiveTask(Class<?> type) {
-        return TASKS.include(type) && !InertCode.isInert(type);
+        boolean mayHandOutTask = Callable.class.isAssignableFrom(type)
+                && !Stream.of(type.getDeclaredFields()).allMatch(field -> BeanUtils.isSimpleProperty(field.getType()));
+        return mayHandOutTask || TASKS.include(type) && !InertCode.isInert(type);
     }
 
     /** Also finds a task in an Optional, a response or a finished future, and then returns a copy of that. */
