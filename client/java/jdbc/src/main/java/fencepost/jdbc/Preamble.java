@@ -12,7 +12,7 @@ final class Preamble {
     private static final int MAX_STEPS = 32;
     private static final String SET_CONFIG = "(?i)\\s*SELECT\\s+(pg_catalog\\.)?set_config\\(\\s*";
     private static final Pattern SETTING =
-            Pattern.compile("(?i)\\s*SET\\s[^;?]*[\\s;]*|" + SET_CONFIG + "('[^']*'\\s*,\\s*){2}(true|false)\\s*\\)[\\s;]*");
+            Pattern.compile("(?i)(\\s*SET\\s[^;?]*+[\\s;]*+)++|" + SET_CONFIG + "('[^']*'\\s*,\\s*){2}(true|false)\\s*\\)[\\s;]*");
     private static final Pattern BOUND_PATH = Pattern.compile(SET_CONFIG + "'search_path'\\s*,\\s*\\?\\s*,\\s*true\\s*\\)[\\s;]*");
 
     /** It gets the search path that the last step has left. */
