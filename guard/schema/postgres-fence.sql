@@ -97,7 +97,12 @@ BEGIN
     $f$FOR EACH STATEMENT WHEN ((current_setting('fencepost.token'::text, true) <> ''::text)) EXECUTE FUNCTION fencepost.fence_statement(%s)$f$, arguments));
   -- It also fires with session_replication_role=replica. Replication itself has no token.
   IF EXISTS (SELECT FROM pg_trigger WHERE tgrelid = target AND tgname = 'fencepost_fence' AND tgenabled <> 'A') THEN
-    EXECUTE format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER fencepost_fence', target);
+    BEGIN
+      EXECUTE format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER fencepost_fence', target);
+    EXCEPTION WHEN object_in_use OR insufficient_privilege THEN
+      RAISE WARNING '% is protected, but checks no token under session_replication_role=replica: %', target, SQLERRM
+        USING HINT = format('As its owner, run: ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER fencepost_fence', target);
+    END;
   END IF;
 END $$;
 

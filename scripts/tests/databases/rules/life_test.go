@@ -41,6 +41,7 @@ func TestLife(t *testing.T) {
 		{"a guard in a savepoint", dbserver.Postgres, "patient", guardRolledBack},
 		{"a sweep spares a new session", dbserver.Postgres, "patient", sweepSparesNewSessions},
 		{"a stale token in the role of a replica", dbserver.Postgres, "patient", staleReplica},
+		{"protecting a table that can't be altered", dbserver.Postgres, "patient", protectWithoutAltering},
 		{"by column reads no other column", dbserver.Postgres, "patient", readsOnlyItsColumn},
 		{"a column's type changes", dbserver.Postgres, "patient", columnChangesType},
 		{"an exempt login looks up no session", dbserver.Postgres, "patient", exemptLooksUpNoSession},

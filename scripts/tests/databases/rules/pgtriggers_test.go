@@ -66,6 +66,18 @@ func staleReplica(p *shop.Shop) {
 	p.Want(p.Exec(p.Begin(replica, "COMMIT"), writes...), "")
 }
 
+// CREATE TRIGGER needs less than ALTER TABLE: the table may have deferred checks, or another owner.
+func protectWithoutAltering(p *shop.Shop) {
+	p.Create("seeded@", "(id int PRIMARY KEY, parent int REFERENCES seeded@ INITIALLY DEFERRED)")
+	p.Own("DO $$ BEGIN INSERT INTO seeded@ VALUES (1, 1); PERFORM fencepost.protect('seeded@'); END $$")
+	p.Want(p.Exec(p.Connect(p.Superuser()), "CREATE TABLE granted@ (id int)", "GRANT ALL ON granted@ TO PUBLIC"), "")
+	p.Protect("granted@", "")
+
+	for _, table := range []string{"seeded@", "granted@"} {
+		p.Want(p.Exec(p.DB.SQL, "INSERT INTO "+table+" VALUES (2)"), "token_required")
+	}
+}
+
 // The column's name is a keyword of PL/pgSQL.
 func readsOnlyItsColumn(p *shop.Shop) {
 	p.Create("by@", `(loop int, n int, doc json, large text); ALTER TABLE by@ ALTER large SET STORAGE EXTERNAL;
