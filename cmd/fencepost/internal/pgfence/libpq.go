@@ -58,6 +58,7 @@ func splitHosts(url string, config *pgconn.Config) (hosts []*pgconn.Config, err 
 		if err != nil {
 			return nil, err
 		}
+		host.Password = cmp.Or(host.Password, config.Password) // a job that uses pgx has the first host's for all
 		hosts = append(hosts, host)
 	}
 	return hosts, nil

@@ -24,6 +24,11 @@ func TestLockFindsThePasswordFile(t *testing.T) {
 		}
 		d.with("PGHOST=127.0.0.1,127.0.0.1", fmt.Sprintf("PGPORT=%d,%d", testtools.Ports(t, 1)[0], d.server.Port)).run(onOrders + insert)
 
+		// A job that uses pgx needs an entry only for the first host, even while that is down.
+		dead := testtools.Ports(t, 1)[0]
+		d.run(fmt.Sprintf(`umask 077; echo "127.0.0.1:%d:*:secret:hush" >first`, dead))
+		d.with("PGPASSFILE=first", "PGHOST=127.0.0.1,127.0.0.1", fmt.Sprintf("PGPORT=%d,%d", dead, d.server.Port)).run(onOrders + "true")
+
 		// In a namespace, the account's directory is the test's.
 		if exec.Command("unshare", "-rm", "true").Run() != nil {
 			testtools.Missing(t, "needs user and mount namespaces")
