@@ -45,6 +45,12 @@ BEGIN
     WHERE datname = current_database() AND starts_with(setting, 'fencepost.login_lease=')
   $$;
 
+  -- Quotes a name for a command in a hint.
+  CREATE OR REPLACE FUNCTION fencepost_login.shell_word(word text) RETURNS text
+  LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$
+    SELECT CASE WHEN word ~ '^[A-Za-z0-9_.:/-]+$' THEN word ELSE $q$'$q$ || replace(word, $q$'$q$, $q$'\''$q$) || $q$'$q$ END
+  $$;
+
   -- A session is in pg_stat_activity before this takes its snapshot. So either it sees a new token, or evict sees it.
   CREATE OR REPLACE FUNCTION fencepost_login.admit() RETURNS event_trigger
   LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -63,10 +69,10 @@ BEGIN
       RETURN;
     ELSIF bound.login <> session_user THEN
       RAISE EXCEPTION 'wrong_lease: jobs of lease % must log in as %, not as %', bound.lease, bound.login, session_user
-        USING ERRCODE = 'LF002', HINT = format('Run the job with PGUSER=%s, and use that login in its own settings, too.', bound.login);
+        USING ERRCODE = 'LF002', HINT = format('Run the job with PGUSER=%s, and use that login in its own settings, too.', fencepost_login.shell_word(bound.login));
     ELSIF bound.lease <> the_lease THEN
       RAISE EXCEPTION 'wrong_lease: login % belongs to lease %, not to %', bound.login, bound.lease, the_lease
-        USING ERRCODE = 'LF002', HINT = format('Run the job under: fencepost lock %s --fence-login', bound.lease);
+        USING ERRCODE = 'LF002', HINT = format('Run the job under: fencepost lock %s --fence-login', fencepost_login.shell_word(bound.lease));
     END IF;
 
     -- lock connects before it has a token. The setting's new value shows it that this trigger runs.
@@ -81,7 +87,8 @@ BEGIN
 
     IF the_lease IS NULL OR the_token IS NULL OR the_token !~ '^[1-9][0-9]*$' THEN
       RAISE EXCEPTION 'token_required: login % connects only with the token of lease %', bound.login, bound.lease
-        USING ERRCODE = 'LF003', HINT = format('Run the job under fencepost lock %s --fence-login, without a pooler, and have it pass PGOPTIONS on.', bound.lease);
+        USING ERRCODE = 'LF003', HINT = format(
+          'Run the job under fencepost lock %s --fence-login, without a pooler, and have it pass PGOPTIONS on.', fencepost_login.shell_word(bound.lease));
     END IF;
     SELECT token INTO newest FROM fencepost_login.tokens WHERE lease = the_lease;
     IF the_token::bigint < newest THEN
@@ -181,7 +188,7 @@ BEGIN
     SELECT * INTO bound FROM fencepost_login.logins() WHERE login = wanted.login OR lease = wanted.lease;
     IF FOUND AND (bound.login <> wanted.login OR bound.lease <> wanted.lease) THEN
       RAISE EXCEPTION 'login % already belongs to lease %', bound.login, bound.lease
-        USING HINT = format('Each lease has one login of its own. To change it, stop the job, and add --unprotect-login %s', bound.login);
+        USING HINT = format('Each lease has one login of its own. To change it, stop the job, and add --unprotect-login %s', fencepost_login.shell_word(bound.login));
     ELSIF NOT FOUND AND EXISTS (SELECT FROM pg_stat_activity WHERE usename = wanted.login AND datname = current_database()) THEN
       RAISE EXCEPTION 'login % has open sessions, whose program would be locked out', wanted.login
         USING HINT = format('Stop the job, or give it a login of its own. To see them, run: SELECT * FROM pg_stat_activity WHERE usename = %L', wanted.login);

@@ -214,6 +214,15 @@ func unusualNames(d database) {
 	d.as("postgres").run(repair)
 	d.run(job)
 	d.fails(insert, "token_required")
+	wantWord := func(script, before, after, variable string) {
+		_, hint, _ := strings.Cut(d.fails(script, before), before)
+		word, _, _ := strings.Cut(hint, after)
+		d.run(fmt.Sprintf(`test %s = "$%s"`, word, variable))
+	}
+	wantWord(insert, "under fencepost lock ", " --fence-login", "LEASE")
+	wantWord(fenced+"true", "under: fencepost lock ", " --fence-login", "LEASE")
+	wantWord("PGUSER=web "+job, "PGUSER=", ", and use", "LOGIN")
+	wantWord(setUp(`--protect-login "$LOGIN=other"`)+" -U postgres", "add --unprotect-login ", "\n", "LOGIN")
 	d.admin(`ALTER ROLE "` + login + `" RENAME TO "$$'new"`)
 	d = d.as("$$'new").with("LOGIN=$$'new")
 	d.run(job)
