@@ -77,6 +77,9 @@ func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(c
 	if err := ms.checkFormat(ctx, node); err != nil {
 		return err
 	}
+	if err := ms.awaitRecords(ctx); err != nil {
+		return err
+	}
 	if err := ms.proven(ctx, node); err != nil {
 		return err
 	}
@@ -85,12 +88,17 @@ func (ms *membership) admit(ctx context.Context, node *fsmpb.Node, change func(c
 		return err
 	}
 	defer done()
-	mb := ms.life.member.Load()
-	if mb == nil || mb.raft.State() != raft.Leader {
-		return ErrNoLeader
+	if err := ms.awaitRecords(ctx); err != nil { // the term may have changed meanwhile
+		return err
 	}
 	defer ms.recordFormat(ctx) // this may be the last member to be upgraded
-	return change(ctx, mb, node)
+	return change(ctx, ms.life.member.Load(), node)
+}
+
+// awaitRecords returns nil once this node leads, and has applied the members' records of all earlier terms.
+func (ms *membership) awaitRecords(ctx context.Context) error {
+	_, err := ms.read(ctx, func(*fsm.State) {})
+	return err
 }
 
 func (ms *membership) joinNow(ctx context.Context, mb *member, node *fsmpb.Node) error {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -141,6 +142,43 @@ func TestJoinOfAWipedNode(t *testing.T) {
 		}
 		if synctest.Wait(); l.life.member.Load().raft.LastIndex() != before {
 			t.Error("a refused join left an entry")
+		}
+	})
+}
+
+// A leader that has just restarted has old records. By those, it would not find a wiped node's
+// former self, and would keep that as a voter for good.
+func TestAJoinWaitsUntilANewLeaderHasAppliedItsLog(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		record := func(id string) *fsmpb.Node {
+			return &fsmpb.Node{Name: "n4", Id: id, RaftAddr: id, HttpAddr: "h:1", Understands: fsm.Understands}
+		}
+		if err := s.leader().Join(t.Context(), record("former")); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range s.nodes {
+			n.crash()
+		}
+		for _, n := range s.nodes {
+			n.store.each.Store(int64(100 * time.Millisecond))
+			n.restart()
+		}
+		var l *simNode
+		for range 10_000 {
+			if i := slices.IndexFunc(s.nodes, func(n *simNode) bool { return n.Status().IsLeader }); i >= 0 {
+				l = s.nodes[i]
+				break
+			}
+			time.Sleep(time.Millisecond)
+		}
+		if l == nil || len(l.machine.Members()) > 0 {
+			t.Fatal("no node has led before it had applied its log")
+		}
+		if err := l.Join(t.Context(), record("wiped")); err != nil {
+			t.Fatal(err)
+		}
+		if _, member := l.life.member.Load().server("former"); member {
+			t.Error("the former self is still a member")
 		}
 	})
 }
