@@ -98,6 +98,12 @@ func parameters(url string) map[string]string {
 		}
 		return found
 	}
+	if parsed, err := neturl.Parse(url); err == nil {
+		found["host"] = parsed.Hostname()
+		found["port"] = parsed.Port()
+		found["user"] = parsed.User.Username()
+		found["dbname"] = strings.TrimPrefix(parsed.Path, "/")
+	}
 	_, query, _ := strings.Cut(url, "?")
 	for pair := range strings.SplitSeq(query, "&") {
 		decoded, _ := neturl.PathUnescape(pair)
