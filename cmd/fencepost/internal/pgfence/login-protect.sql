@@ -192,6 +192,9 @@ BEGIN
     ELSIF NOT FOUND AND EXISTS (SELECT FROM pg_stat_activity WHERE usename = wanted.login AND datname = current_database()) THEN
       RAISE EXCEPTION 'login % has open sessions, whose program would be locked out', wanted.login
         USING HINT = format('Stop the job, or give it a login of its own. To see them, run: SELECT * FROM pg_stat_activity WHERE usename = %L', wanted.login);
+    ELSIF NOT FOUND AND EXISTS (SELECT FROM pg_stat_activity WHERE usesysid IS NOT NULL AND usename IS NULL AND datname = current_database()) THEN
+      RAISE EXCEPTION 'a dropped login has open sessions, which may be those of a former holder'
+        USING HINT = 'End them. To see them, run: SELECT * FROM pg_stat_activity WHERE usesysid IS NOT NULL AND usename IS NULL';
     END IF;
     INSERT INTO fencepost_login.tokens (lease) VALUES (wanted.lease) ON CONFLICT DO NOTHING;
     EXECUTE format('ALTER ROLE %I IN DATABASE %I SET fencepost.login_lease = %L', wanted.login, current_database(), wanted.lease);
