@@ -159,7 +159,7 @@ func setUpRefusals(d database) {
 	d.as("shop").fails(setUp("--protect-login jobs=a"), "permission denied to create event trigger")
 	d.open("shop", "").do("CREATE SCHEMA fencepost_login") // so the failures have left nothing
 	admin.fails(setUp("--protect-login jobs=a"), "another role owns")
-	admin.do("DROP SCHEMA fencepost_login")
+	d.admin("DROP SCHEMA fencepost_login")
 	d.admin("CREATE ROLE recreated LOGIN")
 	d.open("recreated", "")
 	d.admin("DROP ROLE recreated; CREATE ROLE recreated LOGIN")
