@@ -115,7 +115,7 @@ DECLARE
   target    regclass;
 BEGIN
   PERFORM set_config('lock_timeout', '1', true);
-  FOREACH target IN ARRAY remaining[:500] LOOP
+  FOREACH target IN ARRAY remaining[1:500] LOOP
     BEGIN
       EXECUTE format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER fencepost_fence', target);
       remaining := array_remove(remaining, target);
