@@ -19,6 +19,15 @@ import (
 // reportBound is how long the cluster may take to serve again and to name a node, if nothing else is wrong.
 const reportBound = 10 * time.Second
 
+// reportTime allows for withheld messages. A leader whose call for an election is held up waits for
+// seconds before it calls again, and twice as long the next time.
+func (w *world) reportTime() time.Duration {
+	if w.lateMessages.active.Load() {
+		return 6 * reportBound
+	}
+	return reportBound
+}
+
 // loneEvery is how many faults there are for one of loneFaults.
 const loneEvery = 16
 
@@ -124,7 +133,7 @@ func (w *world) expectReport(h *host, text string) {
 	names := func(problem string) bool {
 		return strings.HasPrefix(problem, h.name+": ") && strings.Contains(problem, text)
 	}
-	w.expect(reportBound, fmt.Sprintf("the other nodes serve, and report %q of %s", text, h.name), func() bool {
+	w.expect(w.reportTime(), fmt.Sprintf("the other nodes serve, and report %q of %s", text, h.name), func() bool {
 		return !slices.ContainsFunc(w.others(h), func(other *host) bool {
 			s := w.statusAt(other)
 			return s == nil || s.Leader == "" || !slices.ContainsFunc(s.Problems, names)
@@ -171,7 +180,7 @@ func leadWithFalseHTTP(w *world, r *rand.Rand) bool {
 	led := until(ctx, func() bool { return w.transferTo(h) && w.leader() == h })
 	time.Sleep(time.Second) // it would record its address meanwhile
 	w.expectReport(h, "--advertise-http")
-	w.expect(reportBound, h.name+" has given leadership away", func() bool { return w.leader() != h })
+	w.expect(w.reportTime(), h.name+" has given leadership away", func() bool { return w.leader() != h })
 	w.expectRecord(h)
 	return led
 }

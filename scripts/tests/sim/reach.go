@@ -33,7 +33,7 @@ func firewallLeader(w *world, _ *rand.Rand) bool {
 	before := firewall.heldBack()
 	firewall.cut()
 	defer firewall.heal()
-	w.expect(reportBound, "another node leads in place of "+h.name, func() bool {
+	w.expect(w.reportTime(), "another node leads in place of "+h.name, func() bool {
 		l := w.leader()
 		return l != nil && l != h && w.recorded(l)
 	})
