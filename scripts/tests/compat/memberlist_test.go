@@ -21,7 +21,9 @@ import (
 func TestAnOutdatedMemberListIsFoundDuringTheUpgrade(t *testing.T) {
 	forEach(t, releases, func(t *testing.T, v *version) {
 		c := startCluster(t, v)
-		n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+		n1 := c.Nodes[0]
+		n2 := c.Nodes[1]
+		n3 := c.Nodes[2]
 		c.Terminate(n2)
 		c.start(current, n2)
 		c.awaitSnapshots()

@@ -6,12 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -41,18 +39,19 @@ type disk struct {
 	truncated []*raft.Log // the end of the log, deleted since the last append
 	compacted []*raft.Log // its front, deleted last
 
-	full atomic.Bool // appends fail
+	full          atomic.Bool // appends and snapshots fail
+	failedAppends atomic.Int64
 }
 
 func newDisk(rng *rand.Rand, w *written) *disk {
 	return &disk{logs: raft.NewInmemStore(), rng: rng, written: w}
 }
 
-// sound says that the disk is neither slow nor hung.
+// sound says that the disk is not slow, hung or full.
 func (d *disk) sound() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.each == 0 && d.hang == nil
+	return d.each == 0 && d.hang == nil && !d.full.Load()
 }
 
 // crash loses what is under way.
@@ -160,6 +159,8 @@ type mounted struct {
 	d    *disk
 	logs *raft.InmemStore
 	boot int
+
+	reserved position // the last entry that hasRoom has accepted; guarded by d.mu
 }
 
 // wait is for what a write to the log takes. crashed: and then the machine was gone.
@@ -188,24 +189,29 @@ func (m *mounted) waitUnwatched() (crashed bool) {
 	return d.boot != m.boot
 }
 
-// hasRoom is false during half of the stalls. A leader then waits for its write, as it does at the
-// end of a journal file, and Raft takes no entries meanwhile.
-func (m *mounted) hasRoom([]*raft.Log) bool {
+// hasRoom is false on a full disk, and during half of the stalls. A leader then waits for its write,
+// as it does at the end of a journal file, and Raft takes no entries meanwhile.
+func (m *mounted) hasRoom(entries []*raft.Log) bool {
 	m.d.mu.Lock()
 	defer m.d.mu.Unlock()
-	return m.d.hang == nil || !m.d.fileEnds
+	if m.d.full.Load() || m.d.hang != nil && m.d.fileEnds {
+		return false
+	}
+	last := entries[len(entries)-1]
+	m.reserved = position{last.Index, last.Term}
+	return true
 }
 
 func (m *mounted) StoreLog(l *raft.Log) error { return m.StoreLogs([]*raft.Log{l}) }
 
 func (m *mounted) StoreLogs(ls []*raft.Log) error {
-	if m.d.full.Load() {
-		return &fs.PathError{Op: "write", Path: "log", Err: syscall.ENOSPC}
-	}
 	before := m.live()
 	last, _ := m.logs.LastIndex()
 	beginsAnew := last == 0 || ls[0].Index > last+1
 	if !m.wait() {
+		if !m.fits(ls) {
+			return m.storePart(ls, beginsAnew)
+		}
 		m.store(ls, len(ls), beginsAnew)
 		return nil
 	}
@@ -358,7 +364,7 @@ func (k *sink) Cancel() error { return nil }
 
 func (k *sink) Write(p []byte) (int, error) {
 	if k.m.d.full.Load() {
-		return 0, &fs.PathError{Op: "write", Path: "snapshot", Err: syscall.ENOSPC}
+		return 0, errNoRoom("snapshot")
 	}
 	k.s.data = append(k.s.data, p...)
 	return len(p), nil

@@ -38,6 +38,7 @@ var faults = []fault{
 	{"N11L some disks, or all, are slow for long", 2, lastingSlowDisks},
 	{"N11U disks are uneven, and the leader crashes", 2, crashOnUnevenDisks},
 	{"N12 the leader's disk hangs", 2, hangDisk},
+	{"N14 some disks, or all, fill up during a write", 4, fillDisks},
 	{"N15 power fails while the leader writes", 5, crashWriting},
 	{"N15 power fails everywhere, and tears the leader's last append", 3, tearTail},
 	{"N16 a majority crashes, and a bit of a last append flips", 4, damageTail},

@@ -117,7 +117,7 @@ func (h *host) watchExit(p *process) {
 			return // it was crashed, and what it found then is no news
 		}
 		h.w.exits.add(h.name + ": " + why)
-		if h.disk.hangs() == 0 {
+		if h.disk.hangs() == 0 && !exitsForRoom(why) {
 			h.w.wrong.add(fmt.Sprintf("%s ended itself, though its disk works: %s", h.name, why))
 		}
 		if strings.Contains(why, "replica") || strings.Contains(why, "cannot be applied") {
