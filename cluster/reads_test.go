@@ -82,3 +82,44 @@ func TestP9_ARestartedNodeReportsALargeLagUntilItHasCaughtUp(t *testing.T) {
 		}
 	})
 }
+
+// The new leader has stored the grant, but has not learnt that it was committed.
+func TestP9_ANewLeadersOldCommitIndexHidesNoLag(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		l := s.leader()
+		successor := s.followers(l)[0]
+		restarted := s.followers(l)[1]
+		time.Sleep(time.Second)
+		restarted.crash()
+		l.mustAcquire("job", time.Hour)
+		l.crash()
+		time.Sleep(12 * time.Second)
+		read := func(n *simNode) (granted bool, lag time.Duration) {
+			info, err := n.Read(t.Context(), true, func(s *fsm.State) { _, granted = s.Lease("job") })
+			if err != nil {
+				t.Fatal(err)
+			}
+			return granted, info.Lag
+		}
+		if granted, _ := read(successor); granted {
+			t.Fatal("the successor has learnt of the commit")
+		}
+		successor.store.each.Store(int64(5 * time.Millisecond))
+		restarted.store.each.Store(int64(5 * time.Millisecond))
+
+		restarted.restart()
+
+		for range 20_000 {
+			time.Sleep(time.Millisecond)
+			granted, lag := read(restarted)
+			if lag == unknownLag {
+				continue
+			}
+			if !granted {
+				t.Errorf("it lacks a grant from 12s ago, and has a lag of %s", lag)
+			}
+			return
+		}
+		t.Error("it has not caught up")
+	})
+}

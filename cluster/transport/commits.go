@@ -25,6 +25,7 @@ type leaderCommits struct {
 	first, latest uint64
 	term          uint64         // of the latest message
 	arrived       time.Time      // of the latest message
+	termEntry     uint64         // the index of an entry that the leader has made in that term; 0: none is known
 	unapplied     []announcement // oldest first
 	currentAt     time.Time      // of the latest announcement that was applied
 }
@@ -39,6 +40,9 @@ func (c *leaderCommits) note(message any, ownTerm uint64) {
 	if c.first == 0 {
 		c.first = a.LeaderCommitIndex
 	}
+	if a.Term != c.term || c.termEntry == 0 {
+		c.termEntry = firstOfOwnTerm(a)
+	}
 	sentAfter := c.noteArrivalLocked(a.Term)
 	// A retry of entries still has the commit index of its first attempt.
 	mayBeOld := len(a.Entries) > 0 && a.LeaderCommitIndex == c.latest
@@ -46,13 +50,28 @@ func (c *leaderCommits) note(message any, ownTerm uint64) {
 		return
 	}
 	c.latest = a.LeaderCommitIndex
-	if sentAfter.IsZero() {
+	// Until a leader has committed an entry of its own, earlier leaders may have committed more than it knows.
+	knowsAll := c.termEntry != 0 && a.LeaderCommitIndex >= c.termEntry
+	if sentAfter.IsZero() || !knowsAll {
 		return
 	}
 	if n := len(c.unapplied); n == maxAnnouncements || (n > 0 && c.unapplied[n-1].index == c.latest) {
 		c.unapplied = c.unapplied[:n-1]
 	}
 	c.unapplied = append(c.unapplied, announcement{c.latest, sentAfter})
+}
+
+// firstOfOwnTerm returns the lowest index that a message shows to be of its sender's term, or 0.
+func firstOfOwnTerm(a *raft.AppendEntriesRequest) uint64 {
+	if a.PrevLogTerm == a.Term {
+		return a.PrevLogEntry
+	}
+	for _, entry := range a.Entries {
+		if entry.Term == a.Term {
+			return entry.Index
+		}
+	}
+	return 0
 }
 
 // noteArrivalLocked returns a time after which a message was sent, or zero if none is known. It may have

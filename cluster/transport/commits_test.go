@@ -13,7 +13,7 @@ func TestP9_MessagesThatWaitedForAPausedNodeHideNoLag(t *testing.T) {
 		const pause = 7 * time.Second
 		var c leaderCommits
 		lagAfter := func(term, commit uint64) time.Duration {
-			c.note(&raft.AppendEntriesRequest{Term: term, LeaderCommitIndex: commit}, 2)
+			c.note(&raft.AppendEntriesRequest{Term: term, PrevLogEntry: commit, PrevLogTerm: term, LeaderCommitIndex: commit}, 2)
 			return time.Since(c.advance(c.latestApplied(func(uint64) bool { return true })))
 		}
 		lagAfter(2, 10)
