@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -77,6 +78,41 @@ func TestP9_ANodeWithAnotherMemberListIsNamedAndGetsNoLeadership(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A leader whose certificate has expired, for example, can ask no follower how it is.
+func TestP9_ANodeWithAnotherMemberListRefusesTheHandOverOfALeaderThatCannotAsk(t *testing.T) {
+	var unreachable atomic.Bool
+	setUp := func(s *sim) {
+		s.refuses = func(_, _ *simNode) error {
+			if unreachable.Load() {
+				return errors.New("the API does not answer")
+			}
+			return nil
+		}
+	}
+	inSimOn(t, setUp, func(t *testing.T, s *sim) {
+		l := s.leader()
+		mb := l.life.member.Load()
+		place := slices.Index(s.nodes, l)
+		wrong := s.nodes[(place+1)%3]
+		sound := s.nodes[(place+2)%3]
+		time.Sleep(time.Second)
+		wrong.restartWithList(func(servers []raft.Server) []raft.Server {
+			return slices.DeleteFunc(servers, func(s raft.Server) bool { return string(s.ID) == sound.id })
+		})
+		time.Sleep(5 * time.Second)
+		unreachable.Store(true)
+		if first, _ := l.transfers.successor(t.Context(), mb, nil); first.ID != wrong.id {
+			t.Fatalf("the leader's first choice is %q, want %s", first.ID, wrong.id)
+		}
+
+		l.transfers.handOver(mb)
+
+		if got := s.leader(); got != sound {
+			t.Errorf("%s leads, want %s", got.id, sound.id)
+		}
+	})
 }
 
 func TestAChangeOfMembersInProgressIsNoProblem(t *testing.T) {

@@ -211,6 +211,7 @@ func (n *Node) run(p *parts) error {
 		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.report.copies, n.locator},
 		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.raftTimeout(),
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
+		RefusesHandOver: n.report.ownListDiffers,
 	})
 	var state raft.FSM = n.machine
 	if p.inspector != nil {

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"io"
 	"slices"
 	"time"
@@ -99,6 +100,10 @@ func (f heartbeatFilter) passTimeoutNow(r *raft.Raft, rpc raft.RPC, call *raft.T
 	})
 	if !votes || r.State() != raft.Follower || string(leader) != string(call.ID) {
 		rpc.Respond(nil, raft.ErrLeadershipLost)
+		return
+	}
+	if f.node.RefusesHandOver != nil && f.node.RefusesHandOver() {
+		rpc.Respond(nil, errors.New("this node must not lead"))
 		return
 	}
 	term := r.CurrentTerm()

@@ -39,6 +39,8 @@ type Node struct {
 	Identity Identity
 	// SnapshotIdle is how long an incoming snapshot may deliver no data; 0: for ever.
 	SnapshotIdle time.Duration
+	// RefusesHandOver reports whether this node must not take over when its leader tells it to; nil: it may.
+	RefusesHandOver func() bool
 }
 
 func (n Node) runningRaft() *raft.Raft {
