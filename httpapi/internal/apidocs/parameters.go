@@ -71,7 +71,7 @@ func Headers() []Header {
 		{"Fencepost-Leader", "", anyText, "URL of the leader, if known."},
 		{"Fencepost-Index", "", anyNumber, "Index that the answer reflects."},
 		{"Fencepost-Cluster", "", anyText, "Id of the cluster, if known."},
-		{"Fencepost-Lag-Ms", "200", anyNumber, "Of a stale read: time since the node last had all that the leader had committed. It is 1000000000000 until the node has caught up once after its start."},
+		{"Fencepost-Lag-Ms", "200 404", anyNumber, "Of a stale read: time since the node last had all that the leader had committed. It is 1000000000000 until the node has caught up once after its start."},
 		{"X-Request-Id", "", anyText, "The client's, if it had up to 64 safe characters, else made."},
 		{"Fencepost-Clock-Ms", "101", anyNumber, "The cluster clock."},
 		{"Location", "307", anyText, "The same path and query at the leader."},
