@@ -64,7 +64,7 @@ func (m *member) anotherMayDoBetter(self string, term uint64, lately time.Durati
 			continue
 		}
 		withRoom++
-		if m.transport.Replicates(s.ID, lately) {
+		if m.transport.Receives(s.ID, lately) {
 			reached++
 		}
 		if m.transport.Matched(s.ID, term) >= m.raft.LastIndex() {

@@ -15,6 +15,7 @@ type follower struct {
 	addr     raft.ServerAddress // and where
 	silent   bool               // its last heartbeat has failed
 	active   time.Time          // when it last answered an append, or took a piece of a snapshot
+	received time.Time          // as active, but only if large packets may be reaching it
 	upToDate time.Time          // when it last had all that was committed, but for CaughtUp entries
 	refused  time.Time          // when it last could not store entries
 	matched  uint64             // its log equals the leader's up to here
@@ -43,6 +44,9 @@ func (f *follower) noteSending() {
 
 func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	f.failures, f.active = 0, time.Now()
+	if resp.Success || len(args.Entries) > 0 {
+		f.received = f.active
+	}
 	if couldNotStore(args, resp) {
 		f.refused = f.active
 	}
@@ -56,6 +60,15 @@ func (f *follower) noteAnswer(args *raft.AppendEntriesRequest, resp *raft.Append
 	f.matched = args.PrevLogEntry + uint64(len(args.Entries))
 	if args.LeaderCommitIndex > 0 && f.matched+CaughtUp >= args.LeaderCommitIndex {
 		f.upToDate = f.active
+	}
+}
+
+// noteSnapshotPiece notes that the network has taken a piece of a snapshot. The first pieces only
+// fill the sender's buffers, even if none arrives.
+func (f *follower) noteSnapshotPiece(began time.Time) {
+	f.active = time.Now()
+	if f.active.Sub(began) >= longAttempt {
+		f.received = f.active
 	}
 }
 
@@ -123,9 +136,14 @@ func (t *Transport) AppendTime(id raft.ServerID) (time.Duration, bool) {
 	return t.followers.get(id).appends.Median()
 }
 
-// Replicates says that entries or a snapshot have lately reached the node, even if it refused them.
+// Replicates says that the node has lately answered an append, even with a refusal, or is being sent a snapshot.
 func (t *Transport) Replicates(id raft.ServerID, lately time.Duration) bool {
 	return time.Since(t.followers.get(id).active) <= lately
+}
+
+// Receives is Replicates, but false for a node whose snapshots are all lost on the way.
+func (t *Transport) Receives(id raft.ServerID, lately time.Duration) bool {
+	return time.Since(t.followers.get(id).received) <= lately
 }
 
 // IsFull says that the node has lately been unable to store entries.

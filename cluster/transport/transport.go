@@ -238,7 +238,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, arg
 		if t.hasResigned(args.Term) || !t.node.Leads(args.Term, id) {
 			return raft.ErrLeadershipLost // the receiver cannot vote while a snapshot trickles in
 		}
-		t.followers.update(id, args.Term, func(f *follower) { f.active = time.Now() })
+		t.followers.update(id, args.Term, func(f *follower) { f.noteSnapshotPiece(began) })
 		return nil
 	}
 	err := t.Network.InstallSnapshot(id, to, args, resp, notifyingReader{data, sending})

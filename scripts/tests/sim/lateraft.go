@@ -38,9 +38,10 @@ type raftMessage struct {
 	data    []byte // of a snapshot
 }
 
-func (m raftMessage) hasEntries() bool {
+// isLarge reports whether it has entries or a snapshot.
+func (m raftMessage) isLarge() bool {
 	q, ok := m.request.(*raft.AppendEntriesRequest)
-	return ok && len(q.Entries) > 0
+	return ok && len(q.Entries) > 0 || m.data != nil
 }
 
 func (m raftMessage) kind() raftKind {

@@ -47,7 +47,7 @@ type link struct {
 	delay  time.Duration
 	held   uint64 // sendings that had to wait
 
-	dropRaft, dropEntries atomic.Int32  // above 0: all of Raft's messages are lost, or those with entries
+	dropRaft, dropEntries atomic.Int32  // above 0: all of Raft's messages are lost, or those with entries or a snapshot
 	dropped               atomic.Uint64 // how many were
 	replies               heldReplies
 }

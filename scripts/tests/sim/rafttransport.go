@@ -61,7 +61,7 @@ func (t *transport) carry(m raftMessage) error {
 	if firewall := t.net.firewall(to); !firewall.sound() {
 		return t.lose(firewall)
 	}
-	if l := t.net.link(t.host, to); m.hasEntries() && l.dropEntries.Load() > 0 {
+	if l := t.net.link(t.host, to); m.isLarge() && l.dropEntries.Load() > 0 {
 		return t.lose(l)
 	}
 	return t.over(t.host, to)

@@ -139,20 +139,51 @@ func TestP7_ElectionsSucceedOnSlowDisks(t *testing.T) {
 	}
 }
 
+// leaveBehind cuts a follower off, and returns once it needs a snapshot.
+func (w *world) leaveBehind(t *testing.T, leader, follower *host) {
+	for _, l := range w.across([]*host{follower}, w.others(follower)) {
+		l.cut()
+	}
+	for range 1000 {
+		w.commit(t)
+	}
+	had, _ := follower.disk.logs.LastIndex()
+	w.expect(reportBound, "the leader has cut its log", func() bool {
+		first, _ := leader.disk.logs.FirstIndex()
+		return first > had+1
+	})
+}
+
+// The follower answers the question before each snapshot, and the leader's kernel takes the data.
+func TestP8_LostSnapshotsDoNotKeepALeaderInOffice(t *testing.T) {
+	inCalmWorld(t, Options{Seed: 1}, func(t *testing.T, w *world, leader *host) {
+		behind := w.others(leader)[0]
+		behind.crash()
+		w.leaveBehind(t, leader, behind)
+		term, _ := leader.leads()
+		w.net.heal()
+		for _, l := range w.across([]*host{leader}, w.others(leader)) {
+			l.dropEntries.Add(1)
+		}
+		w.must(behind.start())
+		began := time.Now()
+
+		w.expect(time.Minute, "the leader resigns", func() bool {
+			now, leads := leader.leads()
+			return !leads || now != term
+		})
+
+		if took := time.Since(began); took > 7*time.Second {
+			t.Errorf("it has resigned after %s", took)
+		}
+		w.commit(t)
+	})
+}
+
 func TestASlowFollowerCatchesUpFromASnapshot(t *testing.T) {
 	inCalmWorld(t, Options{Seed: 1}, func(t *testing.T, w *world, leader *host) {
 		slow := w.others(leader)[0]
-		for _, l := range w.across([]*host{slow}, w.others(slow)) {
-			l.cut()
-		}
-		for range 1000 {
-			w.commit(t)
-		}
-		had, _ := slow.disk.logs.LastIndex()
-		w.expect(reportBound, "the leader has cut its log", func() bool {
-			first, _ := leader.disk.logs.FirstIndex()
-			return first > had+1
-		})
+		w.leaveBehind(t, leader, slow)
 		slow.disk.slow(2 * time.Second) // the library's transport in memory waits ten times as long for a snapshot
 		w.net.heal()
 		time.Sleep(5 * time.Second)
