@@ -25,7 +25,7 @@ const (
 
 	showSecrets = "kubectl get secret fencepost fencepost-admin fencepost-backup fencepost-metrics -o jsonpath={..data}"
 	showPods    = "kubectl get pod fencepost-0 fencepost-1 fencepost-2 -o jsonpath={.items[*].metadata.uid}"
-	showCluster = inPod + "cluster status | grep -o '^cluster [0-9a-f]*'"
+	showCluster = "{ " + inPod + "cluster status || true; } | grep -oE '^cluster [0-9a-f]{32}'" // also while a node lags
 	showValue   = inPod + "kv get report"
 	// quickly shortens a check that is expected to fail.
 	quickly = " --set check.timeoutSeconds=1"
