@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -54,13 +55,20 @@ func (c *cluster) wantExit(v *version, n *nodes.Node) {
 	}
 }
 
+const (
+	installAdvice = "log format.*Install"
+	// logAdvice is all that the status can say of a node that has exited before it reached the leader.
+	logAdvice = "its log says why"
+)
+
 // wantAdvice waits for a line of the status that names the node, and says what to do.
-func (c *cluster) wantAdvice(n *nodes.Node) {
+func (c *cluster) wantAdvice(n *nodes.Node, pattern string) {
 	c.t.Helper()
+	advice := regexp.MustCompile(pattern)
 	poll.Succeeds(c.t, func() error {
 		status, _ := output(c.client(current.program, "cluster", "status")) // the text counts, whatever the exit code
-		for line := range strings.Lines(strings.ToLower(status)) {
-			if strings.Contains(line, n.Name) && strings.Contains(line, "log format") && strings.Contains(line, "install") {
+		for line := range strings.Lines(status) {
+			if strings.Contains(line, n.Name) && advice.MatchString(line) {
 				return nil
 			}
 		}
@@ -81,7 +89,7 @@ func TestAMemberThatGoesBackAfterTheUpgradeExits(t *testing.T) {
 
 		c.Terminate(n3)
 		c.wantExit(v, n3)
-		c.wantAdvice(n3)
+		c.wantAdvice(n3, installAdvice+"|"+logAdvice)
 		c.wantState(n2, state)
 		state = c.saveLargeState(n2, 2)
 		c.start(current, n3)
@@ -97,7 +105,7 @@ func TestAMemberThatGoesBackAfterTheUpgradeExits(t *testing.T) {
 		}
 		c.Terminate(n3)
 		c.wantExit(v, n3)
-		c.wantAdvice(n3)
+		c.wantAdvice(n3, installAdvice+"|"+logAdvice)
 		c.start(current, n3)
 		c.transfer(n3)
 		c.wantState(n3, state)
@@ -136,7 +144,7 @@ func TestAMemberThatGoesBackTooFarDuringTheUpgradeExits(t *testing.T) {
 
 	c.Terminate(n3)
 	c.wantExit(v010, n3)
-	c.wantAdvice(n3)
+	c.wantAdvice(n3, installAdvice)
 	c.wantState(n2, state)
 	c.saveLargeState(n1, 2)
 	c.start(v020, n3)
@@ -157,7 +165,7 @@ func TestAnEmptyNodeOfAnOldVersionIsNotAdmitted(t *testing.T) {
 			}
 			return nil
 		})
-		c.wantAdvice(n3)
+		c.wantAdvice(n3, installAdvice)
 		c.saveLargeState(n1, 1)
 		c.upgrade(n3)
 	})
