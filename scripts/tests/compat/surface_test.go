@@ -145,7 +145,7 @@ var (
 	metricLabel = regexp.MustCompile(`(\w+)="([^"]*)"`)
 	nodeID      = regexp.MustCompile(`_n\d_[0-9a-f]{16}`)
 	// These appear only if a node was slow.
-	metricByChance = regexp.MustCompile(`(?m)^.*fencepost_raft_(transition_|\w*installSnapshot).*$`)
+	metricByChance = regexp.MustCompile(`(?m)^.*fencepost_raft_(transition_|replication_overlapped|\w*installSnapshot).*$`)
 )
 
 // metrics are the names, types and labels of all nodes' metrics.
