@@ -105,7 +105,7 @@ test-rest: ## what 'make test' leaves out: most tests with real processes, the s
 race: ## the tests with the race detector (TESTFLAGS=-short=false: at full size)
 	GO=$(GO) scripts/test.sh race $(TESTFLAGS)
 
-sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000; a few minutes)
+sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000; about ten minutes)
 	NODES=$(NODES) scripts/sim.sh
 
 chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (needs Linux; NODES=5 NEMESIS=N1,N6 HITS=20)
