@@ -2366,6 +2366,7 @@ export interface components {
             headers: {
                 "Fencepost-Cluster": components["headers"]["Fencepost-Cluster"];
                 "Fencepost-Index": components["headers"]["Fencepost-Index"];
+                "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                 "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
                 "Fencepost-Node": components["headers"]["Fencepost-Node"];
                 "X-Request-Id": components["headers"]["X-Request-Id"];
