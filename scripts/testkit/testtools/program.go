@@ -62,7 +62,7 @@ func runTests(run func() int) error {
 	if len(races) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d data races in the processes that the tests started; the first:\n%s", len(races), races[0])
+	return fmt.Errorf("%d data races in the processes that the tests started:\n%s", len(races), strings.Join(races, ""))
 }
 
 // raceCount is the line that the race detector adds to its log when a process exits normally.
@@ -81,11 +81,12 @@ func unexpectedRaces(log string) []string {
 	return races
 }
 
-// When a member's address changes, hashicorp/raft v1.7.3 replaces its record while updateLastAppended reads
-// the id from it without the lock. The id stays the same, so that does no harm.
+// When a member's address changes, hashicorp/raft v1.7.3 replaces its record, which three functions read
+// without the lock. updateLastAppended takes the id, which stays the same. The other two only log
+// the record (hashicorp/raft#681).
 var (
 	raftWritesPeer = regexp.MustCompile(`(?i)write at .*\n\s*github.com/hashicorp/raft\.\(\*Raft\)\.startStopReplication\(`)
-	raftReadsPeer  = regexp.MustCompile(`(?i)read at .*\n\s*github.com/hashicorp/raft\.updateLastAppended\(`)
+	raftReadsPeer  = regexp.MustCompile(`(?i)read at .*\n(\s*runtime\..*\n.*\n)*\s*github.com/hashicorp/raft\.(\(\*Raft\)\.)?(updateLastAppended|pipelineSend|handleStaleTerm)\(`)
 )
 
 // SkipRaftAddressRace skips a test that changes a member's address in its own process, if the race
