@@ -56,11 +56,14 @@ func TestTheOneWithACertificateLeads(t *testing.T) {
 		for _, fit := range []string{"n1", "n2", "n3"} {
 			t.Run(answer+", "+fit, func(t *testing.T) {
 				c := &tlsSim{t: t}
-				setUp := apiTLS(t, c, answer == "clients show theirs")
-				inSimOn(t, setUp, func(t *testing.T, s *sim) {
+				withTLS := apiTLS(t, c, answer == "clients show theirs")
+				setUp := func(s *sim) {
+					withTLS(s)
 					if answer == "nobody answers" {
 						s.refuses = func(_, _ *simNode) error { return io.ErrUnexpectedEOF }
 					}
+				}
+				inSimOn(t, setUp, func(t *testing.T, s *sim) {
 					for _, n := range s.nodes {
 						if n.cfg.Name != fit {
 							c.issue(n.cfg.Name, 90*time.Second)
