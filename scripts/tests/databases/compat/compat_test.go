@@ -19,6 +19,7 @@ var releases = []string{
 	"90f177254a181252384ae801ca39ac292c09df70", // 0.2.0
 	"98bb882d60084bee5ac8953b986692328e863ef6", // 0.3.0
 	"a55bfa317274706ea7e3fb50bd0ddac69959a905", // 0.4.0
+	"5f0cd7b25907c1621b39e4ad69fc972aa56d2d25", // 0.5.0
 }
 
 // released is a file of 0.1.0. The tests in this file are about that release.
