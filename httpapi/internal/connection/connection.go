@@ -4,6 +4,8 @@ package connection
 import (
 	"context"
 	"net"
+
+	"fencepost/internal/hangup"
 )
 
 type key struct{}
@@ -28,4 +30,4 @@ func unwrap(c net.Conn) net.Conn {
 }
 
 // Gone reports whether the client of a request has disconnected.
-func Gone(ctx context.Context) bool { return ctx.Err() != nil || hungUp(TCP(ctx)) }
+func Gone(ctx context.Context) bool { return ctx.Err() != nil || hangup.Closed(TCP(ctx)) }

@@ -26,7 +26,7 @@ var layers = map[string][]string{
 	"cluster/internal/pipeline": {"cluster/internal/await"},
 
 	"cluster/datadir":   {},
-	"cluster/certs":     {},
+	"cluster/certs":     {"internal/hangup"},
 	"cluster/transport": {"cluster/internal/await", "cluster/internal/latency", "cluster/internal/pipeline", "cluster/certs"},
 	"cluster/storage":   {"cluster/internal/await", "cluster/internal/latency", "cluster/datadir", "fsm"},
 	"cluster/backup":    {"fsm"},
@@ -36,7 +36,7 @@ var layers = map[string][]string{
 
 	"httpapi/wire":                {},
 	"httpapi/access":              {"cluster/certs", "cluster/datadir", "fsm"},
-	"httpapi/internal/connection": {"cluster/certs", "cluster/datadir"},
+	"httpapi/internal/connection": {"cluster/certs", "cluster/datadir", "internal/hangup"},
 	"httpapi/internal/multiplex":  {"httpapi/internal/admission", "httpapi/wire"},
 	"httpapi/internal/problem":    {"httpapi/wire", "cluster"},
 	"httpapi/internal/admission":  {"httpapi/internal/problem", "httpapi/wire", "cluster"},
@@ -67,6 +67,7 @@ var layers = map[string][]string{
 	},
 
 	"internal/fencing": {},
+	"internal/hangup":  {},
 	"internal/peers":   {"cluster/certs", "httpapi/wire"},
 
 	"examples": {"client"},
@@ -79,7 +80,7 @@ var layers = map[string][]string{
 // generators make the documentation. Go's rule for internal packages keeps them beside the product.
 var generators = []string{"httpapi/internal/apidocs", "cmd/fencepost/internal/reference"}
 
-// These run inside other people's programs, and bring no third party's code with them.
+// These run inside other people's programs, and bring no third party's code with them. Only the server links internal/hangup.
 var standardLibraryOnly = map[string]bool{"client": true, "guard": true, "internal": true}
 
 // These serve any way in.
@@ -155,7 +156,7 @@ func mayImport(from, name, module string) bool {
 	if !ok {
 		first, _, _ := strings.Cut(name, "/")
 		top, _, _ := strings.Cut(from, "/")
-		return !standardLibraryOnly[top] || !strings.Contains(first, ".")
+		return !standardLibraryOnly[top] || from == "internal/hangup" || !strings.Contains(first, ".")
 	}
 	to := layerOf(ours + "/")
 	return to == from || slices.ContainsFunc(layers[from], func(l string) bool { return to == l || strings.HasPrefix(to, l+"/") })

@@ -1,4 +1,4 @@
-package connection
+package hangup
 
 import (
 	"net"
@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hungUp asks the kernel whether the peer has closed a connection. The context of a request tells
+// Closed asks the kernel whether the peer has closed a connection. The context of a request tells
 // that only once a goroutine of net/http has run, which takes milliseconds on a busy node.
-func hungUp(conn net.Conn) (closed bool) {
+func Closed(conn net.Conn) (closed bool) {
 	socket, ok := conn.(syscall.Conn)
 	if !ok {
 		return false
