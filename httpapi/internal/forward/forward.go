@@ -98,8 +98,12 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to peers.Route)
 	if err != nil {
 		return err // nothing was sent; the leader's address is no URL
 	}
+	transport := f.transport
+	if q.staysOpen() {
+		transport = f.long
+	}
 	late := time.AfterFunc(AnswerBound+q.Patience, end) // and when the leader does not answer
-	resp, err := f.transport.RoundTrip(out)
+	resp, err := transport.RoundTrip(out)
 	late.Stop()
 	if err != nil {
 		f.log.Debug("forward to the leader", "request_id", q.ID, "to", to.URL, "connections", connections.Load(), "error", err)

@@ -35,7 +35,8 @@ type Node interface {
 type Forwarder struct {
 	node      Node
 	transport http.RoundTripper
-	access    *access.Source // nil: no permissions
+	long      http.RoundTripper // for requests that stay open
+	access    *access.Source    // nil: no permissions
 	log       hclog.Logger
 	underway  *underway
 	monitor   *peers.Monitor
@@ -62,8 +63,10 @@ func New(node Node, o Options) *Forwarder {
 		f.monitor, f.stop = startMonitor(node, o)
 	}
 	f.transport = o.Nodes
+	f.long = o.Nodes
 	if f.transport == nil {
 		f.transport = f.monitor.Client()
+		f.long = f.monitor.Client().ForLongRequests()
 	}
 	f.underway = newUnderway(f.hopInUse)
 	return f
@@ -132,3 +135,6 @@ type Request struct {
 }
 
 func (q *Request) mutation() bool { return q.Method != http.MethodGet && q.Method != http.MethodHead }
+
+// staysOpen reports whether the request is a wait, a watch or a transfer.
+func (q *Request) staysOpen() bool { return q.Patience > 0 || q.Begin != nil || q.Streamed }

@@ -1,0 +1,139 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"fencepost/internal/peers"
+	"fencepost/scripts/testkit/bubble"
+)
+
+// A burstFollower forwards through its node's own connections, to a leader in fake time.
+// That answers a renewal in 2 ms, and a wait never.
+type burstFollower struct {
+	*Handler
+	monitor   *peers.Monitor
+	dials     atomic.Int32
+	deadDials atomic.Int32 // so many of the next dials hang
+	waits     atomic.Int32 // that have reached the leader
+}
+
+func (f *burstFollower) PeerURLs() []string          { return nil }
+func (f *burstFollower) PeerMonitor() *peers.Monitor { return f.monitor }
+
+func withBurstFollower(t *testing.T, run func(t *testing.T, f *burstFollower)) {
+	bubble.Test(t, func(t *testing.T) {
+		f := new(burstFollower)
+		listener := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
+		leader := NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/renew") {
+				answersAfter(2*time.Millisecond).ServeHTTP(w, r)
+				return
+			}
+			f.waits.Add(1)
+			io.Copy(io.Discard, r.Body)
+			<-r.Context().Done()
+		}))
+		go leader.Serve(listener)
+		defer leader.Close()
+
+		transport := peers.NewTransport(nil, time.Second)
+		transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+			f.dials.Add(1)
+			if f.deadDials.Add(-1) >= 0 {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			time.Sleep(5 * time.Millisecond)
+			return listener.dial(ctx, network, address)
+		}
+		f.monitor = peers.NewMonitor(peers.Config{Client: peers.NewClient(transport, nil, nil, time.Second)})
+		node := newMemory("n2")
+		node.status.IsLeader = false
+		node.status.LeaderURL = "http://n1.test"
+		f.Handler = New(node, Options{Peers: f})
+		defer f.Close()
+		run(t, f)
+	})
+}
+
+func (f *burstFollower) post(ctx context.Context, path, body string) (status int) {
+	w := httptest.NewRecorder()
+	f.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, path, strings.NewReader(body)))
+	return w.Code
+}
+
+// renew returns how long a renewal has taken.
+func (f *burstFollower) renew(t *testing.T) time.Duration {
+	began := time.Now()
+	if status := f.post(t.Context(), "/v1/leases/l/renew", `{"token":1}`); status != http.StatusOK {
+		t.Errorf("a renewal got status %d", status)
+	}
+	return time.Since(began)
+}
+
+func TestP7_ABurstOfForwardedRenewalsNeedsFewConnections(t *testing.T) {
+	withBurstFollower(t, func(t *testing.T, f *burstFollower) {
+		var burst sync.WaitGroup
+		for range 100 {
+			burst.Go(func() { f.renew(t) })
+		}
+		burst.Wait()
+		time.Sleep(time.Minute) // dials that were only put off would be made by now
+		if got := f.dials.Load(); got > 10 {
+			t.Errorf("100 renewals made %d connections, want at most 10", got)
+		}
+	})
+}
+
+func TestP7_AForwardedRenewalDoesNotWaitBehindWaiters(t *testing.T) {
+	withBurstFollower(t, func(t *testing.T, f *burstFollower) {
+		const waiters = 100
+		f.renew(t)
+		ctx, leave := context.WithCancel(t.Context())
+		var waiting sync.WaitGroup
+		for i := range waiters {
+			waiting.Go(func() { f.post(ctx, fmt.Sprintf("/v1/leases/l%d/acquire", i), `{"holder":"h","wait_ms":60000}`) })
+		}
+		time.Sleep(time.Millisecond)
+
+		if got := f.renew(t); got != 2*time.Millisecond {
+			t.Errorf("the renewal took %s, want the leader's 2ms", got)
+		}
+		time.Sleep(time.Second)
+		if got := f.waits.Load(); got != waiters {
+			t.Errorf("%d waits have reached the leader after a second, want %d", got, waiters)
+		}
+		leave()
+		waiting.Wait()
+	})
+}
+
+func TestP7_AForwardedRenewalDoesNotWaitBehindDeadDials(t *testing.T) {
+	withBurstFollower(t, func(t *testing.T, f *burstFollower) {
+		const dead = 6
+		f.deadDials.Store(dead)
+		var stuck sync.WaitGroup
+		for range dead {
+			stuck.Go(func() { f.renew(t) }) // they get the connection that the next one makes
+		}
+		time.Sleep(60 * time.Millisecond)
+		if got := f.dials.Load(); got != dead {
+			t.Fatalf("%d dials hang, want %d", got, dead)
+		}
+
+		if got := f.renew(t); got > 100*time.Millisecond {
+			t.Errorf("the renewal took %s, want at most 100ms", got)
+		}
+		stuck.Wait()
+	})
+}
