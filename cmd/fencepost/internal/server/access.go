@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"sync/atomic"
 
 	"fencepost/cluster/certs"
 	"fencepost/cmd/fencepost/internal/exit"
@@ -33,8 +34,27 @@ func (c *Config) usePermissions(ctx context.Context) (*access.Source, error) {
 	cfg.SignRequest = func(r *http.Request) { httpapi.SignNode(s, r) }
 	cfg.PermissionsRejected = s.Rejected
 	cfg.RaftSecrets = s
-	cfg.Permissions = func() string { return s.Policy().Digest() }
+	cfg.Permissions = cachedDigest(s)
 	return s, nil
+}
+
+// cachedDigest returns the digest of the permissions in use. Each client's poll of the members asks for it,
+// and computing it takes longer the more principals there are.
+func cachedDigest(s *access.Source) func() string {
+	type digested struct {
+		policy *access.Policy
+		digest string
+	}
+	var last atomic.Pointer[digested]
+	return func() string {
+		policy := s.Policy()
+		known := last.Load()
+		if known == nil || known.policy != policy {
+			known = &digested{policy, policy.Digest()}
+			last.Store(known)
+		}
+		return known.digest
+	}
 }
 
 // reloaders has one for each kind of file that the node uses. Call it after useTLS.
