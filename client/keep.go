@@ -197,7 +197,7 @@ func (k *keeper) run() {
 		if !more {
 			return
 		}
-		k.caller.Discovery.Refresh()
+		k.caller.Discovery.KeepWarm()
 		timer.Reset(next)
 		select {
 		case <-timer.C:

@@ -3,12 +3,13 @@
 // [Caller.Retry] joins the retry loop to the choice of a node. The rest of the package is the kinds of attempt:
 //
 //	plain.go     one HTTP request
+//	single.go    one for a caller that does its own retries
 //	streamed.go  one line on a stream
 //	hedge.go     a request that stays open beside its retry
 //	longpoll.go  the overlapping requests of a waiting acquire
 //	transfer.go  a request or response of any length: watches, backups and restores
 //
-// All of them judge a node's refusal in the same way (refusal.go).
+// All of them judge a node's refusal in the same way (refusal.go), and its silence (silence.go).
 package call
 
 import (

@@ -61,6 +61,7 @@ func (c *call) startHedged(ctx context.Context, a *attempt) context.CancelFunc {
 // retry.MaxStretch times its timeout. So the result may be that of an earlier attempt.
 func (c *call) sendHedged(ctx context.Context, a *attempt) result {
 	overdueAfter := a.timeout
+	a.overdueAfter = overdueAfter
 	a.timeout *= retry.MaxStretch
 	cancel := c.startHedged(ctx, a)
 	timer := clock.NewTimer(overdueAfter)
@@ -81,7 +82,7 @@ func (c *call) sendHedged(ctx context.Context, a *attempt) result {
 			if extended {
 				continue
 			}
-			c.Nodes.MarkSilent(a.node)
+			c.markSilent(a)
 			overdue = Overdue(a.node, overdueAfter)
 			if c.wasSent(a) {
 				return failed(retry.Unknown, true, overdue)

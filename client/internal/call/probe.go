@@ -94,7 +94,7 @@ func (c *Caller) probeUntilSilent(ctx context.Context, target probeTarget) {
 	timeout := target.timeout
 	missed := 0
 	for {
-		c.Discovery.Refresh()
+		c.Discovery.KeepWarm()
 		began := time.Now()
 		_, err := target.node.Ping(ctx, "/livez", timeout)
 		switch {
@@ -103,6 +103,7 @@ func (c *Caller) probeUntilSilent(ctx context.Context, target probeTarget) {
 			timeout = max(minProbeTimeout, min(2*time.Since(began), retry.MaxStretch*minProbeTimeout))
 		case !transport.OutOfDescriptors(err):
 			missed++
+			c.Nodes.CheckOthers(target.node, timeout)
 		}
 		if missed == maxMissedProbes {
 			return

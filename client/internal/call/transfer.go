@@ -27,7 +27,7 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 	open, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(timeout, cancel)
 	defer timer.Stop()
-	a := &attempt{node: node, waits: true}
+	a := &attempt{node: node, timeout: timeout, waits: true}
 	req, err := node.HTTP.NewRequest(a.trace(open), http.MethodGet, node.URL+path, nil)
 	if err != nil {
 		cancel()

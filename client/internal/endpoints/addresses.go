@@ -4,16 +4,18 @@ import (
 	"cmp"
 	"context"
 	"slices"
+
+	"fencepost/client/internal/transport"
 )
 
-// newEndpoint returns an endpoint for a base URL. One with a DNS name gets its own connections, all to one address.
+// newEndpoint returns an endpoint for a base URL. Each has its own connections. With a DNS name, all go to one address.
 func (s *Set) newEndpoint(base string) *Endpoint {
-	e := newEndpoint(base, s.shared)
-	e.name = s.shared.NameToResolve(base)
+	e := newEndpoint(base, transport.New(s.config, s.names.addresses))
+	e.name = e.HTTP.NameToResolve(base)
 	if e.name == "" {
 		return e
 	}
-	e.HTTP = s.shared.Direct(func(ctx context.Context, _ string) ([]string, error) {
+	e.HTTP = e.HTTP.Direct(func(ctx context.Context, _ string) ([]string, error) {
 		if addr := s.Address(e); addr != "" {
 			return []string{addr}, nil
 		}

@@ -37,6 +37,9 @@ type Endpoint struct {
 	penalty    retry.Backoff // begun if it was silent since it last answered
 	avoidUntil time.Time
 	gone       bool // it is no member, and does not serve
+	pinging    bool
+	pingDue    time.Time // while it is a spare
+	heardAt    time.Time // when a ping or a call was last answered
 }
 
 func newEndpoint(base string, pool *transport.Pool) *Endpoint {
@@ -81,12 +84,10 @@ func (e *Endpoint) Cluster(ctx context.Context) (*wire.Cluster, error) {
 	return cluster, nil
 }
 
-// closeIdle closes the endpoint's own idle connections, and lets its stream end.
+// closeIdle closes the endpoint's idle connections, and lets its stream end.
 func (e *Endpoint) closeIdle() {
 	e.Stream.Retire()
-	if e.name != "" {
-		e.HTTP.CloseIdle()
-	}
+	e.HTTP.CloseIdle()
 }
 
 // The callers of the following methods hold the mutex of the Set.

@@ -25,9 +25,10 @@ func (p *Pool) CloseSurplus() {
 	}
 }
 
-// usage has what CloseSurplus needs to know about a pool. It is safe for concurrent use.
+// usage counts the connections and requests of a pool. It is safe for concurrent use.
 type usage struct {
-	open atomic.Int64 // connections, idle or not
+	open     atomic.Int64 // connections, idle or not
+	requests atomic.Int64 // in Exchange
 
 	mu       sync.Mutex // guards lastTurn
 	lastTurn time.Time

@@ -28,6 +28,8 @@ const (
 	// maxShownBytes is how much of a name or URL an error repeats. It has room for every valid name.
 	maxShownBytes = 1 << 10
 	dialTimeout   = time.Second
+	// handshakeTimeout outlasts an attempt. A slow handshake goes on, and the next attempt uses its connection.
+	handshakeTimeout = 8 * time.Second
 )
 
 var errDialTimeout = fmt.Errorf("no connection within %s: %w", dialTimeout, context.DeadlineExceeded)
@@ -83,7 +85,7 @@ func newSinglePool(config Config, dialer dialer, proxy func(*http.Request) (*url
 		Proxy:               proxy,
 		DialContext:         dialer.dial,
 		TLSClientConfig:     config.TLS,
-		TLSHandshakeTimeout: 2 * time.Second,
+		TLSHandshakeTimeout: handshakeTimeout,
 		MaxIdleConnsPerHost: 64,
 		IdleConnTimeout:     90 * time.Second,
 		DisableCompression:  true,
@@ -186,6 +188,8 @@ func (p *Pool) Send(req *http.Request) (*http.Response, error) {
 
 // Exchange sends a request, and reads the whole body of its response.
 func (p *Pool) Exchange(req *http.Request) (*http.Response, []byte, error) {
+	p.usage.requests.Add(1)
+	defer p.usage.requests.Add(-1)
 	resp, err := p.Send(req)
 	if err != nil {
 		return nil, nil, err
@@ -203,12 +207,33 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	return p.client.Transport.RoundTrip(req)
 }
 
+// OwnsConnections is false for the application's transport, whose connections the pool can't see.
+func (p *Pool) OwnsConnections() bool { return p.config.Custom == nil }
+
+// Connected reports whether a connection is open, apart from those of Waiting.
+func (p *Pool) Connected() bool { return p.usage.open.Load() > 0 }
+
+// HasIdle reports whether a request would probably find an open connection.
+func (p *Pool) HasIdle() bool { return p.usage.open.Load() > p.usage.requests.Load() }
+
+// AllBusy reports whether there are connections, and a request would probably need one more.
+func (p *Pool) AllBusy() bool { return p.Connected() && !p.HasIdle() }
+
 // CloseIdle closes the connections that carry no request.
 func (p *Pool) CloseIdle() {
 	p.client.CloseIdleConnections()
 	if p.Waiting != nil {
 		p.Waiting.CloseIdle()
 	}
+}
+
+// DiscardIdle is CloseIdle, but does nothing if all connections are busy. Go's transport would close those,
+// too, as soon as their answers have shown that they work.
+func (p *Pool) DiscardIdle() {
+	if !p.AllBusy() {
+		p.client.CloseIdleConnections()
+	}
+	p.Waiting.CloseIdle()
 }
 
 // Abbreviate returns the beginning of a name or URL that is too long for an error message.

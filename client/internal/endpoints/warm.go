@@ -1,0 +1,119 @@
+package endpoints
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A TLS handshake costs a node several times as much as a renewal, and after a failover all clients would
+// make one at once. So a client that holds or awaits a lease connects to the other nodes ahead of time.
+
+const (
+	// warmFor is how long one call of KeepWarm lasts. Holders and waiters call it every second.
+	warmFor = 2 * time.Second
+	// A poll that takes maxQueueing longer than the fastest shows a cluster that has enough to do.
+	maxQueueing = 50 * time.Millisecond
+	// A spare node is pinged at random intervals, well within the 90 seconds after which an idle connection
+	// is closed. So clients also return to a restarted node one by one.
+	minWarmPause = 15 * time.Second
+	maxWarmPause = 45 * time.Second
+	maxWarm      = 4 // nodes, beside the one in use
+	pingTimeout  = 8 * time.Second
+)
+
+// KeepWarm is Refresh for a client that holds or awaits a lease.
+func (d *Discovery) KeepWarm() {
+	d.mu.Lock()
+	if time.Now().After(d.warmUntil) {
+		d.warmFrom = time.Now().Add(time.Second) // a short job needs no spare connection
+	}
+	d.warmUntil = time.Now().Add(warmFor)
+	d.mu.Unlock()
+	d.Refresh()
+}
+
+// warm follows a poll that has taken so long. It opens or refreshes at most one connection.
+func (d *Discovery) warm(pollTook time.Duration) {
+	now := time.Now()
+	d.mu.Lock()
+	if d.fastestPoll == 0 || pollTook < d.fastestPoll {
+		d.fastestPoll = pollTook
+	}
+	prompt := pollTook-d.fastestPoll < maxQueueing
+	wanted := now.After(d.warmFrom) && now.Before(d.warmUntil)
+	d.mu.Unlock()
+	if !wanted || !prompt {
+		return
+	}
+	if e := d.set.nextToWarm(now); e != nil {
+		d.set.ping(e)
+	}
+}
+
+// nextToWarm returns the spare endpoint whose ping has been due for longest, or nil.
+func (s *Set) nextToWarm(now time.Time) (next *Endpoint) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.spares() {
+		if now.After(e.pingDue) && (next == nil || e.pingDue.Before(next.pingDue)) {
+			next = e
+		}
+	}
+	return next
+}
+
+// spares returns the endpoints with TLS that are next in turn. The caller holds the mutex.
+func (s *Set) spares() (list []*Endpoint) {
+	candidates := s.all[:s.configured]
+	if len(candidates) == 1 || !s.isConfigured(s.current) {
+		candidates = s.all
+	}
+	position := slices.Index(candidates, s.current)
+	for i := 1; i < len(candidates) && len(list) < maxWarm; i++ {
+		e := candidates[(position+i)%len(candidates)]
+		if strings.HasPrefix(e.URL, "https:") && !e.gone && !e.unresolved() && e.HTTP.OwnsConnections() {
+			list = append(list, e)
+		}
+	}
+	return list
+}
+
+// ping asks a node for /livez in the background, unless it is being asked. Any response counts.
+func (s *Set) ping(e *Endpoint) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e.pinging {
+		return
+	}
+	e.postponePing()
+	e.pinging = s.tasks.Start(func() {
+		_, err := e.Ping(s.tasks.Context(), "/livez", pingTimeout)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		e.pinging = false
+		if err == nil {
+			e.heardAt = time.Now()
+		}
+	})
+}
+
+// connectedSpare returns a node to use in place of the current one, if that has closed all its connections.
+// A node does so when it restarts, and then rarely leads. The caller holds the mutex.
+func (s *Set) connectedSpare() *Endpoint {
+	if s.current != s.answered || s.current.HTTP.Connected() {
+		return nil
+	}
+	for _, e := range s.spares() {
+		if e.HTTP.HasIdle() && e.heardAt.After(e.failedAt) {
+			return e
+		}
+	}
+	return nil
+}
+
+// postponePing needs the mutex of the Set.
+func (e *Endpoint) postponePing() {
+	e.pingDue = time.Now().Add(minWarmPause + rand.N(maxWarmPause-minWarmPause))
+}
