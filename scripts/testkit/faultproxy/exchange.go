@@ -135,7 +135,7 @@ func (x *Exchange) hideNodes(header http.Header, body []byte) []byte {
 	leader := header.Get(wire.HeaderLeader)
 	for _, f := range x.proxy.Fronts() {
 		if leader == "http://"+f.Node {
-			header.Set(wire.HeaderLeader, "http://"+f.Address)
+			header.Set(wire.HeaderLeader, f.URL())
 		}
 		if x.URL.Path == "/v1/cluster" {
 			body = bytes.ReplaceAll(body, []byte(`"`+f.Node+`"`), []byte(`"`+f.Address+`"`))

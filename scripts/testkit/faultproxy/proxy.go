@@ -109,13 +109,18 @@ func (p *Proxy) Fronts() []*Front {
 // Down closes all connections, and refuses new ones until [Proxy.Up].
 func (p *Proxy) Down() {
 	for _, f := range p.Fronts() {
-		p.mu.Lock()
-		server := f.server
-		f.server = nil
-		p.mu.Unlock()
-		if server != nil {
-			server.Close()
-		}
+		p.Close(f)
+	}
+}
+
+// Close closes the connections of one front, and refuses new ones, as a node that has ended does.
+func (p *Proxy) Close(f *Front) {
+	p.mu.Lock()
+	server := f.server
+	f.server = nil
+	p.mu.Unlock()
+	if server != nil {
+		server.Close()
 	}
 }
 

@@ -179,6 +179,10 @@ func cases() []testCase {
 		{"C24 read a lease", readALease},
 		{"C24 list keys", listKeys},
 		{"C24 slots and metadata", sharedLease},
+		{"C25 a failover costs few connections", failoverCostsFewConnections},
+		{"C25 a slow cluster keeps its connections", slowClusterKeepsItsConnections},
+		{"C25 a NAT forgets all connections", natForgetsAllConnections},
+		{"C25 only holders and waiters keep connections warm", onlyHoldersAndWaitersKeepConnectionsWarm},
 	}
 }
 

@@ -73,6 +73,10 @@ func (s *scene) observe() {
 // config has no short timeouts. With that grace, no waiter loses its place because the machine is slow.
 func (s *scene) config(flags ...string) nodes.Config {
 	s.sampleLongCase()
+	return s.unsampledConfig(flags...)
+}
+
+func (s *scene) unsampledConfig(flags ...string) nodes.Config {
 	return nodes.Config{Program: testtools.Program(s), Flags: append(append(nodes.StableFlags(), "--waiter-grace", "1h", "--log-level", "warn"), flags...)}
 }
 
