@@ -33,7 +33,7 @@ run cluster kill-leaders docs: PGO_PROFILE := off
 suite = FENCEPOST_TEST_TOOLS=all $(GO) test -C $(1) -tags suite -count 1 -timeout 60m $(TESTFLAGS)
 DATABASES := scripts/tests/databases
 
-THREE_NODES := $(filter bench bench-peers overload soak pgo,$(MAKECMDGOALS))
+THREE_NODES := $(filter bench bench-peers overload soak fleet pgo,$(MAKECMDGOALS))
 ifneq ($(and $(THREE_NODES),$(filter-out 3,$(NODES))),)
 $(warning NODES=$(NODES) does not apply to: $(THREE_NODES))
 endif
@@ -113,6 +113,10 @@ chaos: build ## kill, stop, cut off and confuse nodes under load, and check ever
 
 overload: build ## flood three nodes that share a processor: no holder may lose its lease (three minutes; needs two idle processors)
 	scripts/overload.sh
+
+fleet: build ## 2,000 holders with TLS and a client each, through restarts and failovers (four minutes; needs an idle Linux; FLEETFLAGS=-help)
+	$(GO) build -o bin/fleet-worker ./scripts/cmd/fleet/worker
+	$(GO) run ./scripts/cmd/fleet $(FLEETFLAGS)
 
 soak: build ## ten minutes of load: the nodes' memory must stop growing
 	$(GO) run ./scripts/cmd/soak

@@ -1,0 +1,139 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// A cost is what an event has cost the fleet.
+type cost struct {
+	lost        []string // the cause of each lost lease
+	ended       []string // the same for waits and watches
+	lostPlaces  int      // in the queues
+	terms       uint64
+	connections float64 // for each client
+}
+
+// measure lets an event happen, and waits until all its effects show.
+func (f *fleet) measure(ctx context.Context, e event) (c cost, err error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	ticketsBefore, err := f.tickets(ctx)
+	if err != nil {
+		return c, err
+	}
+	leader, termBefore, err := f.cluster.WaitLeader(ctx, 0)
+	if err != nil {
+		return c, err
+	}
+	acceptedBefore, err := acceptedConnections()
+	if err != nil {
+		return c, err
+	}
+
+	if err := e.happen(f, ctx, leader); err != nil {
+		return c, err
+	}
+	if err := f.settle(ctx); err != nil {
+		return c, err
+	}
+
+	accepted, err := acceptedConnections()
+	if err != nil {
+		return c, err
+	}
+	c.connections = float64(accepted-acceptedBefore) / float64(f.clients())
+	_, term, err := f.cluster.WaitLeader(ctx, 0)
+	if err != nil {
+		return c, err
+	}
+	c.terms = term - termBefore
+	tickets, err := f.tickets(ctx)
+	if err != nil {
+		return c, err
+	}
+	for i, ticket := range tickets {
+		if ticket == 0 || ticket != ticketsBefore[i] {
+			c.lostPlaces++
+		}
+	}
+	for _, w := range f.workers {
+		lost, ended, err := w.takeReports()
+		if err != nil {
+			return c, err
+		}
+		c.lost = append(c.lost, lost...)
+		c.ended = append(c.ended, ended...)
+	}
+	return c, nil
+}
+
+// tickets returns each waiter's place in its queue, or 0 if it has none.
+func (f *fleet) tickets(ctx context.Context) (tickets []uint64, err error) {
+	var names []string
+	for _, w := range f.workers {
+		for i := range w.waiters {
+			names = append(names, fmt.Sprint(w.prefix, i))
+		}
+	}
+	for _, name := range names {
+		lease, err := f.admin.GetLease(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		var ticket uint64
+		if len(lease.Waiters) > 0 {
+			ticket = lease.Waiters[0].Ticket
+		}
+		tickets = append(tickets, ticket)
+	}
+	return tickets, nil
+}
+
+// acceptedConnections returns how many TCP connections the kernel has accepted. That counts abandoned
+// handshakes, and the connections between the nodes. It also counts those of other programs.
+func acceptedConnections() (int, error) {
+	snmp, err := os.ReadFile("/proc/net/snmp")
+	if err != nil {
+		return 0, fmt.Errorf("counting connections needs Linux: %w", err)
+	}
+	return parsePassiveOpens(string(snmp))
+}
+
+func parsePassiveOpens(snmp string) (int, error) {
+	column := -1
+	for line := range strings.Lines(snmp) {
+		fields := strings.Fields(line)
+		if !strings.HasPrefix(line, "Tcp:") {
+			continue
+		}
+		if column >= 0 && column < len(fields) {
+			return strconv.Atoi(fields[column])
+		}
+		column = slices.Index(fields, "PassiveOpens")
+	}
+	return 0, errors.New("/proc/net/snmp has no count of PassiveOpens")
+}
+
+func (c cost) judge(e event, maxConnections float64) error {
+	var failures []error
+	if len(c.lost) > 0 {
+		failures = append(failures, fmt.Errorf("%s: %d leases were lost; the first: %s", e.name, len(c.lost), c.lost[0]))
+	}
+	if len(c.ended) > 0 {
+		failures = append(failures, fmt.Errorf("%s: %d waits or watches ended; the first: %s", e.name, len(c.ended), c.ended[0]))
+	}
+	if c.lostPlaces > 0 {
+		failures = append(failures, fmt.Errorf("%s: %d waiters lost their place", e.name, c.lostPlaces))
+	}
+	limit := maxConnections * float64(e.failovers)
+	if limit > 0 && c.connections > limit {
+		failures = append(failures, fmt.Errorf("%s: each client cost %.2f connections, and the limit is %g", e.name, c.connections, limit))
+	}
+	return errors.Join(failures...)
+}

@@ -1,0 +1,210 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"fencepost/client"
+	"fencepost/scripts/testkit/nodes"
+)
+
+const (
+	holdersPerWorker = 1000
+	// startTimeout bounds the start of the fleet, and each event.
+	startTimeout = 3 * time.Minute
+)
+
+// A fleet is a cluster with its clients.
+type fleet struct {
+	settings
+	cluster      *nodes.Cluster
+	certificates certificates
+	admin        *client.Client
+	throttle     *throttle
+	workers      []*worker
+}
+
+// A worker is a process with the clients of one service, which has a principal of its own.
+type worker struct {
+	prefix                     string
+	tokenFile                  string
+	holders, waiters, watchers int
+
+	cmd    *exec.Cmd
+	stdin  io.Closer
+	ready  chan struct{}
+	exited chan struct{}
+
+	mu          sync.Mutex // guards what follows
+	lost, ended []string   // the causes, since takeReports
+}
+
+func startFleet(ctx context.Context, s settings) (*fleet, error) {
+	config := nodes.Config{Program: s.bin, Dir: s.dir, TLS: true, Permissions: true}
+	if s.quota < 1 {
+		config.Env = []string{"GOMAXPROCS=1"} // two threads would get twice the quota
+	}
+	cluster, err := nodes.New(config)
+	if err != nil {
+		return nil, err
+	}
+	f := &fleet{settings: s, cluster: cluster, certificates: certificates{cluster: cluster}}
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	if err := f.start(ctx); err != nil {
+		f.close()
+		return nil, err
+	}
+	return f, nil
+}
+
+func (f *fleet) start(ctx context.Context) (err error) {
+	for left := f.holders; left > 0; left -= holdersPerWorker {
+		if err := f.addWorker(min(left, holdersPerWorker)); err != nil {
+			return err
+		}
+	}
+	if err := f.cluster.Start(ctx); err != nil {
+		return err
+	}
+	if err := f.cluster.WaitHealthy(ctx); err != nil {
+		return err
+	}
+	f.admin, err = client.New(f.cluster.URLs(), client.WithTLSFiles(f.cluster.CAFile, "", ""), client.WithBearerToken(f.cluster.Token))
+	if err != nil {
+		return err
+	}
+	f.throttle = startThrottle(f.cluster.Nodes, f.quota)
+	for _, w := range f.workers {
+		if err := f.launch(w); err != nil {
+			return err
+		}
+	}
+	for _, w := range f.workers {
+		select {
+		case <-w.ready:
+		case <-w.exited:
+			return fmt.Errorf("the worker of %s exited at its start", w.prefix)
+		case <-ctx.Done():
+			return fmt.Errorf("starting the worker of %s: %w", w.prefix, ctx.Err())
+		}
+	}
+	return f.settle(ctx) // until the clients have found the leader and the members
+}
+
+func (f *fleet) addWorker(holders int) error {
+	name := fmt.Sprint("service", len(f.workers)+1)
+	w := &worker{prefix: name + "/", tokenFile: filepath.Join(f.cluster.Dir, name+".token"), holders: holders, waiters: holders / 20, watchers: holders / 20}
+	token, err := f.cluster.AddPrincipal(name, "--acquire="+w.prefix, "--watch="+w.prefix)
+	if err != nil {
+		return err
+	}
+	f.workers = append(f.workers, w)
+	return os.WriteFile(w.tokenFile, []byte(token), 0o600)
+}
+
+func (f *fleet) launch(w *worker) (err error) {
+	// Holders start over whole periods of renewal, so that their renewals are spread as in a real fleet.
+	ramp := 10 * time.Second * time.Duration(1+f.holders/1000)
+	cmd := exec.Command(f.worker, "-endpoints", f.cluster.Endpoints(), "-ca", f.cluster.CAFile, "-token", w.tokenFile, "-prefix", w.prefix,
+		"-holders", fmt.Sprint(w.holders), "-waiters", fmt.Sprint(w.waiters), "-watchers", fmt.Sprint(w.watchers),
+		"-ttl", f.ttl.String(), "-ramp", ramp.String())
+	cmd.Env = append(os.Environ(), "GOGC=400") // real clients collect their garbage on other machines
+	cmd.Stderr = os.Stderr
+	w.stdin, err = cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	stdout, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	w.cmd = cmd
+	w.ready = make(chan struct{})
+	w.exited = make(chan struct{})
+	go w.readReports(stdout)
+	return nil
+}
+
+func (w *worker) readReports(stdout io.Reader) {
+	defer close(w.exited)
+	lines := bufio.NewScanner(stdout)
+	for lines.Scan() {
+		kind, cause, _ := strings.Cut(lines.Text(), " ")
+		w.mu.Lock()
+		switch kind {
+		case "ready":
+			close(w.ready)
+		case "lost":
+			w.lost = append(w.lost, cause)
+		default:
+			w.ended = append(w.ended, cause)
+		}
+		w.mu.Unlock()
+	}
+}
+
+// takeReports returns the lost leases and the ended waits and watches since the last call.
+func (w *worker) takeReports() (lost, ended []string, err error) {
+	select {
+	case <-w.exited:
+		return nil, nil, fmt.Errorf("the worker of %s has exited", w.prefix)
+	default:
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	lost, ended = w.lost, w.ended
+	w.lost = nil
+	w.ended = nil
+	return lost, ended, nil
+}
+
+func (f *fleet) clients() (count int) {
+	for _, w := range f.workers {
+		count += w.holders + w.waiters + w.watchers
+	}
+	return count
+}
+
+// settle waits until every lease that is not renewed any more has been lost.
+func (f *fleet) settle(ctx context.Context) error {
+	const defaultTTL = 10 * time.Second
+	return sleep(ctx, max(f.ttl, defaultTTL)+time.Second)
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (f *fleet) close() {
+	for _, w := range f.workers {
+		if w.cmd != nil {
+			w.stdin.Close()
+			<-w.exited
+			_ = w.cmd.Wait() // takeReports has told of an early exit
+		}
+	}
+	if f.admin != nil {
+		f.admin.Close()
+	}
+	if f.throttle != nil {
+		f.throttle.stop()
+	}
+	f.cluster.Close()
+}

@@ -1,0 +1,79 @@
+// Command fleet checks that many clients keep their leases through restarts and failovers, in the set-up that
+// the manual recommends: three nodes with TLS and permissions, and a client of its own for each holder.
+// A tenth as many clients wait or watch. It needs Linux, and an idle machine.
+//
+//	make fleet FLEETFLAGS='-holders 300 -ttl 5s -quota 0.25 -events pause-leader'
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+)
+
+type settings struct {
+	bin, worker    string
+	events         string
+	holders        int
+	ttl            time.Duration
+	quota          float64
+	maxConnections float64
+	dir            string
+}
+
+func main() {
+	var s settings
+	flag.StringVar(&s.bin, "bin", "bin/fencepost", "program under test")
+	flag.StringVar(&s.worker, "worker", "bin/fleet-worker", "the program in scripts/cmd/fleet/worker")
+	flag.StringVar(&s.events, "events", strings.Join(eventNames(), ","), "what happens to the cluster, in order")
+	flag.IntVar(&s.holders, "holders", 2000, "clients that hold a lease each")
+	flag.DurationVar(&s.ttl, "ttl", 0, "of their leases; 0: the default")
+	flag.Float64Var(&s.quota, "quota", 1, "the part of each 100 ms in which a node may run; below 1, each node also has one thread")
+	flag.Float64Var(&s.maxConnections, "max-connections", 2, "that a failover may cost each client, on average; 0: any number")
+	flag.StringVar(&s.dir, "dir", "", "keep the nodes' data and logs in this empty folder")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := s.run(ctx)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "fleet:", err)
+		os.Exit(1)
+	}
+}
+
+func (s settings) run(ctx context.Context) error {
+	if s.holders < 1 || s.quota <= 0 || s.quota > 1 {
+		return errors.New("-holders must be positive, and -quota above 0 and at most 1")
+	}
+	events, err := parseEvents(s.events)
+	if err != nil {
+		return err
+	}
+	f, err := startFleet(ctx, s)
+	if err != nil {
+		return err
+	}
+	defer f.close()
+
+	fmt.Printf("%d holders, and %d clients that wait or watch\n", s.holders, f.clients()-s.holders)
+	fmt.Printf("%-18s %11s %11s %6s %22s\n", "EVENT", "LOST LEASES", "LOST PLACES", "TERMS", "CONNECTIONS PER CLIENT")
+	var failures []error
+	for _, e := range events {
+		cost, err := f.measure(ctx, e)
+		if err != nil {
+			return fmt.Errorf("%s: %w", e.name, err)
+		}
+		fmt.Printf("%-18s %11d %11d %6d %22.2f\n", e.name, len(cost.lost), cost.lostPlaces, cost.terms, cost.connections)
+		failures = append(failures, cost.judge(e, s.maxConnections))
+		if len(cost.lost) > 0 {
+			break // the later events would meet a smaller fleet
+		}
+	}
+	return errors.Join(failures...)
+}
