@@ -108,10 +108,10 @@ race: ## the tests with the race detector (TESTFLAGS=-short=false: at full size)
 sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000; about ten minutes)
 	NODES=$(NODES) scripts/sim.sh
 
-chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (needs Linux; NODES=5 NEMESIS=N1,N6 HITS=20)
+chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (needs Linux; NODES=5 NEMESIS=N1,N6 HITS=20; SECURE=1: with TLS and permissions)
 	NODES=$(NODES) scripts/chaos.sh
 
-overload: build ## flood three nodes that share a processor: no holder may lose its lease (three minutes; needs two idle processors)
+overload: build ## flood three nodes that share a processor: no holder may lose its lease (three minutes; needs two idle processors; SECURE=1 as for chaos)
 	scripts/overload.sh
 
 fleet: build ## 2,000 holders with TLS and a client each, through restarts and failovers (four minutes; needs an idle Linux; FLEETFLAGS=-help)

@@ -6,11 +6,12 @@
 #
 #   scripts/chaos.sh                                  every nemesis, about twenty minutes
 #   NODES=5 scripts/chaos.sh                          the same with five nodes; both may run at once
+#   SECURE=1 scripts/chaos.sh                         with TLS and permissions
 #   NEMESIS=N1,N6 HITS=100 SEED=42 scripts/chaos.sh   these
 #   KILLS=20 scripts/chaos.sh                         as NEMESIS=N1 HITS=20
 #   scripts/chaos.sh -list                            the table of nemeses
 #
-# Environment: NODES (3 or 5), NEMESIS, HITS, SEED, KILLS, MAX_OUTAGE (2s, of N1),
+# Environment: NODES (3 or 5), SECURE=1, NEMESIS, HITS, SEED, KILLS, MAX_OUTAGE (2s, of N1),
 # MAX_STALL (4s: how long a connected, healthy majority may go without a commit),
 # ROUND_TRIP (0s; with 30ms between the nodes, faults land while appends overlap),
 # RELEASE=1 (the volumes of a release), KEEP=1 (keep the
@@ -46,6 +47,8 @@ if [[ -n ${KILLS:-} ]]; then
   [[ $KILLS =~ ^[1-9][0-9]*$ ]] || fail "KILLS must be a number, not '$KILLS'"
   NEMESIS=${NEMESIS:-N1} HITS=${HITS:-$KILLS}
 fi
+[[ ${SECURE:-0} == [01] ]] || fail "SECURE must be 0 or 1, not '$SECURE'"
+[[ ${SECURE:-} != 1 ]] || arguments+=(-secure)
 [[ -z ${NEMESIS:-} ]] || arguments+=(-nemesis "$NEMESIS")
 [[ -z ${HITS:-} ]] || arguments+=(-hits "$HITS")
 [[ -z ${SEED:-} ]] || arguments+=(-seed "$SEED")

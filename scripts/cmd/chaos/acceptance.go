@@ -4,15 +4,12 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -20,7 +17,6 @@ import (
 	"time"
 
 	"fencepost/client"
-	"fencepost/httpapi/access"
 	"fencepost/scripts/cmd/chaos/load"
 	"fencepost/scripts/cmd/chaos/testbed"
 )
@@ -42,7 +38,7 @@ func acceptance(args []string) (code int, err error) {
 	holders := f.Int("holders", 500, "leases that are renewed")
 	only := f.String("floods", "", "which, as mix,streams; all if empty")
 	busy := f.Int("busy", 0, "how many endless loops share the nodes' processor")
-	withAuth := f.Bool("auth", false, "with permissions: the holders are one principal, and the floods another")
+	f.BoolVar(&s.secure, "secure", false, secureUsage)
 	if err := f.Parse(args); err != nil {
 		return 2, err
 	}
@@ -56,28 +52,22 @@ func acceptance(args []string) (code int, err error) {
 			fmt.Println("logs:", s.work)
 		}
 	}()
-	c, err := testbed.NewCluster(s.bin, s.work, 3, false, nil)
+	c, err := testbed.NewCluster(testbed.Config{Bin: s.bin, Dir: s.work, Size: 3, Secure: s.secure, Compact: true})
 	if err != nil {
 		return 2, err
 	}
 	for _, n := range c.Nodes {
-		n.Flags = n.Flags[:4] // their logs are compacted as usual
 		n.Wrap = func(cmd *exec.Cmd) *exec.Cmd {
 			return exec.Command("taskset", append([]string{"-c", "0"}, cmd.Args...)...)
 		}
 	}
-	var holder, flooder string // their bearer tokens
-	if *withAuth {
-		if holder, flooder, err = guard(c); err != nil {
-			return 2, err
-		}
-	}
 	ctx := context.Background()
+	defer c.Close()
 	if err := c.Start(ctx); err != nil {
 		return 2, err
 	}
-	defer c.Close()
-	h, err := startRenewers(ctx, c, *holders, holder, flooder)
+	fmt.Printf("%d holders, %s\n", *holders, s.mode())
+	h, err := startRenewers(ctx, c, *holders)
 	if err != nil {
 		return 2, err
 	}
@@ -141,7 +131,6 @@ type renewers struct {
 	clients []*client.Client
 	guard   *client.Lease // for writes
 	token   uint64        // for the flood's
-	flooder string        // the bearer token of the flood
 
 	mu       sync.Mutex // guards what follows
 	lost     int
@@ -149,29 +138,15 @@ type renewers struct {
 	failed   int
 }
 
-// guard gives the cluster permissions, and makes this process and the holders one principal, and
-// the floods another.
-func guard(c *testbed.Cluster) (holder, flooder string, err error) {
-	p, file := access.New(), filepath.Join(c.Dir, "auth.yaml")
-	holder, flooder = rand.Text(), rand.Text()
-	all, some := []string{""}, []string{"flood"}
-	p.Principals["holder"] = &access.Principal{TokenHash: access.Hash(holder), Acquire: all, Write: all, Read: all}
-	p.Principals["flooder"] = &access.Principal{TokenHash: access.Hash(flooder), Acquire: some, Write: some, Read: all, Watch: all}
-	for _, n := range c.Nodes {
-		n.Flags = append(n.Flags, "--auth-file", file)
-	}
-	return holder, flooder, errors.Join(access.Save(file, p), c.UseToken(holder))
-}
-
-func startRenewers(ctx context.Context, c *testbed.Cluster, leases int, holder, flooder string) (*renewers, error) {
-	h := &renewers{flooder: flooder}
+func startRenewers(ctx context.Context, c *testbed.Cluster, leases int) (*renewers, error) {
+	h := new(renewers)
 	hooks := client.Hooks{Lost: func(*client.Lease, error) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.lost++
 	}}
 	for i := 0; i < leases; i += perClient {
-		cl, err := client.New(c.Endpoints(i/perClient), client.WithTransport(timed{h, &http.Transport{}}), client.WithHooks(hooks), client.WithBearerToken(holder))
+		cl, err := c.Worker.NewClient(c.Endpoints(i/perClient), timed{h, &http.Transport{TLSClientConfig: c.Worker.TLS}}, client.WithHooks(hooks))
 		if err != nil {
 			return nil, err
 		}
@@ -186,7 +161,7 @@ func startRenewers(ctx context.Context, c *testbed.Cluster, leases int, holder, 
 	if h.guard, err = h.clients[0].Acquire(ctx, "guard", client.TTL(time.Hour)); err != nil {
 		return nil, err
 	}
-	forFlood, err := client.New(c.Endpoints(0), client.WithBearerToken(flooder))
+	forFlood, err := c.Flooder.NewDefaultClient(c.Endpoints(0))
 	if err != nil {
 		return nil, err
 	}
@@ -254,7 +229,7 @@ func (h *renewers) under(ctx context.Context, c *testbed.Cluster, kind string, c
 		urls = []string{before.Node.URL()}
 	}
 	args := []string{"-kind", kind, "-connections", fmt.Sprint(connections), "-time", hold.String(), "-token", fmt.Sprint(h.token)}
-	wait, err := load.StartFlood(ctx, []string{"taskset", "-c", "1"}, h.flooder, append(args, urls...))
+	wait, err := load.StartFlood(ctx, []string{"taskset", "-c", "1"}, c.Flooder, append(args, urls...))
 	if err != nil {
 		return false, err
 	}

@@ -5,6 +5,7 @@
 //	chaos                             every nemesis, at its volume for a short run
 //	chaos -nemesis N1,N6 -hits 100    these
 //	chaos -nodes 5                    with five nodes, and the faults that need five
+//	chaos -secure                     with TLS and permissions
 //	chaos -release                    the volumes of a release
 //	chaos -list                       the table
 //	chaos overload                    holders under floods of requests (scripts/overload.sh)
@@ -58,6 +59,15 @@
 // old tokens; and one watcher more than there are nodes. All is recorded by scripts/testkit/check.
 // Half of their short requests go on streams (check.BothWays). One more client has no transport
 // of ours, and so opens its own streams; a testbed.Tap records it (load/busy.go).
+//
+// # A secure run
+//
+// With -secure the cluster is as 'fencepost init' sets it up: TLS on the API, mutual TLS with another CA
+// for Raft, and a permissions file. The proxies speak TLS on both sides. Workers, watchers and floods are
+// principals with only the permissions that they need (testbed/secure.go). The admin issues the operators'
+// commands, and works under two leases, because only an admin may force a move.
+//
+// The run fails if a node serves a stranger (testbed/refusals.go), or if permissions stop the load (judge.Denials).
 //
 // # A healthy majority commits
 //

@@ -31,9 +31,12 @@ type settings struct {
 	roundTrip time.Duration
 	nodes     int
 	keep      bool
+	secure    bool
 	inside    bool              // in a namespace of our own
 	wall      *testbed.Firewall // nil outside one
 }
+
+const secureUsage = "with TLS on both ports, and permissions"
 
 // longestMaxStall limits how long a fault is held for a stalled cluster.
 const longestMaxStall = time.Minute
@@ -74,6 +77,7 @@ func chaos(args []string, outside string) (code int, err error) {
 	f.DurationVar(&s.maxStall, "max-stall", 4*time.Second, "longest time without a commit while a connected, healthy majority exists")
 	f.DurationVar(&s.roundTrip, "round-trip", 0, "between the nodes; each fault then waits until appends overlap")
 	f.IntVar(&s.nodes, "nodes", 3, "size of the cluster: 3 or 5")
+	f.BoolVar(&s.secure, "secure", false, secureUsage)
 	f.BoolVar(&s.keep, "keep", false, "keep what passing runs leave behind, too")
 	list := f.Bool("list", false, "print the table of nemeses")
 	if err := f.Parse(args); err != nil {
@@ -105,6 +109,14 @@ func chaos(args []string, outside string) (code int, err error) {
 	return s.carryOut(ctx, plan, *hits, *release)
 }
 
+// mode names the cluster's set-up in the report.
+func (s *settings) mode() string {
+	if s.secure {
+		return "with TLS and permissions"
+	}
+	return "without TLS or permissions"
+}
+
 // inNamespace prepares our own network.
 func (s *settings) inNamespace(ctx context.Context, outside string) error {
 	os.Unsetenv(testbed.InsideVariable)
@@ -124,7 +136,7 @@ func (s *settings) carryOut(ctx context.Context, plan []*faults.Nemesis, hits in
 	if err := s.workDir(); err != nil {
 		return 2, err
 	}
-	fmt.Printf("seed %d, %d nodes\n", s.seed, s.nodes)
+	fmt.Printf("seed %d, %d nodes, %s\n", s.seed, s.nodes, s.mode())
 	var results []*result
 	var broken []error // of runs that could not be carried through
 	passed, failed := 0, 0

@@ -66,7 +66,8 @@ func (s *settings) run(ctx context.Context, n *faults.Nemesis, number, hits int)
 	if err := os.Chmod(r.dir, 0o711); err != nil {
 		return nil, err
 	}
-	if r.c, err = testbed.NewCluster(s.bin, r.dir, s.nodes, s.inside, s.wall); err != nil {
+	config := testbed.Config{Bin: s.bin, Dir: r.dir, Size: s.nodes, Inside: s.inside, Wall: s.wall, Secure: s.secure}
+	if r.c, err = testbed.NewCluster(config); err != nil {
 		return nil, err
 	}
 	r.attack = n.Make(rand.New(rand.NewPCG(r.r.Uint64(), r.r.Uint64())))
@@ -250,6 +251,9 @@ func (r *run) judged(h *check.History) (*result, error) {
 	live, stall := r.liveness.Judge(h, r.e.Hits, r.e.Loaded)
 	res.verdicts, res.stall = append(judge.Verdicts(&r.e, bound), live), stall
 	res.verdicts = append(res.verdicts, r.load.Verdicts(h)...)
+	if r.secure {
+		res.verdicts = append(res.verdicts, judge.Denials(h))
+	}
 	if w, ok := r.attack.(faults.Witness); ok {
 		res.verdicts = append(res.verdicts, w.Verdicts(&r.e)...)
 	}

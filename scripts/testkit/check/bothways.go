@@ -25,9 +25,9 @@ var errStreamBroke = errors.New("the stream broke")
 
 // BothWays returns a transport that sends about half of the short requests as lines on a stream, where the
 // node grants one. It draws anew for each attempt, so retries change their way. The Go client uses no
-// stream with a caller's transport; put this one below the Recorder's. It is for nodes without permissions.
+// stream with a caller's transport; put this one below the Recorder's. Each auth token gets its own streams.
 func BothWays(next http.RoundTripper, seed uint64) http.RoundTripper {
-	return &bothWays{next: next, rng: rand.New(rand.NewPCG(seed, 0)), streams: map[string]*lineStream{}, notBefore: map[string]time.Time{}}
+	return &bothWays{next: next, rng: rand.New(rand.NewPCG(seed, 0)), streams: map[streamID]*lineStream{}, notBefore: map[streamID]time.Time{}}
 }
 
 // WaysIn counts the answers that came on streams, and the requests that were answered both ways.
@@ -53,13 +53,16 @@ func WaysIn(h *History) *Verdict {
 	return v
 }
 
+// A streamID is a node's base URL, and the Authorization header with which the stream is opened.
+type streamID struct{ base, authorization string }
+
 type bothWays struct {
 	next http.RoundTripper
 
 	mu        sync.Mutex // guards what follows
 	rng       *rand.Rand
-	streams   map[string]*lineStream // by base URL
-	notBefore map[string]time.Time   // when to ask again for one
+	streams   map[streamID]*lineStream
+	notBefore map[streamID]time.Time // when to ask again for one
 }
 
 func (t *bothWays) RoundTrip(q *http.Request) (*http.Response, error) {
@@ -76,7 +79,7 @@ func (t *bothWays) RoundTrip(q *http.Request) (*http.Response, error) {
 		}
 	}
 	if line := lineOf(q, body); line != nil {
-		if s := t.draw(q.URL.Scheme + "://" + q.URL.Host); s != nil {
+		if s := t.draw(streamID{q.URL.Scheme + "://" + q.URL.Host, q.Header.Get("Authorization")}); s != nil {
 			if resp, err := s.call(q.Context(), line); resp != nil || err != nil {
 				return resp, err
 			}
@@ -86,14 +89,14 @@ func (t *bothWays) RoundTrip(q *http.Request) (*http.Response, error) {
 }
 
 // draw returns the stream for a request, or nil. A missing stream is opened in the background, so that a silent node delays nobody.
-func (t *bothWays) draw(base string) *lineStream {
+func (t *bothWays) draw(id streamID) *lineStream {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.streams[base]
+	s := t.streams[id]
 	if s == nil || s.isRetired() {
-		if now := time.Now(); !now.Before(t.notBefore[base]) {
-			t.notBefore[base] = now.Add(2 * openTimeout)
-			go t.open(base)
+		if now := time.Now(); !now.Before(t.notBefore[id]) {
+			t.notBefore[id] = now.Add(2 * openTimeout)
+			go t.open(id)
 		}
 		return nil
 	}
@@ -103,15 +106,19 @@ func (t *bothWays) draw(base string) *lineStream {
 	return s
 }
 
-func (t *bothWays) open(base string) {
+func (t *bothWays) open(id streamID) {
 	ctx, cancel := context.WithTimeout(context.Background(), openTimeout)
 	defer cancel()
-	conn, header, err := OpenStream(ctx, t.next, base, nil)
+	conn, header, err := OpenStream(ctx, t.next, id.base, func(q *http.Request) {
+		if id.authorization != "" {
+			q.Header.Set("Authorization", id.authorization)
+		}
+	})
 	t.mu.Lock()
-	t.notBefore[base] = time.Now().Add(reopenPause)
-	old := t.streams[base]
+	t.notBefore[id] = time.Now().Add(reopenPause)
+	old := t.streams[id]
 	if err == nil {
-		t.streams[base] = newLineStream(conn, header)
+		t.streams[id] = newLineStream(conn, header)
 	}
 	t.mu.Unlock()
 	if old != nil {
@@ -123,7 +130,7 @@ func (t *bothWays) open(base string) {
 func (t *bothWays) CloseIdleConnections() {
 	t.mu.Lock()
 	streams := t.streams
-	t.streams = map[string]*lineStream{}
+	t.streams = map[streamID]*lineStream{}
 	t.mu.Unlock()
 	for _, s := range streams {
 		s.retire(0)

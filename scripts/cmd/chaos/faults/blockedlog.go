@@ -102,7 +102,7 @@ func (a *blockedLog) land(ctx context.Context, c *testbed.Cluster) (*landing, er
 		heal: func(ctx context.Context) (string, error) {
 			a.times = append(a.times, blocked{what, full + int64(blockedGrace), c.Recorder.Now()})
 			evidence := fmt.Sprintf("%d bytes in its pipe", p.waiting())
-			ready, _, errReady := testbed.Ask(ctx, l.Node.URL()+"/readyz")
+			ready, _, errReady := c.Ask(ctx, l.Node.HTTP, "/readyz")
 			if errReady != nil {
 				evidence += ", no answer to /readyz"
 			} else if ready != http.StatusOK {

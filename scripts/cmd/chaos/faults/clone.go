@@ -64,7 +64,7 @@ func cloneOf(ctx context.Context, original *testbed.Node) (*nodes.Node, error) {
 
 func (a *runClone) pauseBeside(ctx context.Context, c *testbed.Cluster, clone *nodes.Node) (*landing, error) {
 	isFoundOut := func() bool {
-		_, body, _ := testbed.Ask(ctx, clone.URL()+"/readyz") // it may not listen yet
+		_, body, _ := c.Ask(ctx, clone.HTTP, "/readyz") // it may not listen yet
 		return strings.Contains(string(body), "is a copy")
 	}
 	if err := poll.Until(ctx, cloneBound, isFoundOut); err != nil {

@@ -40,9 +40,9 @@ type operator struct {
 }
 
 // run runs a command, at one node first. Near a fault it may be refused or stay undecided, but
-// it is never a bad request or an internal error.
+// it is never a bad request, denied, or an internal error.
 func (o *operator) run(ctx context.Context, cmd command, via *testbed.Node) error {
-	cl, err := client.New(o.c.Endpoints(slices.Index(o.c.Nodes, via)))
+	cl, err := o.c.Admin.NewDefaultClient(o.c.Endpoints(slices.Index(o.c.Nodes, via)))
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,8 @@ func (o *operator) run(ctx context.Context, cmd command, via *testbed.Node) erro
 	ctx, cancel := context.WithTimeout(ctx, load.CallBound)
 	defer cancel()
 	err = cmd.do(ctx, cl)
-	if e, ok := errors.AsType[*client.Error](err); ok && (e.Status == http.StatusBadRequest || e.Status == http.StatusInternalServerError) {
+	never := []int{http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusInternalServerError}
+	if e, ok := errors.AsType[*client.Error](err); ok && slices.Contains(never, e.Status) {
 		o.find("%s: %v", cmd.what, err)
 	}
 	o.mu.Lock()

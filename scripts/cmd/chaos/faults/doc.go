@@ -25,4 +25,7 @@
 // Dir (a file system mounted there has to belong to the node's UID), Flags, and Wrap (see
 // blockedlog.go). A process that exits by itself fails the run, unless the attack has called
 // AllowExit. A [Witness] adds checks of its own, and a [Finisher] ends clients of its own.
+//
+// Each nemesis also runs in a secure cluster. So get a client from c.NewWorker or c.Admin, and add new
+// names of leases and keys to the worker's permissions, in testbed/secure.go.
 package faults

@@ -193,7 +193,7 @@ func (a *fullDisk) room(n *testbed.Node) error {
 func (a *fullDisk) grow(ctx context.Context, c *testbed.Cluster, victims []*testbed.Node, said map[*testbed.Node]int64) error {
 	ctx, cancel := context.WithTimeout(ctx, noSpaceBound)
 	defer cancel()
-	cl, err := client.New(c.Endpoints(0), client.WithAttemptTimeout(4*load.AttemptBound), client.WithTransport(c.Recorder.Transport("grower", &http.Transport{DisableCompression: true})))
+	cl, err := c.NewWorker("grower", 0, client.WithAttemptTimeout(4*load.AttemptBound))
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -59,7 +58,7 @@ func (a *halfSnapshot) Prepare(_ context.Context, c *testbed.Cluster) (undo func
 
 // writer is a client with a lease, that writes values of a size.
 func (a *halfSnapshot) writer(ctx context.Context, c *testbed.Cluster) (write func(key string, size int) error, end func() error, err error) {
-	cl, err := client.New(c.Endpoints(0), client.WithAttemptTimeout(5*time.Second), client.WithTransport(c.Recorder.Transport("ballast", &http.Transport{DisableCompression: true})))
+	cl, err := c.NewWorker("ballast", 0, client.WithAttemptTimeout(5*time.Second))
 	if err != nil {
 		return nil, nil, err
 	}

@@ -127,7 +127,7 @@ func memberCall(ctx context.Context, c *testbed.Cluster, method, path string) er
 	for i := 0; ; i++ {
 		n := c.Nodes[i%len(c.Nodes)]
 		if n.Running() {
-			code, answer, err := send(ctx, method, n.URL()+path)
+			code, answer, err := send(ctx, c.Admin, method, n.URL()+path)
 			last = fmt.Errorf("%s answered %d %s (%v)", n.Name, code, answer, err)
 			if err == nil && (code == http.StatusOK || code == http.StatusNotFound && i > 0) {
 				return nil
@@ -139,12 +139,12 @@ func memberCall(ctx context.Context, c *testbed.Cluster, method, path string) er
 	}
 }
 
-func send(ctx context.Context, method, url string) (code int, answer string, err error) {
+func send(ctx context.Context, who testbed.Credentials, method, url string) (code int, answer string, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, nil)
 	if err != nil {
 		return 0, "", err
 	}
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	resp, err := who.Unpooled().RoundTrip(req)
 	if err != nil {
 		return 0, "", err
 	}

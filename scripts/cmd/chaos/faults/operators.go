@@ -233,7 +233,7 @@ func (a *operators) fault(ctx context.Context, s *scene) (*landing, error) {
 	how, back := testbed.Pick(a.r, takedowns()), a.c.Faults.ImpairNodes(s.victims...)
 	return &landing{what: how.what + " " + testbed.Names(s.victims), heal: func(ctx context.Context) (string, error) {
 		defer back()
-		return "no answer from " + testbed.Names(s.victims), nodes.Each(s.victims, func(n *testbed.Node) error { return how.heal(ctx, n) })
+		return "no answer from " + testbed.Names(s.victims), nodes.Each(s.victims, func(n *testbed.Node) error { return how.heal(ctx, a.c, n) })
 	}}, nodes.Each(s.victims, how.begin)
 }
 

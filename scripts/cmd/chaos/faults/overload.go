@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"strings"
 	"time"
 
@@ -54,7 +53,7 @@ func (a *overload) land(ctx context.Context, c *testbed.Cluster) (*landing, erro
 	hold := testbed.Between(a.r, 4*time.Second, 8*time.Second)
 	at := c.Recorder.Now()
 	args := append([]string{"-kind", kind, "-connections", fmt.Sprint(connections), "-time", hold.String()}, c.Endpoints(0)...)
-	wait, err := load.StartFlood(context.WithoutCancel(ctx), nil, "", args)
+	wait, err := load.StartFlood(context.WithoutCancel(ctx), nil, c.Flooder, args)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +80,7 @@ func (a *overload) store(ctx context.Context, c *testbed.Cluster) error {
 	if a.most > 0 {
 		return nil // it was done for an earlier flood
 	}
-	cl, err := client.New(c.Endpoints(0), client.WithTransport(c.Recorder.Transport("values", &http.Transport{DisableCompression: true})))
+	cl, err := c.NewWorker("values", 0)
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -48,6 +47,7 @@ func (a *pauseHolder) start(c *testbed.Cluster) error {
 	}
 	a.history = filepath.Join(c.Dir, "holder.history")
 	a.child = exec.Command(self, "holder", "-endpoints", strings.Join(c.Endpoints(0), ","), "-name", holderLease, "-ttl", holderTTL.String(), "-history", a.history)
+	a.child.Env = c.Worker.Environ()
 	a.child.Stderr = os.Stderr
 	a.child.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := a.child.StdoutPipe()
@@ -212,7 +212,7 @@ func inherit(c *testbed.Cluster) *heir {
 }
 
 func (h *heir) hold(ctx context.Context, c *testbed.Cluster) error {
-	cl, err := client.New(c.Endpoints(1), client.WithAttemptTimeout(load.AttemptBound), client.WithTransport(c.Recorder.Transport("heir", &http.Transport{})))
+	cl, err := c.NewWorker("heir", 1, client.WithAttemptTimeout(load.AttemptBound))
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -128,7 +127,7 @@ func (a *oneSlowDisk) failFollowers(ctx context.Context, c *testbed.Cluster, slo
 
 // startJob holds a lease as `fencepost lock` does by default, through a client that asks the leader first.
 func (a *oneSlowDisk) startJob(ctx context.Context, c *testbed.Cluster, leader *testbed.Node) (end func(), err error) {
-	cl, err := client.New(c.Endpoints(slices.Index(c.Nodes, leader)), client.WithTransport(c.Recorder.Transport("job", &http.Transport{DisableCompression: true})))
+	cl, err := c.NewWorker("job", slices.Index(c.Nodes, leader))
 	if err != nil {
 		return nil, err
 	}

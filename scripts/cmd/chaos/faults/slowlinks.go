@@ -29,8 +29,8 @@ func (a *slowLinks) Prepare(_ context.Context, c *testbed.Cluster) (undo func() 
 		}
 		return errors.Join(errs...)
 	}
-	for i, n := range c.Nodes {
-		r, err := relay.New(relayAddr(i)+":0", n.Raft)
+	for _, n := range c.Nodes {
+		r, err := n.NewRelay()
 		if err != nil {
 			return undo, err
 		}
@@ -39,8 +39,6 @@ func (a *slowLinks) Prepare(_ context.Context, c *testbed.Cluster) (undo func() 
 	}
 	return undo, nil
 }
-
-func relayAddr(i int) string { return fmt.Sprintf("127.0.0.%d", 31+i) }
 
 func (a *slowLinks) land(_ context.Context, c *testbed.Cluster) (*landing, error) {
 	late := testbed.Between(a.r, 20*time.Millisecond, 400*time.Millisecond)

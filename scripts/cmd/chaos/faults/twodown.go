@@ -33,10 +33,10 @@ func takedowns() []takedown {
 }
 
 // heal ends a takedown. ErrMissed: the node answered while it was meant to be down.
-func (t takedown) heal(ctx context.Context, n *testbed.Node) error {
+func (t takedown) heal(ctx context.Context, c *testbed.Cluster, n *testbed.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, load.ProbeBound)
 	defer cancel()
-	_, _, silent := testbed.Ask(ctx, n.URL()+"/livez")
+	_, _, silent := c.Ask(ctx, n.HTTP, "/livez")
 	if err := t.end(n); err != nil || silent != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (a *twoDown) land(ctx context.Context, c *testbed.Cluster) (*landing, error
 	a.n++
 	down := make(map[*testbed.Node]takedown)
 	heal := func(ctx context.Context) (evidence string, err error) {
-		err = nodes.Each(slices.Collect(maps.Keys(down)), func(n *testbed.Node) error { return down[n].heal(ctx, n) })
+		err = nodes.Each(slices.Collect(maps.Keys(down)), func(n *testbed.Node) error { return down[n].heal(ctx, c, n) })
 		for n := range down {
 			err = errors.Join(err, n.Restart(ctx))
 			n.Release()

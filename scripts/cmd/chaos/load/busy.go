@@ -27,7 +27,7 @@ func (l *Load) startBusyClient(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cl, err := client.New(tap.URLs, client.WithAttemptTimeout(AttemptBound))
+	cl, err := l.c.Worker.NewDefaultClient(tap.URLs, client.WithAttemptTimeout(AttemptBound))
 	if err != nil {
 		tap.Close()
 		return err

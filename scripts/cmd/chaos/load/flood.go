@@ -3,7 +3,9 @@
 package load
 
 import (
+	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -30,6 +32,7 @@ type flood struct {
 	connections int
 	token       uint64 // to write with; 0: none, and the flood leaves no entry in the log
 	urls        []string
+	credentials testbed.Credentials
 	client      *http.Client
 
 	mu sync.Mutex // guards done
@@ -38,7 +41,8 @@ type flood struct {
 
 // FloodResult is what a flood prints at its end.
 type FloodResult struct {
-	Answered  int     `json:"answered"`   // 200 to 499
+	Answered  int     `json:"answered"`   // 200 to 499, unless it is denied
+	Denied    int     `json:"denied"`     // 401; and 403, unless the flood is meant to be refused
 	Refused   int     `json:"refused"`    // 503 and 429
 	Unknown   int     `json:"unknown"`    // other 5xx
 	Broken    int     `json:"broken"`     // connections
@@ -67,21 +71,22 @@ const (
 	FloodRefusedStreams = "refused-streams"
 
 	// Connections that send no whole request:
-	FloodIdle    = "idle"    // nothing
+	FloodIdle    = "idle"    // nothing, not even a TLS handshake
 	FloodHeaders = "headers" // a header, a line a second
 	FloodBodies  = "bodies"  // nearly all of a body, and then a byte a second
 	FloodEndless = "endless" // a body without an end
 )
 
 // held is how each kind of flood that sends no whole request begins, and how it goes on.
+// The auth token follows the first line.
 var held = map[string]struct {
-	begin, more string
-	pause       time.Duration
+	first, begin, more string
+	pause              time.Duration
 }{
-	FloodIdle:    {"", "", time.Second},
-	FloodHeaders: {"GET /v1/leases HTTP/1.1\r\nHost: x\r\n", "X-More: x\r\n", time.Second},
-	FloodBodies:  {"PUT /v1/kv/slow HTTP/1.1\r\nHost: x\r\nFencing-Token: 1\r\nContent-Length: 500000\r\n\r\n" + strings.Repeat("v", 400_000), "v", time.Second},
-	FloodEndless: {"PUT /v1/kv/endless HTTP/1.1\r\nHost: x\r\nFencing-Token: 1\r\nTransfer-Encoding: chunked\r\n\r\n", "2000\r\n" + strings.Repeat("v", 8192) + "\r\n", 0},
+	FloodIdle:    {"", "", "", time.Second},
+	FloodHeaders: {"GET /v1/leases HTTP/1.1\r\n", "Host: x\r\n", "X-More: x\r\n", time.Second},
+	FloodBodies:  {"PUT /v1/kv/flood-slow HTTP/1.1\r\n", "Host: x\r\nFencing-Token: 1\r\nContent-Length: 500000\r\n\r\n" + strings.Repeat("v", 400_000), "v", time.Second},
+	FloodEndless: {"PUT /v1/kv/flood-endless HTTP/1.1\r\n", "Host: x\r\nFencing-Token: 1\r\nTransfer-Encoding: chunked\r\n\r\n", "2000\r\n" + strings.Repeat("v", 8192) + "\r\n", 0},
 }
 
 // FloodLease is the name of the lease under which floods write.
@@ -99,6 +104,11 @@ func FloodMain(args []string) error {
 		return err
 	}
 	f.urls = flags.Args()
+	var err error
+	f.credentials, err = testbed.InheritedCredentials()
+	if err != nil {
+		return err
+	}
 	// A small buffer, so that the server soon feels a reader that doesn't read.
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, network, addr)
@@ -107,7 +117,8 @@ func FloodMain(args []string) error {
 		}
 		return c, err
 	}
-	f.client = &http.Client{Transport: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: f.connections, DisableCompression: true}}
+	transport := &http.Transport{DialContext: dial, MaxIdleConnsPerHost: f.connections, DisableCompression: true, TLSClientConfig: f.credentials.TLS}
+	f.client = &http.Client{Transport: f.credentials.Authorized(transport)}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go f.end(*hold, cancel)
@@ -150,9 +161,40 @@ func (f *flood) end(hold time.Duration, cancel func()) {
 	}
 }
 
+type dialer func(ctx context.Context, network, address string) (net.Conn, error)
+
+// connect opens a connection to be held.
+func (f *flood) connect(ctx context.Context, dial dialer, url string) (net.Conn, error) {
+	_, address, _ := strings.Cut(url, "://")
+	raw, err := dial(ctx, "tcp", address)
+	if err != nil || f.credentials.TLS == nil || f.kind == FloodIdle {
+		return raw, err
+	}
+	config := f.credentials.TLS.Clone()
+	config.ServerName, _, _ = net.SplitHostPort(address) // the dial has checked the address
+	c := tls.Client(raw, config)
+	if err := c.HandshakeContext(ctx); err != nil {
+		raw.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// opening is what a held connection sends first.
+func (f *flood) opening() io.Reader {
+	how := held[f.kind]
+	start := bytes.NewBufferString(how.first)
+	if how.first != "" {
+		header := http.Header{}
+		f.credentials.Authorize(header)
+		_ = header.Write(start) // a buffer takes everything
+	}
+	return io.MultiReader(start, strings.NewReader(how.begin))
+}
+
 // hold opens a connection and keeps it busy until the server has had enough of it.
-func (f *flood) hold(ctx context.Context, dial func(context.Context, string, string) (net.Conn, error), url string) {
-	c, err := dial(ctx, "tcp", strings.TrimPrefix(url, "http://"))
+func (f *flood) hold(ctx context.Context, dial dialer, url string) {
+	c, err := f.connect(ctx, dial, url)
 	if err != nil {
 		f.note(func(d *FloodResult) { d.Broken++ })
 		testbed.Sleep(ctx, 100*time.Millisecond)
@@ -162,11 +204,15 @@ func (f *flood) hold(ctx context.Context, dial func(context.Context, string, str
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	f.note(func(d *FloodResult) { d.Held++ })
 	how := held[f.kind]
-	_, err = io.WriteString(c, how.begin)
+	_, err = io.Copy(c, f.opening())
 	for err == nil {
 		if how.pause > 0 {
 			err = c.SetReadDeadline(time.Now().Add(how.pause))
-			if _, closed := c.Read(make([]byte, 512)); err == nil && !errors.Is(closed, os.ErrDeadlineExceeded) {
+			answer := make([]byte, 512)
+			if _, closed := c.Read(answer); err == nil && !errors.Is(closed, os.ErrDeadlineExceeded) {
+				if bytes.HasPrefix(answer, []byte("HTTP/1.1 401")) || bytes.HasPrefix(answer, []byte("HTTP/1.1 403")) {
+					f.note(func(d *FloodResult) { d.Denied++ })
+				}
 				return
 			}
 		}
@@ -208,6 +254,8 @@ func (f *flood) count(status int, took time.Duration) {
 			if d.Refused++; len(d.RefusedMS) < 100_000 {
 				d.RefusedMS = append(d.RefusedMS, took.Milliseconds())
 			}
+		case status == http.StatusUnauthorized, status == http.StatusForbidden && f.kind != FloodRefused && f.kind != FloodRefusedStreams:
+			d.Denied++
 		case status >= 500:
 			d.Unknown++
 		default:
@@ -253,7 +301,6 @@ func (f *flood) request(ctx context.Context, url string) *http.Request {
 	if method == http.MethodPut && f.kind != FloodRefused {
 		r.Header.Set("Fencing-Token", fmt.Sprint(f.token))
 	}
-	testbed.Authorize(r)
 	return r
 }
 
@@ -261,21 +308,21 @@ func (f *flood) request(ctx context.Context, url string) *http.Request {
 var deadRenewals = func() string {
 	var all []string
 	for i := range 1000 {
-		all = append(all, fmt.Sprintf(`{"name":"%s%d","token":1}`, strings.Repeat("n", 480), i))
+		all = append(all, fmt.Sprintf(`{"name":"%s%d","token":1}`, FloodLease+strings.Repeat("n", 475), i))
 	}
 	return `{"leases":[` + strings.Join(all, ",") + `]}`
 }()
 
-// StartFlood starts the process; the function waits for its end. prefix is what runs it, and token
-// its bearer token.
-func StartFlood(ctx context.Context, prefix []string, token string, args []string) (wait func() (FloodResult, error), err error) {
+// StartFlood starts the process; the function waits for its end. prefix is what runs it.
+// The wait fails if permissions have stopped the flood, which is then not the load that it is meant to be.
+func StartFlood(ctx context.Context, prefix []string, credentials testbed.Credentials, args []string) (wait func() (FloodResult, error), err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	line := slices.Concat(prefix, []string{self, "flood"}, args)
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
-	cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(), testbed.BearerVariable+"="+token)
+	cmd.Stderr, cmd.Env = os.Stderr, credentials.Environ()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -286,6 +333,9 @@ func StartFlood(ctx context.Context, prefix []string, token string, args []strin
 	}
 	return func() (r FloodResult, err error) {
 		err = json.NewDecoder(out).Decode(&r)
+		if r.Denied > 0 {
+			err = fmt.Errorf("permissions denied %d requests of the flood", r.Denied)
+		}
 		return r, errors.Join(err, cmd.Wait())
 	}, nil
 }

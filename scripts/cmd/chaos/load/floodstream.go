@@ -28,7 +28,7 @@ const (
 
 // stream opens a stream, and keeps it full until it ends.
 func (f *flood) stream(ctx context.Context, url string) {
-	conn, header, err := check.OpenStream(ctx, f.client.Transport, url, testbed.Authorize)
+	conn, header, err := check.OpenStream(ctx, f.client.Transport, url, nil)
 	if err != nil {
 		testbed.Sleep(ctx, 100*time.Millisecond)
 		return

@@ -82,8 +82,12 @@ func Holder(args []string) error {
 	defer stop()
 	rec := check.NewRecorder()
 	offset, doubt := ClockOffset(rec)
-	c, err := client.New(strings.Split(*endpoints, ","), client.WithAttemptTimeout(AttemptBound),
-		client.WithTransport(rec.Transport("holder", bothWays(uint64(os.Getpid())))))
+	credentials, err := testbed.InheritedCredentials()
+	if err != nil {
+		return err
+	}
+	transport := rec.Transport("holder", bothWays(uint64(os.Getpid()), credentials.TLS))
+	c, err := credentials.NewClient(strings.Split(*endpoints, ","), transport, client.WithAttemptTimeout(AttemptBound))
 	if err != nil {
 		return err
 	}

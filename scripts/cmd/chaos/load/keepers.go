@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"sync"
 	"time"
 
@@ -40,7 +39,7 @@ func (k *Keepers) Keep(ctx context.Context, c *testbed.Cluster) error {
 	if k.started {
 		return nil
 	}
-	cl, err := client.New(c.Endpoints(0), client.WithAttemptTimeout(AttemptBound), client.WithTransport(c.Recorder.Transport("keepers", &http.Transport{DisableCompression: true})))
+	cl, err := c.NewWorker("keepers", 0, client.WithAttemptTimeout(AttemptBound))
 	if err != nil {
 		return err
 	}

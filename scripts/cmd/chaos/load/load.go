@@ -6,6 +6,8 @@ package load
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -100,17 +102,27 @@ func (t *noting) CloseIdleConnections() {
 	}
 }
 
-// newClient is a client whose exchanges are recorded, and that begins at the i-th
-// node.
-func (l *Load) newClient(name string, i int, attempt time.Duration, t http.RoundTripper) (*client.Client, http.RoundTripper, error) {
+// newWorker returns a worker whose exchanges are recorded, and that begins at the i-th node.
+func (l *Load) newWorker(name string, i int, attempt time.Duration, t http.RoundTripper, r *rand.Rand) (*worker, error) {
 	rt := l.Acked.through(l.rec.Transport(name, t))
-	c, err := client.New(l.c.Endpoints(i), client.WithAttemptTimeout(attempt), client.WithTransport(rt))
-	return c, rt, err
+	w := &worker{load: l, name: name, raw: l.c.Worker.Authorized(rt), r: r}
+	var err error
+	w.client, err = l.c.Worker.NewClient(l.c.Endpoints(i), rt, client.WithAttemptTimeout(attempt))
+	if err != nil {
+		return nil, err
+	}
+	if l.c.Secure {
+		w.admin, err = l.c.Admin.NewClient(l.c.Endpoints(i), rt, client.WithAttemptTimeout(attempt))
+		if err != nil {
+			return nil, errors.Join(err, w.client.Close())
+		}
+	}
+	return w, nil
 }
 
 // bothWays is a transport that sends half of the short requests on streams.
-func bothWays(seed uint64) http.RoundTripper {
-	return check.BothWays(&http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}, seed)
+func bothWays(seed uint64, config *tls.Config) http.RoundTripper {
+	return check.BothWays(&http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true, TLSClientConfig: config}, seed)
 }
 
 // Start begins all of it.
@@ -119,19 +131,18 @@ func Start(c *testbed.Cluster, seed uint64) (*Load, error) {
 	var ctx, sight context.Context
 	ctx, l.end = context.WithCancel(context.Background())
 	sight, l.blind = context.WithCancel(context.Background())
-	shared := bothWays(seed) // so that a stream has several operations in flight
+	shared := bothWays(seed, c.Worker.TLS) // so that a stream has several operations in flight
 	begin := func(i int, name string, attempt time.Duration, loop func(*worker, context.Context)) error {
 		t := shared
 		if i >= workers { // they measure outages, each by itself
-			t = bothWays(seed + uint64(i))
+			t = bothWays(seed+uint64(i), c.Worker.TLS)
 		}
-		cl, rt, err := l.newClient(name, i, attempt, t)
+		w, err := l.newWorker(name, i, attempt, t, rand.New(rand.NewPCG(seed, uint64(i)+1000)))
 		if err != nil {
 			return err
 		}
-		w := &worker{load: l, name: name, client: cl, raw: rt, r: rand.New(rand.NewPCG(seed, uint64(i)+1000))}
 		l.done.Go(func() {
-			defer cl.Close()
+			defer w.close()
 			loop(w, ctx)
 		})
 		return nil
@@ -180,12 +191,11 @@ func (l *Load) Stop() error {
 		l.blind()
 		l.seen.Wait()
 	}()
-	cl, rt, err := l.newClient(finalClient, 0, AttemptBound, bothWays(1))
+	w, err := l.newWorker(finalClient, 0, AttemptBound, bothWays(1, l.c.Worker.TLS), rand.New(rand.NewPCG(1, 1)))
 	if err != nil {
 		return err
 	}
-	defer cl.Close()
-	w := &worker{load: l, name: finalClient, client: cl, raw: rt, r: rand.New(rand.NewPCG(1, 1))}
+	defer w.close()
 	ctx, cancel := context.WithTimeout(context.Background(), readBackBound)
 	defer cancel()
 	l.mu.Lock()

@@ -4,7 +4,6 @@ package load
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"fencepost/scripts/cmd/chaos/testbed"
@@ -16,7 +15,7 @@ import (
 func watch(ctx context.Context, c *testbed.Cluster, name string, at int) {
 	for next := uint64(1); ctx.Err() == nil; testbed.Sleep(ctx, 50*time.Millisecond) {
 		s := &check.Stream{Watcher: name, From: next, Renewals: at%2 == 1}
-		c.Recorder.Follow(ctx, &http.Transport{DisableKeepAlives: true}, c.Nodes[at%len(c.Nodes)].URL(), s)
+		c.Recorder.Follow(ctx, c.Watcher.Unpooled(), c.Nodes[at%len(c.Nodes)].URL(), s)
 		next = max(next, s.Reached+1)
 		at++
 	}

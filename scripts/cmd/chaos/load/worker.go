@@ -42,9 +42,17 @@ type worker struct {
 	load   *Load
 	name   string
 	client *client.Client
+	admin  *client.Client    // for forced moves; nil if the cluster has no permissions
 	raw    http.RoundTripper // for what the client package does not offer
 	r      *mathrand.Rand
 	writes int
+}
+
+func (w *worker) close() {
+	w.client.Close()
+	if w.admin != nil {
+		w.admin.Close()
+	}
 }
 
 // A request is a mutation that can be sent again exactly as it was.
@@ -187,6 +195,11 @@ func (w *worker) twoLeases(ctx context.Context) {
 	both := scopeload.Worker{
 		Client: w.client, Rand: w.r, Key: func(lease string) string { return lease + "/k0" },
 		Value: func() []byte { return []byte(w.value()) }, Keep: w.load.remember,
+	}
+	// Only an admin may force a move, and only to a lease that it has acquired itself.
+	if w.admin != nil {
+		both.Client = w.admin
+		both.Keep = func(string, uint64) {} // the stale worker may not use the admin's tokens
 	}
 	both.Run(bounded, [2]string{fmt.Sprintf("job-%d", names[0]), fmt.Sprintf("job-%d", names[1])}, w.ttl(), MinTTL)
 }

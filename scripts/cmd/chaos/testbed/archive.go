@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"fencepost/client"
 	"fencepost/httpapi/wire"
 )
 
@@ -32,7 +31,7 @@ func (c *Cluster) HandOver(ctx context.Context, l Leadership) (Leadership, error
 	if l.Node != c.Nodes[0] {
 		return l, nil
 	}
-	operator, err := client.New([]string{l.Node.URL()})
+	operator, err := c.Admin.NewDefaultClient([]string{l.Node.URL()})
 	if err != nil {
 		return l, err
 	}

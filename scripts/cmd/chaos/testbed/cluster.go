@@ -7,9 +7,9 @@ package testbed
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"slices"
@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fencepost/client"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/check"
 	"fencepost/scripts/testkit/nodes"
@@ -36,6 +37,8 @@ const (
 
 // A Cluster is three or five server processes with their clients' ways to them.
 type Cluster struct {
+	Principals
+	Secure   bool
 	Bin      string
 	Dir      string // all that the run leaves behind
 	Nodes    []*Node
@@ -49,20 +52,34 @@ type Cluster struct {
 	FirstRestore atomic.Int64 // when a restore was first asked for; 0: never
 
 	launcher *nodes.Cluster
+	raftTLS  *tls.Config // trusts the Raft CA, and has no certificate
 
 	mu    sync.Mutex // guards ended
 	ended []string   // processes that ended and were not meant to
 }
 
-// NewCluster lays out a cluster in dir; nothing is started. Outside a namespace the
-// nodes take free ports.
-func NewCluster(bin, dir string, size int, inside bool, wall *Firewall) (*Cluster, error) {
-	c := &Cluster{Bin: bin, Dir: dir, Recorder: check.NewRecorder(), Wall: wall}
+// Config describes a cluster.
+type Config struct {
+	Bin     string
+	Dir     string
+	Size    int
+	Inside  bool      // in a namespace of our own; outside one, the nodes take free ports
+	Wall    *Firewall // nil outside a namespace
+	Secure  bool      // with TLS on both ports, and permissions
+	Compact bool      // the nodes compact their logs as usual, so no judge can read them
+}
+
+// NewCluster lays out a cluster; nothing is started.
+func NewCluster(want Config) (*Cluster, error) {
+	c := &Cluster{Bin: want.Bin, Dir: want.Dir, Recorder: check.NewRecorder(), Wall: want.Wall, Secure: want.Secure}
 	c.Faults = &Timeline{Now: c.Recorder.Now}
-	config := nodes.Config{Program: bin, Count: size, Dir: dir, Host: nodeAddr, Flags: []string{
-		"--snapshot-entries", fmt.Sprint(keptEntries), "--snapshot-bytes", fmt.Sprint(keptBytes), "--trailing-entries", fmt.Sprint(keptEntries),
-	}}
-	if inside {
+	config := nodes.Config{Program: want.Bin, Count: want.Size, Dir: want.Dir, Host: nodeAddr, TLS: want.Secure, Permissions: want.Secure}
+	if !want.Compact {
+		config.Flags = []string{
+			"--snapshot-entries", fmt.Sprint(keptEntries), "--snapshot-bytes", fmt.Sprint(keptBytes), "--trailing-entries", fmt.Sprint(keptEntries),
+		}
+	}
+	if want.Inside {
 		config.HTTPPort, config.RaftPort = httpPort, raftPort
 	}
 	var err error
@@ -72,19 +89,24 @@ func NewCluster(bin, dir string, size int, inside bool, wall *Firewall) (*Cluste
 	for i, launched := range c.launcher.Nodes {
 		n := &Node{Node: launched, addr: nodeAddr(i), faults: c.Faults}
 		n.OnCrash = func(state *os.ProcessState) { c.note(n, state.String()) }
-		if inside {
+		if want.Inside {
 			n.UID = nodeUser(i)
 		}
 		c.Nodes = append(c.Nodes, n)
 	}
 	c.Faults.Nodes = c.Nodes
+	if c.Secure {
+		if err := c.secure(); err != nil {
+			return nil, errors.Join(err, c.launcher.Close())
+		}
+	}
 	return c, nil
 }
 
-// UseToken makes this process's requests to the nodes carry a bearer token.
-func (c *Cluster) UseToken(token string) error {
-	c.launcher.Token = token
-	return os.Setenv(BearerVariable, token)
+// NewWorker returns a worker's client that begins at the i-th node. Its exchanges are recorded under the name.
+func (c *Cluster) NewWorker(name string, i int, options ...client.Option) (*client.Client, error) {
+	transport := &http.Transport{DisableCompression: true, TLSClientConfig: c.Worker.TLS}
+	return c.Worker.NewClient(c.Endpoints(i), c.Recorder.Transport(name, transport), options...)
 }
 
 // Close stops the nodes, and releases their ports.
@@ -103,14 +125,25 @@ func (c *Cluster) Crashes() []string {
 	return slices.Clone(c.ended)
 }
 
-// Start starts all nodes and waits until they are ready.
+// Start starts all nodes and waits until they are ready. It fails if they are meant to be secure, and are not.
 func (c *Cluster) Start(ctx context.Context) error {
 	for _, n := range c.Nodes {
 		if err := n.Start(); err != nil {
 			return err
 		}
 	}
-	return c.Whole(ctx)
+	if err := c.Whole(ctx); err != nil {
+		return err
+	}
+	if !c.Secure {
+		return nil
+	}
+	return nodes.Each(c.Nodes, func(n *Node) error {
+		if err := c.checkRefusals(ctx, n); err != nil {
+			return fmt.Errorf("%s is not secure: %w", n.Name, err)
+		}
+		return nil
+	})
 }
 
 // Whole waits until every node runs and is ready.
@@ -237,32 +270,15 @@ func Status(ctx context.Context, n *Node) *wire.Cluster {
 	return s
 }
 
-// Ask is one request on a connection of its own, with little patience.
-func Ask(ctx context.Context, url string) (status int, body []byte, err error) {
+// Ask is one request of the admin to the API at host:port, on a connection of its own, with little patience.
+func (c *Cluster) Ask(ctx context.Context, address, path string) (status int, body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, AskBound)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return 0, nil, err
+	scheme := "http://"
+	if c.Secure {
+		scheme = "https://"
 	}
-	Authorize(req)
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer resp.Body.Close()
-	body, err = io.ReadAll(resp.Body)
-	return resp.StatusCode, body, err
-}
-
-// BearerVariable is where this program and its floods find their bearer tokens, if the cluster has permissions.
-const BearerVariable = "FENCEPOST_AUTH_TOKEN"
-
-// Authorize adds the bearer token, if there is one.
-func Authorize(r *http.Request) {
-	if token := os.Getenv(BearerVariable); token != "" {
-		r.Header.Set("Authorization", "Bearer "+token)
-	}
+	return c.Admin.get(ctx, scheme+address+path)
 }
 
 var (

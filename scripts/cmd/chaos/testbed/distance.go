@@ -21,7 +21,7 @@ func (c *Cluster) AddDistance(roundTrip time.Duration) (err error) {
 		if roundTrip == 0 || slices.Contains(n.Flags, "--advertise-raft") {
 			continue
 		}
-		n.relay, err = relay.New(n.addr+":0", n.Raft)
+		n.relay, err = n.NewRelay()
 		if err != nil {
 			return err
 		}
@@ -30,6 +30,9 @@ func (c *Cluster) AddDistance(roundTrip time.Duration) (err error) {
 	}
 	return nil
 }
+
+// NewRelay starts a relay to the node's Raft port. It has the node's own address, which the node's certificate names.
+func (n *Node) NewRelay() (*relay.Relay, error) { return relay.New(n.addr+":0", n.Raft) }
 
 func (n *Node) advertisedRaft() string {
 	if n.relay == nil {

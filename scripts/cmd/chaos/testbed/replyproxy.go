@@ -4,6 +4,7 @@ package testbed
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -56,13 +57,18 @@ type Order struct {
 	Send func(context.Context)
 }
 
-func newReplyProxy(n *Node, addr string, recorder *check.Recorder) (*ReplyProxy, error) {
+// newReplyProxy takes the TLS configurations for its own port and for the node's. Both are nil, or neither.
+func newReplyProxy(n *Node, addr string, recorder *check.Recorder, serverTLS, clientTLS *tls.Config) (*ReplyProxy, error) {
 	fresh := func() http.RoundTripper {
-		return check.BothWays(&http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 64}, rand.Uint64())
+		t := check.BothWays(&http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 64, TLSClientConfig: clientTLS}, rand.Uint64())
+		if clientTLS != nil {
+			return overTLS{t}
+		}
+		return t
 	}
 	p := &ReplyProxy{
 		Node:  n,
-		front: &faultproxy.Front{Address: addr, Node: n.HTTP},
+		front: &faultproxy.Front{Address: addr, Node: n.HTTP, TLS: serverTLS},
 		own:   recorder.Transport(ProxyClient+n.Name, fresh()),
 	}
 	p.proxy = faultproxy.New(faultproxy.Config{Transport: fresh(), Default: p.serve})
@@ -70,6 +76,15 @@ func newReplyProxy(n *Node, addr string, recorder *check.Recorder) (*ReplyProxy,
 		return nil, err
 	}
 	return p, nil
+}
+
+// overTLS sends the requests of package faultproxy, which are all for http URLs, with https.
+type overTLS struct{ next http.RoundTripper }
+
+func (t overTLS) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.URL.Scheme = "https"
+	return t.next.RoundTrip(r)
 }
 
 func (p *ReplyProxy) url() string { return p.front.URL() }
@@ -164,7 +179,11 @@ func (c *Cluster) AddProxies(inside bool) error {
 		if inside {
 			addr = fmt.Sprintf("%s:%d", proxyAddr(i), httpPort)
 		}
-		p, err := newReplyProxy(n, addr, c.Recorder)
+		serverTLS, err := c.launcher.ProxyTLS(proxyAddr(i))
+		if err != nil {
+			return errors.Join(err, c.CloseProxies())
+		}
+		p, err := newReplyProxy(n, addr, c.Recorder, serverTLS, c.launcher.TLS)
 		if err != nil {
 			return errors.Join(fmt.Errorf("proxy before %s: %w", n.Name, err), c.CloseProxies())
 		}

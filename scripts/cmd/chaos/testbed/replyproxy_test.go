@@ -41,7 +41,7 @@ func TestReplyProxy(t *testing.T) {
 			io.WriteString(w, "answer")
 		}))
 		rec := check.NewRecorder()
-		p, err := newReplyProxy(&Node{Node: &nodes.Node{Process: nodes.Process{Name: "n1"}, HTTP: strings.TrimPrefix(server.URL, "http://")}}, "127.0.0.1:0", rec)
+		p, err := newReplyProxy(&Node{Node: &nodes.Node{Process: nodes.Process{Name: "n1"}, HTTP: strings.TrimPrefix(server.URL, "http://")}}, "127.0.0.1:0", rec, nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -26,7 +26,11 @@ type Tap struct {
 // NewTap starts a Tap that records under this name.
 func (c *Cluster) NewTap(name string) (*Tap, error) {
 	t, tapOf := new(Tap), map[string]string{}
-	recorded := c.Recorder.Transport(name, &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 16})
+	recorded := c.Recorder.Transport(name, &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 16, TLSClientConfig: c.Worker.TLS})
+	serverTLS, err := c.launcher.ProxyTLS("127.0.0.1")
+	if err != nil {
+		return nil, err
+	}
 	for _, n := range c.Nodes {
 		target, err := url.Parse(n.URL())
 		if err != nil {
@@ -42,7 +46,7 @@ func (c *Cluster) NewTap(name string) (*Tap, error) {
 			},
 			ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 		}
-		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			t.running.Add(1)
 			defer t.running.Done()
 			// The judges would take the cancel of an abandoned attempt for one of the leader's own.
@@ -52,6 +56,13 @@ func (c *Cluster) NewTap(name string) (*Tap, error) {
 			}
 			proxy.ServeHTTP(w, r)
 		}))
+		s.Config.ErrorLog = proxy.ErrorLog
+		if c.Secure {
+			s.TLS = serverTLS
+			s.StartTLS()
+		} else {
+			s.Start()
+		}
 		t.servers, t.URLs, tapOf[n.URL()] = append(t.servers, s), append(t.URLs, s.URL), s.URL
 	}
 	return t, nil
