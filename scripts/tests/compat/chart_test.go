@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -29,13 +30,19 @@ func TestChartKeepsTheReleasedObjects(t *testing.T) {
 		must(t, os.CopyFS(reusing, os.DirFS(chart)))
 		mustPass(t, command(t.Context(), reusing, "cp", oldDefaults, "."))
 
-		for _, values := range []string{
+		valueSets := []string{
 			"--set=replicas=3",
 			"--set=replicas=1,tls.enabled=false,check.enabled=false,task.claim=a,resources.limits=null",
 			"--set=replicas=5,tls.existingSecret=a,auth.existingSecret=b,storage.size=1Ti,storage.className=c,extraArgs={--max-leases=9}",
 			"--set=backup.enabled=true,serviceMonitor.enabled=true,alerts.enabled=true,networkPolicy.enabled=true,tls.requireClientCertificates=true",
 			"--set=tls.issuerRef.name=a,image.tag=b,image.pullSecrets={c},nodeSelector.d=e,tolerations[0].key=f,task.claim=g,task.args={version}",
-		} {
+		}
+		if v.has(v050) {
+			valueSets = append(valueSets,
+				"--set=podSecurityContext.runAsUser=7,podSecurityContext.fsGroup=null,securityContext.readOnlyRootFilesystem=false,image.pullPolicy=Never",
+				"--set=backup.enabled=true,priorityClassName=a,podLabels.b=c,podAnnotations.d=e,jobs.podLabels.f=g,jobs.podAnnotations.h=i,jobs.resources.limits.cpu=1")
+		}
+		for _, values := range valueSets {
 			want := renderChart(t, released, values)
 			for way, got := range map[string]map[string]chartObject{
 				"old values":     renderChart(t, chart, "--values", oldDefaults, values),
@@ -74,6 +81,9 @@ type chartObject struct {
 	}
 }
 
+// podHash ends the name of a Job that is replaced when its pod changes, such as with a new image.
+var podHash = regexp.MustCompile(`-[0-9a-f]{8}$`)
+
 // renderChart returns the objects by kind and name.
 func renderChart(t *testing.T, chart string, flags ...string) map[string]chartObject {
 	cmd := command(t.Context(), chart, "helm", append([]string{"template", "locks", ".", "--set=image.repository=example"}, flags...)...)
@@ -87,6 +97,9 @@ func renderChart(t *testing.T, chart string, flags ...string) map[string]chartOb
 			break
 		}
 		must(t, err)
+		if o.Kind == "Job" {
+			o.Metadata.Name = podHash.ReplaceAllString(o.Metadata.Name, "")
+		}
 		objects[o.Kind+"/"+o.Metadata.Name] = o
 	}
 	if objects["StatefulSet/locks-fencepost"].Spec.VolumeClaimTemplates == nil {

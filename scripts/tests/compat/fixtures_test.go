@@ -16,10 +16,23 @@ import (
 	"fencepost/scripts/testkit/testdocs"
 )
 
-// example returns the first code block in a release's guide that contains the marker. Users have copied those.
+var exampleLink = regexp.MustCompile(`\[example\]\(([^)]+)\)`)
+
+// example returns the first example of a release's guide that contains the marker. Users have copied those.
+// It is a file that the guide links to, or a code block.
 func example(t *testing.T, release *version, guide, language, marker string) []byte {
 	t.Helper()
-	for _, block := range testdocs.Blocks(t, filepath.Join(release.source, "docs/guide", guide), "", language) {
+	page := filepath.Join(release.source, "docs/guide", guide)
+	text, err := os.ReadFile(page)
+	must(t, err)
+	for _, link := range exampleLink.FindAllStringSubmatch(string(text), -1) {
+		source, err := os.ReadFile(filepath.Join(filepath.Dir(page), link[1]))
+		must(t, err)
+		if filepath.Ext(link[1]) == "."+language && strings.Contains(string(source), marker) {
+			return source
+		}
+	}
+	for _, block := range testdocs.Blocks(t, page, "", language) {
 		if strings.Contains(block.Text, marker) {
 			return []byte(block.Text)
 		}

@@ -123,12 +123,15 @@ func (c *cluster) answers() surface {
 	return s
 }
 
+// memberID matches the keys of a map by member, which differ between clusters.
+var memberID = regexp.MustCompile(`^n\d-[0-9a-f]{16}$`)
+
 // addJSON adds the path and type of every value in a document.
 func (s surface) addJSON(path string, doc any) {
 	switch doc := doc.(type) {
 	case map[string]any:
 		for name, value := range doc {
-			s.addJSON(path+"."+name, value)
+			s.addJSON(path+"."+memberID.ReplaceAllString(name, "ID"), value)
 		}
 	case []any:
 		for _, value := range doc {
