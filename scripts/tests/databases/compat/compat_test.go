@@ -4,11 +4,13 @@ import (
 	"database/sql"
 	"errors"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
 	"fencepost/guard"
 	"fencepost/guard/outbox"
+	"fencepost/scripts/testkit/testtools"
 	"fencepost/scripts/tests/databases/internal/must"
 	"fencepost/scripts/tests/databases/internal/shop"
 )
@@ -20,6 +22,14 @@ var releases = []string{
 	"98bb882d60084bee5ac8953b986692328e863ef6", // 0.3.0
 	"a55bfa317274706ea7e3fb50bd0ddac69959a905", // 0.4.0
 	"5f0cd7b25907c1621b39e4ad69fc972aa56d2d25", // 0.5.0
+}
+
+// sampleSince returns the releases from that index on. With SAMPLE_SEED, it keeps only the newest,
+// and an older one that the seed chooses, so that CI takes no longer with each release.
+func sampleSince(first int) []string {
+	newest := len(releases) - 1
+	chosen := append(testtools.Sample(releases[1:newest]), releases[newest]) // the first needs no build, and has its own tests
+	return slices.DeleteFunc(slices.Clone(releases[first:]), func(commit string) bool { return !slices.Contains(chosen, commit) })
 }
 
 // released is a file of 0.1.0. The tests in this file are about that release.

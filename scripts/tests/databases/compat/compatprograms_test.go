@@ -22,7 +22,7 @@ import (
 func TestCompatWithReleasedPrograms(t *testing.T) {
 	t.Parallel()
 	current := buildUser(t, ".")
-	for _, commit := range releases[1:] { // the first has its own tests: it lacks much of what the program uses
+	for _, commit := range sampleSince(1) { // the first has its own tests: it lacks much of what the program uses
 		released := buildUser(t, extractRelease(t, commit))
 		for _, d := range guard.Dialects() {
 			t.Run(commit[:7]+"/"+string(d), func(t *testing.T) {

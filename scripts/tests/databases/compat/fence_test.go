@@ -72,7 +72,7 @@ func TestCompatOfLockWithFence(t *testing.T) {
 	today := buildProgram(t, "../../../..")
 	cluster := nodes.Start(t, nodes.Config{Program: today, Count: 1})
 	store := shop.NewStore(t, guard.Postgres)
-	for _, commit := range releases[firstWithFence:] {
+	for _, commit := range sampleSince(firstWithFence) {
 		old := buildProgram(t, extractSource(t, commit))
 		s := &fencedSite{Shop: store.EmptyDatabase(t, "fence_"+commit[:7]), endpoints: cluster.Endpoints()}
 		s.Create("by@", "(tenant int)")

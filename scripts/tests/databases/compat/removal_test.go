@@ -20,20 +20,20 @@ import (
 // removes the guard at once. No watermark and no outbox row is lost on either way.
 func TestCompatThroughRemoval(t *testing.T) {
 	t.Parallel()
-	setUps := []releasedSetUp{firstSetUp}
-	for _, commit := range releases[1:] {
-		setUps = append(setUps, buildSetUp(t, commit))
+	setUps := map[string]releasedSetUp{releases[0]: firstSetUp}
+	for _, commit := range sampleSince(1) {
+		setUps[commit] = buildSetUp(t, commit)
 	}
 	for _, d := range dbserver.All {
 		t.Run(string(d), func(t *testing.T) {
 			t.Parallel()
 			s := shop.NewStore(t, d)
-			for i, setUp := range setUps {
-				if i == 0 && d == guard.MySQL { // which 0.1.0 did not support
+			for commit, setUp := range setUps {
+				if commit == releases[0] && d == guard.MySQL { // which 0.1.0 did not support
 					continue
 				}
 				for way, upgrade := range map[string]bool{"upgraded": true, "directly": false} {
-					name := fmt.Sprint(way, "_", releases[i][:7])
+					name := fmt.Sprint(way, "_", commit[:7])
 					t.Run(name, func(t *testing.T) { throughRemoval(s.EmptyDatabase(t, name), setUp, upgrade) })
 				}
 			}

@@ -17,21 +17,15 @@ import (
 	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
-	"fencepost/scripts/testkit/testtools"
 	"fencepost/scripts/tests/databases/internal/dbserver"
+	"fencepost/scripts/tests/databases/internal/orms"
 )
-
-// installPostgres returns the directory with the programs of a major version.
-func installPostgres(t testing.TB, version string) string {
-	testtools.Need(t, "micromamba")
-	return tools.Install(t, `micromamba create -q -y -p "$PWD/server" -c conda-forge postgresql=`+version) + "/server/bin"
-}
 
 // eachVersion runs a test with the versions that have login triggers.
 func eachVersion(t *testing.T, test func(t *testing.T, bin string)) {
 	t.Parallel()
-	for _, version := range testtools.Sample([]string{"17", "18"}) {
-		t.Run(version, func(t *testing.T) { test(t, installPostgres(t, version)) })
+	for _, version := range orms.LoginFenceVersions() {
+		t.Run(version, func(t *testing.T) { test(t, tools.Postgres(t, version)) })
 	}
 }
 

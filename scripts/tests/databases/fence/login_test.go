@@ -262,7 +262,7 @@ func TestLoginFenceOnAnOlderServerNamesTheOtherWay(t *testing.T) {
 	t.Parallel()
 	d := onServer(t, dbserver.Start(t, guard.Postgres)).as("postgres")
 	if d.admin("SHOW server_version_num") >= "17" {
-		d = d.on(dbserver.StartPostgres(t, installPostgres(t, "16")))
+		d = d.on(dbserver.StartPostgres(t, tools.Postgres(t, "16")))
 	}
 	d.fails(setUp("--protect-login jobs=payroll"), "--fence TABLE")
 	d.wantNoStart("--fence TABLE")

@@ -13,7 +13,7 @@ import (
 
 // BenchmarkLoginFence compares a fenced database with an unfenced one, in turns, and reports medians.
 func BenchmarkLoginFence(b *testing.B) {
-	server := startWithRoles(b, installPostgres(b, "18"), "--autovacuum=off")
+	server := startWithRoles(b, tools.Postgres(b, "18"), "--autovacuum=off")
 	unfenced := server.create(b)
 	d := server.create(b).protect()
 	options := d.takeOver()
