@@ -21,7 +21,6 @@ import (
 
 const (
 	release030 = "98bb882d60084bee5ac8953b986692328e863ef6"
-	release040 = "a55bfa317274706ea7e3fb50bd0ddac69959a905"
 
 	showSecrets = "kubectl get secret fencepost fencepost-admin fencepost-backup fencepost-metrics -o jsonpath={..data}"
 	showPods    = "kubectl get pod fencepost-0 fencepost-1 fencepost-2 -o jsonpath={.items[*].metadata.uid}"
@@ -33,14 +32,36 @@ const (
 	asPasted = "set +e\n"
 )
 
+// A chartRelease is a release that has the chart. Its image has the tag VERSION-dev.
+type chartRelease struct{ version, commit string }
+
+// chartReleases has the oldest first.
+var chartReleases = []chartRelease{
+	{"0.4.0", "a55bfa317274706ea7e3fb50bd0ddac69959a905"},
+	{"0.5.0", "5f0cd7b25907c1621b39e4ad69fc972aa56d2d25"},
+}
+
+// scenario names the upgrade from this release, and its namespace.
+func (r chartRelease) scenario() string { return "released" + strings.ReplaceAll(r.version, ".", "") }
+
+// dir has the release's source and program. Only the test's child process knows it.
+func (r chartRelease) dir() string { return filepath.Join(os.Getenv("CHART_RELEASES"), r.version) }
+
 // The scenarios mostly wait, so they share one control plane, and all run at once.
 func TestChart(t *testing.T) {
 	t.Parallel()
 	scenarios := map[string]func(*operator){
 		"routine": routineSteps, "disasters": disasters, "one": oneNode, "rendered": renderedOnly, "manifests": manifestsOverOldRelease,
-		"released": upgradeOfReleasedChart, "pipeline": pipeline, "attempts": repeatedAttempts, "subchart": subchart,
+		"pipeline": pipeline, "attempts": repeatedAttempts, "subchart": subchart,
 	}
-	chosen := append([]string{"routine", "released"}, testtools.Sample([]string{"disasters", "one", "rendered", "manifests", "pipeline", "attempts", "subchart"})...)
+	var upgrades []string
+	for _, release := range chartReleases {
+		scenarios[release.scenario()] = release.upgrade
+		upgrades = append(upgrades, release.scenario())
+	}
+	newest := len(upgrades) - 1
+	others := append([]string{"disasters", "one", "rendered", "manifests", "pipeline", "attempts", "subchart"}, upgrades[:newest]...)
+	chosen := append([]string{"routine", upgrades[newest]}, testtools.Sample(others)...)
 	if !testnet.IsChild() {
 		testtools.Need(t, "helm", "openssl", "curl", "nsenter", "chroot", "git")
 		old := t.TempDir()
@@ -48,19 +69,26 @@ func TestChart(t *testing.T) {
 			buildRelease(t, release030, old)
 		}
 		released := t.TempDir()
-		buildRelease(t, release040, released)
-		testnet.RunAsChild(t, "OLD_RELEASE="+old, "CHART_RELEASE="+released)
+		for _, release := range chartReleases {
+			if slices.Contains(chosen, release.scenario()) {
+				buildRelease(t, release.commit, filepath.Join(released, release.version))
+			}
+		}
+		testnet.RunAsChild(t, "OLD_RELEASE="+old, "CHART_RELEASES="+released)
 		return
 	}
 	network := testnet.OfChild(t)
 	k := startControlPlane(t)
 	k.must(chartSurroundings(), "create", "-f", "-")
 	program, version := testtools.Program(t), checkout.Version(t)
-	r := startRunner(k, network, map[string]string{
+	images := map[string]string{
 		"registry.example.com/fencepost:" + version: program, "registry.example.com/report:1": program, "fencepost:" + version: program,
-		"registry.example.com/fencepost:0.4.0-dev": filepath.Join(os.Getenv("CHART_RELEASE"), "fencepost"),
 		"fencepost:old": filepath.Join(os.Getenv("OLD_RELEASE"), "fencepost"),
-	})
+	}
+	for _, release := range chartReleases {
+		images["registry.example.com/fencepost:"+release.version+"-dev"] = filepath.Join(release.dir(), "fencepost")
+	}
+	r := startRunner(k, network, images)
 	var running sync.WaitGroup
 	for _, name := range chosen {
 		running.Go(func() {
@@ -71,7 +99,7 @@ func TestChart(t *testing.T) {
 }
 
 func buildRelease(t *testing.T, commit, dir string) {
-	must(t, shell(`cd "$1"; git -C "$2" archive "$3" | tar x; go build -buildvcs=false -o fencepost ./cmd/fencepost`, dir, checkout.Root(t), commit))
+	must(t, shell(`mkdir -p "$1"; cd "$1"; git -C "$2" archive "$3" | tar x; go build -buildvcs=false -o fencepost ./cmd/fencepost`, dir, checkout.Root(t), commit))
 }
 
 // chartSurroundings are machines, volumes that bind on first use, and the other projects' kinds, without their schemas.
@@ -86,7 +114,7 @@ metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-clas
 provisioner: kubernetes.io/no-provisioner
 volumeBindingMode: WaitForFirstConsumer
 `
-	for i := range 70 {
+	for i := range 80 {
 		objects += strings.Replace(volume(fmt.Sprint("volume", i)), "spec: {", "spec: {storageClassName: local, ", 1)
 	}
 	for kind, group := range map[string]string{

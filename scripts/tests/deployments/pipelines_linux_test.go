@@ -3,7 +3,6 @@
 package deployments
 
 import (
-	"os"
 	"regexp"
 	"strings"
 
@@ -136,13 +135,13 @@ func subchart(o *operator) {
 	o.refused(enable, "its volumes are gone")
 }
 
-// A release of 0.4.0's chart upgrades under a holder, with its file of values and with --reuse-values.
-func upgradeOfReleasedChart(o *operator) {
+// An installation of the released chart upgrades under a holder, with its file of values and with --reuse-values.
+func (r chartRelease) upgrade(o *operator) {
 	o.issueCertificates(testca.New(o.t), 90)
-	o.follow("Install", "deploy/chart", os.Getenv("CHART_RELEASE")+"/deploy/chart")
+	o.follow("Install", "deploy/chart", r.dir()+"/deploy/chart")
 	o.follow("Connect a job", addHolder...)
 	o.awaitPermissions()
-	o.await(inPod+"cluster status", "0.4.0")
+	o.await(inPod+"cluster status", r.version)
 	finish := o.hold(o.connectTLS())
 	sameSecrets := o.unchanged(showSecrets)
 	sameCluster := o.unchanged(showCluster)
@@ -150,7 +149,7 @@ func upgradeOfReleasedChart(o *operator) {
 
 	// The hooks work with a pinned image, and the chart alone restarts no node.
 	samePods := o.unchanged(showPods)
-	o.run(upgrade + " --set image.tag=0.4.0-dev" + waiting)
+	o.run(upgrade + " --set image.tag=" + r.version + "-dev" + waiting)
 	o.run("helm rollback fencepost 1")
 	samePods()
 

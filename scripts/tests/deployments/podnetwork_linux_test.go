@@ -27,16 +27,17 @@ type podNetwork struct {
 func newPodNetwork(t *testing.T, network *testnet.Network) *podNetwork {
 	must(t, syscall.Mount("none", "/run", "tmpfs", 0, "")) // for 'ip netns'
 	// Without an address of its own, a bridge takes that of a port, and changes it as pods come and go.
-	must(t, shell(`ip link add name pods address 02:00:00:00:00:01 type bridge; ip addr add "$1/24" dev pods; ip link set pods up`, gateway))
+	must(t, shell(`ip link add name pods address 02:00:00:00:00:01 type bridge; ip addr add "$1/16" dev pods; ip link set pods up`, gateway))
 	relayDNS(t)
 	return &podNetwork{Network: network}
 }
 
 func (n *podNetwork) attach(uid string) (address string, err error) {
 	n.attached++
-	address = fmt.Sprint("10.99.0.", n.attached+1)
+	host := n.attached + 1 // the gateway is the first
+	address = fmt.Sprintf("10.99.%d.%d", host/256, host%256)
 	return address, shell(`ip netns add "$1"; ip link add "$2" up master pods type veth peer name eth0 netns "$1"
-printf 'addr add %s/24 dev eth0\nlink set eth0 up\nlink set lo up\n' "$3" | ip -n "$1" -batch -`, uid, fmt.Sprint("veth", n.attached), address)
+printf 'addr add %s/16 dev eth0\nlink set eth0 up\nlink set lo up\n' "$3" | ip -n "$1" -batch -`, uid, fmt.Sprint("veth", n.attached), address)
 }
 
 func (n *podNetwork) detach(uid string) error { return shell(`ip netns delete "$1"`, uid) }

@@ -85,6 +85,7 @@ func TestVersionFollowsTheChangelog(t *testing.T) {
 }
 
 func TestVersionsThatAreReleasedHaveUpgradeNotesAndChecks(t *testing.T) {
+	firstWithChart := []int{0, 4, 0}
 	for _, r := range changelogReleases(t) {
 		if r.version == checkout.Version(t) {
 			continue // a commit can't contain its own hash
@@ -96,5 +97,8 @@ func TestVersionsThatAreReleasedHaveUpgradeNotesAndChecks(t *testing.T) {
 		wantInFile(t, "CHANGELOG.md", "\n### Upgrading from "+r.version+"\n")
 		wantInFile(t, "scripts/tests/compat/builds_test.go", `"`+r.commit)
 		wantInFile(t, "scripts/tests/databases/compat/compat_test.go", `"`+r.commit)
+		if slices.Compare(versionNumbers(t, r.version), firstWithChart) >= 0 {
+			wantInFile(t, "scripts/tests/deployments/chart_linux_test.go", `"`+r.commit)
+		}
 	}
 }
