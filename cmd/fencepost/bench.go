@@ -76,7 +76,7 @@ and are removed at the end.
 	c.Flags().StringSliceVar(&cfg.Works, "works", cfg.Works, "which work to do")
 	options.Number(c.Flags(), &cfg.StoppedReaders, "stopped-readers", 0, benchMaxClients, "streams of all events that are opened before each cell, and never read")
 	options.Number(c.Flags(), &cfg.Held, "hold", 0, benchMaxHeld, "leases, with a key each, that are held meanwhile; says how much memory the leader uses then")
-	return c
+	return options.DeclareCommand(c, options.QueuesMessages)
 }
 
 func printCells(env *environment, cells []bench.Cell) error {

@@ -41,7 +41,7 @@ fixtures do all this for you: see docs/guide/testing.md.`,
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
-			return server.RunDev(ctx, cfg, env.stdin, env.stdout, env.stderr)
+			return server.RunDev(ctx, cfg, env.stdin, env.stdout, env.messages)
 		},
 	}
 	options.Number(c.Flags(), &cfg.Nodes, "nodes", 1, devMaxNodes, "how many nodes")
@@ -53,7 +53,7 @@ fixtures do all this for you: see docs/guide/testing.md.`,
 	c.Flags().BoolVar(&cfg.Control, "control", false, "for test fixtures: like --exit-with-parent, and take requests on standard input that revoke leases and replace their holders")
 	logFlags(c.Flags(), &cfg.Log, "error")
 	notOnWindows(c, "lock and sync a data directory")
-	return options.DeclareCommand(c, options.Local)
+	return options.DeclareCommand(c, options.Local, options.QueuesMessages)
 }
 
 // checkDev refuses settings that can't work together.

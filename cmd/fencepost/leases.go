@@ -71,7 +71,7 @@ With -o token, only the token is printed:
 	c.Flags().StringVar(&want.Holder, "holder", "", "who holds the lease, for others to see (default user@host)")
 	options.Pairs(c.Flags(), &metadata, "metadata", "shown with the lease; for several pairs, repeat the flag, or put commas between them")
 	keyFlag(c, env)
-	return options.DeclareCommand(c, options.LeaseArgument)
+	return options.DeclareCommand(c, options.LeaseArgument, options.QueuesMessages)
 }
 
 // gaveUp takes back an acquire that was interrupted: nobody would use what it gets.
@@ -106,7 +106,7 @@ func newRenewCommand(env *environment) *cobra.Command {
 	}
 	ttlFlag(c.Flags(), &ttl, "new TTL; it never shortens the time that is left (default: the TTL it had)")
 	tokenFlag(c.Flags(), &token)
-	return options.DeclareCommand(c, options.LeaseArgument)
+	return options.DeclareCommand(c, options.LeaseArgument, options.QueuesMessages)
 }
 
 func newReleaseCommand(env *environment) *cobra.Command {
@@ -129,7 +129,7 @@ func newReleaseCommand(env *environment) *cobra.Command {
 	}
 	tokenFlag(c.Flags(), &token)
 	keyFlag(c, env)
-	return options.DeclareCommand(c, options.LeaseArgument)
+	return options.DeclareCommand(c, options.LeaseArgument, options.QueuesMessages)
 }
 
 func newLeasesCommand(env *environment) *cobra.Command {

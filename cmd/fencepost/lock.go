@@ -23,7 +23,7 @@ type onceClock struct{}
 func newLockCommand(env *environment) *cobra.Command {
 	k := lock.Config{
 		Claim: lock.Claim{TTL: defaultTTL, Wait: time.Minute}, KillAfter: 3 * time.Second, ConflictCode: lock.ExitNotAcquired,
-		Stderr: env.stderr, Connect: env.client,
+		Connect: env.client,
 	}
 	var zone string
 	var fence fenceFlags
@@ -50,6 +50,7 @@ func newLockCommand(env *environment) *cobra.Command {
 			if _, err := env.bearerToken(); err != nil { // a token from a pipe is passed on as a token
 				return err
 			}
+			k.Stderr = env.messages
 			k.Set = env.connectionVariables()
 			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { k.Unset = append(k.Unset, options.Variable(f.Name)) })
 			if k.Fence == nil { // the database is meant for a lock inside the job
@@ -78,7 +79,7 @@ func newLockCommand(env *environment) *cobra.Command {
 	fence.add(f)
 	notOnWindows(c, "stop the command when the lease is lost")
 	warnOutsideLinux(c, "the command outlives a fencepost that is killed, and processes that leave its group are not stopped: write with the token")
-	return options.DeclareCommand(c, options.LeaseArgument, options.NoJSON)
+	return options.DeclareCommand(c, options.LeaseArgument, options.NoJSON, options.QueuesMessages)
 }
 
 const lockHelp = `Run a command while holding a lease.
@@ -144,6 +145,9 @@ it goes on. A script without #! is run by /bin/sh.
 If the lease can't be renewed, the job gets TERM, and KILL before anybody else can get
 the lease. If fencepost itself is killed, the kernel kills the command (Linux only).
 After the machine has slept, the lease is renewed at once, if it has not run out.
+
+If nobody reads standard error, lock goes on, and queues up to 1,024 messages of its own.
+After the release, it waits up to two seconds for the reader.
 
 Some processes can't be stopped in time: those of another user (sudo), grandchildren after
 a kill -9 of fencepost, and all of them while fencepost is stopped (kill -STOP) or the

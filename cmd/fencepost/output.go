@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log"
 	"strconv"
 	"strings"
 
@@ -12,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/lock"
+	"fencepost/cmd/fencepost/internal/logwriter"
 	"fencepost/cmd/fencepost/internal/stream"
 )
 
@@ -51,6 +54,16 @@ func (e *environment) printf(document any, format string, args ...any) error {
 	}
 	_, err := fmt.Fprintf(e.stdout, format, args...)
 	return err
+}
+
+// queueMessages keeps a reader of stderr that stalls or leaves from stopping this command.
+func (e *environment) queueMessages() {
+	e.messages = logwriter.New(lock.WithoutSignals(e.stderr))
+	if log.Writer() == e.stderr { // net/http reports some faults there
+		log.SetOutput(e.messages)
+	}
+	e.stderr = e.messages
+	e.stdout = e.messages.Before(e.stdout)
 }
 
 // warn prints a warning, whatever --log-level says.

@@ -16,6 +16,7 @@ import (
 	"fencepost/cluster/certs"
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/logwriter"
 	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/cmd/fencepost/internal/server"
 	"fencepost/cmd/fencepost/internal/stream"
@@ -26,6 +27,7 @@ import (
 type environment struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
+	messages       *logwriter.Writer // the same as stderr, for a command with options.QueuesMessages
 
 	endpoints []string
 	authToken string
@@ -57,10 +59,16 @@ func (e *environment) run(ctx context.Context, args []string) int {
 	e.patience = connectTimeout
 	root := newRootCommand(e)
 	root.SetArgs(args)
-	if cmd, _, _ := root.Find(args); cmd.Name() == "server" {
+	found, _, _ := root.Find(args)
+	if found.Name() == "server" {
 		hangups, stop := server.CatchSignals() // before the configuration is read, which can take a while
 		defer stop()
 		e.hangups = hangups
+	}
+	if options.CommandHas(found, options.QueuesMessages) {
+		e.queueMessages()
+		defer e.messages.Flush()
+		root.SetErr(e.stderr)
 	}
 	cmd, err := root.ExecuteContextC(ctx)
 	if err != nil && !e.started {

@@ -46,7 +46,7 @@ SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT sto
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
-			return server.Run(ctx, config, env.stderr)
+			return server.Run(ctx, config, env.messages)
 		},
 	}
 	f := c.Flags()
@@ -98,7 +98,7 @@ SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT sto
 	options.Declare(f, "pprof-addr", options.ListenAddress)
 	logFlags(f, &s.Log, "info")
 	notOnWindows(c, "lock and sync a data directory")
-	return options.DeclareCommand(c, options.Local, options.UsesTLS, options.NoJSON)
+	return options.DeclareCommand(c, options.Local, options.UsesTLS, options.NoJSON, options.QueuesMessages)
 }
 
 // serverConfig returns the settings that the server's flags and the global ones have.

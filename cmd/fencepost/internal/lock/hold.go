@@ -43,12 +43,6 @@ type heldLease interface {
 	Err() error
 }
 
-// A flushWriter writes in the background.
-type flushWriter interface {
-	io.Writer
-	Flush()
-}
-
 // holding is a command that runs under a lease. One goroutine uses it.
 type holding struct {
 	lease          heldLease
@@ -56,7 +50,7 @@ type holding struct {
 	send           func(syscall.Signal) error // to the group
 	signals        <-chan os.Signal
 	killAfter, ask time.Duration
-	messages       flushWriter // for tell
+	messages       io.Writer // for tell
 
 	polls, waited int  // of the terminal; of these, in a row with the command waiting for it
 	refused       bool // a signal could not be sent
@@ -87,14 +81,6 @@ func (h *holding) kill(why string) {
 
 // tell says something without waiting for the reader. A full pipe or Ctrl-S must not delay a KILL.
 func (h *holding) tell(format string, args ...any) { say(h.messages, format, args...) }
-
-// backgroundWriter may write to a terminal that the command has.
-type backgroundWriter struct{ io.Writer }
-
-func (w backgroundWriter) Write(message []byte) (n int, err error) {
-	inBackground(func() { n, err = w.Writer.Write(message) })
-	return n, err
-}
 
 // run forwards signals, and ends the command before the lease can be another's. It
 // returns when the command itself has ended; lost says whether, and why, that is
@@ -264,7 +250,6 @@ func (h *holding) settle() {
 // finish ends what the command has left behind; exited says that no signal ended it. An error: some of it
 // may still be there, and so the lease must not be released.
 func (h *holding) finish(exited bool) error {
-	defer h.messages.Flush()
 	if h.group.empty() {
 		return nil
 	}

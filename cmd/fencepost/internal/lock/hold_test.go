@@ -45,10 +45,6 @@ func (l *sleepyLease) leave(d time.Duration) {
 	l.deadline = time.Now().Add(d)
 }
 
-type discard struct{ io.Writer }
-
-func (discard) Flush() {}
-
 func TestAfterASleepTheJobGetsTermBeforeKill(t *testing.T) {
 	const ms = time.Millisecond
 	for name, tt := range map[string]struct {
@@ -68,7 +64,7 @@ func TestAfterASleepTheJobGetsTermBeforeKill(t *testing.T) {
 				lease.leave(54 * time.Second)
 				job := &group{exited: make(chan syscall.WaitStatus)}
 				sent := make(map[syscall.Signal]time.Time)
-				h := &holding{lease: lease, group: job, killAfter: 3 * time.Second, ask: 3 * time.Second, messages: discard{io.Discard}}
+				h := &holding{lease: lease, group: job, killAfter: 3 * time.Second, ask: 3 * time.Second, messages: io.Discard}
 				h.send = func(s syscall.Signal) error {
 					if sent[s].IsZero() {
 						sent[s] = time.Now()
@@ -106,7 +102,7 @@ func TestASleepEndsTheTimeThatAShellsChildrenHaveAfterTerm(t *testing.T) {
 		lease := &sleepyLease{lost: make(chan struct{})}
 		lease.leave(54 * time.Second)
 		job := &group{id: syscall.Getpgrp()} // any group that is not empty
-		h := &holding{lease: lease, group: job, messages: discard{io.Discard}}
+		h := &holding{lease: lease, group: job, messages: io.Discard}
 		h.send = func(s syscall.Signal) error {
 			job.over = s == syscall.SIGKILL
 			return nil

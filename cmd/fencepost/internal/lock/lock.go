@@ -41,6 +41,13 @@ func (a *Claim) Options() []client.AcquireOption {
 	}
 }
 
+// Messages is a writer that never waits for its reader, as logwriter.Writer.
+type Messages interface {
+	io.Writer
+	CatchUp() // waits a moment for the reader
+	Flush()   // waits longer, before the process ends
+}
+
 // Config describes one run of a command. The command gets the standard streams of this process.
 type Config struct {
 	Name string // of the lease
@@ -54,7 +61,7 @@ type Config struct {
 	Timeout      time.Duration  // of each call, beyond Wait
 	ConflictCode int            // the exit code if somebody else holds the lease
 	Quiet        bool           // print only warnings and failures
-	Stderr       io.Writer      // for messages
+	Stderr       Messages
 	Connect      func(...client.Option) (*client.Client, error)
 }
 

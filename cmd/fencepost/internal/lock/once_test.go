@@ -40,6 +40,9 @@ func (p *printed) Write(b []byte) (int, error) {
 	return p.text.Write(b)
 }
 
+func (*printed) CatchUp() {}
+func (*printed) Flush()   {}
+
 func TestAnEndlessCheckPausesAndNamesTheCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

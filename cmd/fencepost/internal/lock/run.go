@@ -18,7 +18,6 @@ import (
 
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/exit"
-	"fencepost/cmd/fencepost/internal/logwriter"
 )
 
 const (
@@ -45,7 +44,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return cannotRun(err) // before a lease is taken for nothing
 	}
 	// A standby may start before its cluster does.
-	c, err := k.Connect(client.WithConnectTimeout(client.Forever), client.WithLogger(newClientLog(backgroundWriter{k.Stderr})))
+	c, err := k.Connect(client.WithConnectTimeout(client.Forever), client.WithLogger(newClientLog(k.Stderr)))
 	if err != nil {
 		return err
 	}
@@ -121,6 +120,8 @@ func NotStarted(prefix string, err error) error {
 // command is left. Before that it calls record, unless that is nil, if the
 // command has exited with 0 and was not stopped for the loss of the lease.
 func (k *lock) hold(l *client.Lease, record func() error) error {
+	// Our messages come before the command's output, unless their reader is slow.
+	k.Stderr.CatchUp()
 	if err := l.Err(); err != nil { // we were stopped for a while
 		return exit.With(ExitNotAcquired, fmt.Errorf("the command was not started: %w", err))
 	}
@@ -130,7 +131,7 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 		return cannotRun(err)
 	}
 	h := &holding{lease: l, group: g, send: g.signal, signals: k.signals, killAfter: k.KillAfter, ask: min(k.KillAfter, k.TTL/LossParts)}
-	h.messages = logwriter.New(backgroundWriter{k.Stderr}, false)
+	h.messages = k.Stderr
 	status, lost := h.run()
 	left := h.finish(status.Exited() && lost == nil)
 	g.terminal.takeBack(status)
@@ -155,7 +156,7 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	if lost != nil && (!recording || k.Once.AtMostOnce) {
 		return exit.With(ExitLost, lost)
 	}
-	dieOfInterrupt(status)
+	k.dieOfInterrupt(status)
 	return result
 }
 

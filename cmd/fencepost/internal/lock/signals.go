@@ -12,11 +12,7 @@ import (
 // notify has the signals sent to us, until the function that it returns is called.
 func (k *lock) notify() (stop func()) {
 	k.signals = catchSignals(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT, syscall.SIGWINCH)
-	// A message of ours to a reader that has gone must not end us, and thereby the
-	// command. Ignoring the signal would hand that on to the command.
-	pipes := make(chan os.Signal, 1)
-	signal.Notify(pipes, syscall.SIGPIPE)
-	return func() { signal.Stop(k.signals); signal.Stop(pipes) }
+	return func() { signal.Stop(k.signals) }
 }
 
 // untilSignal runs work. If a signal asks us to end meanwhile, it calls cancel, and returns that signal.
@@ -41,7 +37,10 @@ func (k *lock) untilSignal(cancel, work func()) (ended os.Signal) {
 
 // catchSuspension keeps job control from stopping us, and so the renewals. It lasts until we exit.
 func catchSuspension() <-chan os.Signal {
-	return catchSignals(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	// Not catchSignals: outside Linux, a message has had SIGTTOU ignored, which the command must not inherit.
+	caught := make(chan os.Signal, 16)
+	signal.Notify(caught, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	return caught
 }
 
 // catchSignals leaves out what was ignored when we started (nohup): that stays so, for the command, too.
@@ -57,8 +56,9 @@ func catchSignals(signals ...os.Signal) chan os.Signal {
 
 // dieOfInterrupt ends us as INT has ended the command. A shell reports that as 130, too.
 // Other callers would see a difference, and get the exit code.
-func dieOfInterrupt(command syscall.WaitStatus) {
+func (k *lock) dieOfInterrupt(command syscall.WaitStatus) {
 	if command.Signaled() && command.Signal() == syscall.SIGINT && calledByShell() {
+		k.Stderr.Flush()
 		signal.Reset(syscall.SIGINT)
 		syscall.Kill(os.Getpid(), syscall.SIGINT)
 		<-time.After(time.Second) // another thread may get the signal

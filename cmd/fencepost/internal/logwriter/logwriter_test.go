@@ -2,9 +2,12 @@ package logwriter
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // A log that nobody reads stops nobody; what does not fit is left out, and that is
@@ -14,11 +17,11 @@ func TestALogThatNobodyReads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := New(out, false)
+	w := New(out)
 	for i := range 10 * logBacklog { // more than the pipe and the backlog take
 		fmt.Fprintln(w, i, strings.Repeat("x", 200))
 	}
-	w.Flush() // gives up
+	w.CatchUp() // gives up
 	read := make(chan string)
 	go func() {
 		all := new(strings.Builder)
@@ -34,12 +37,75 @@ func TestALogThatNobodyReads(t *testing.T) {
 	}()
 	for w.left.Load() > 0 {
 		w.Flush() // until there is room
-		fmt.Fprintln(w, "the end")
 	}
+	for len(w.lines) > 0 {
+		w.Flush()
+	}
+	fmt.Fprintln(w, "the end")
 	got := <-read
 	if !strings.HasPrefix(got, "0 x") || !strings.Contains(got, "lines of this log are left out") {
 		t.Errorf("got %.200q and so on", got)
 	}
 	out.Close()
 	in.Close()
+}
+
+// inBubble runs a test with a fake clock, and a Writer whose reader takes only what the test reads.
+func inBubble(t *testing.T, test func(t *testing.T, w *Writer, r io.Reader)) {
+	synctest.Test(t, func(t *testing.T) {
+		r, to := io.Pipe()
+		w := New(to)
+		defer close(w.lines)
+		defer r.Close()
+		test(t, w, r)
+	})
+}
+
+func TestWaitsForAStalledReaderAreBounded(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *Writer, _ io.Reader) {
+		fmt.Fprintln(w, "unread")
+		for _, step := range []struct {
+			name string
+			wait func()
+			want time.Duration
+		}{{"the first CatchUp", w.CatchUp, logCatchUp}, {"the second CatchUp", w.CatchUp, 0}, {"Flush", w.Flush, logFlush}} {
+			began := time.Now()
+			step.wait()
+			if got := time.Since(began); got != step.want {
+				t.Errorf("%s took %s, want %s", step.name, got, step.want)
+			}
+		}
+	})
+}
+
+func TestOtherOutputFollowsTheMessages(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *Writer, r io.Reader) {
+		const pause = logCatchUp / 2
+		time.AfterFunc(pause, func() { io.Copy(io.Discard, r) })
+		began := time.Now()
+		fmt.Fprintln(w, "message")
+		fmt.Fprintln(w.Before(io.Discard), "result")
+		if got := time.Since(began); got != pause {
+			t.Errorf("the result was written after %s, and the message after %s", got, pause)
+		}
+	})
+}
+
+func TestAFlushCountsTheLastLinesThatWereLeftOut(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *Writer, r io.Reader) {
+		w.SetJSON(true)
+		var want strings.Builder
+		for i := range 1 + logBacklog { // one is being written
+			fmt.Fprintln(io.MultiWriter(w, &want), i)
+			synctest.Wait()
+		}
+		fmt.Fprintln(w, "too")
+		fmt.Fprintln(w, "many")
+		fmt.Fprintln(&want, `{"@level":"warn","@message":"2 lines of this log are left out: nobody read it"}`)
+		go w.Flush()
+		got := make([]byte, want.Len())
+		if _, err := io.ReadFull(r, got); err != nil || string(got) != want.String() {
+			t.Errorf("got %s, %v", got, err)
+		}
+	})
 }

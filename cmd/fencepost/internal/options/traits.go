@@ -86,6 +86,8 @@ const (
 	UsesTLS        CommandTrait = "uses-tls"     // although it is Local
 	UsesTimeout    CommandTrait = "uses-timeout" // although it is Local
 	NoJSON         CommandTrait = "no-json"      // it ignores --output
+	// QueuesMessages marks a command that serves, or has leases in its care. It never waits for the reader of stderr.
+	QueuesMessages CommandTrait = "queues-messages"
 
 	// These say what the first argument is, for the shell's completion and for warnings.
 	LeaseArgument  CommandTrait = "lease-argument"

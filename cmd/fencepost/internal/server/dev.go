@@ -20,6 +20,7 @@ import (
 
 	"fencepost/cluster"
 	"fencepost/cmd/fencepost/internal/logwriter"
+	"fencepost/cmd/fencepost/internal/stream"
 	"fencepost/httpapi"
 )
 
@@ -46,7 +47,7 @@ type DevConfig struct {
 
 // RunDev is Run for such a cluster. It tells stdout how to use it. It has no files to reload, so
 // SIGHUP stops it.
-func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout, stderr io.Writer) error {
+func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout io.Writer, writer *logwriter.Writer) error {
 	defer surviveBrokenPipes()() // or the data would stay behind
 	ctx, release := stopOnHangup(ctx)
 	defer release()
@@ -63,8 +64,7 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout, stderr io
 		return err
 	}
 	peers := nodes[0].Peers
-	writer := logwriter.New(stderr, c.Log.JSON)
-	defer writer.Flush()
+	writer.SetJSON(c.Log.JSON)
 	log, err := c.newLogger(writer)
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout, stderr io
 	for i, cfg := range nodes {
 		cfg.Logger = log.Named(cfg.Name)
 		wg.Go(func() {
-			if errs[i] = serveNode(ctx, cfg.HTTPAddr, "", cfg, httpapi.Options{}, raft, writer.Flush, input.wrap); errs[i] != nil {
+			if errs[i] = serveNode(ctx, cfg.HTTPAddr, "", cfg, httpapi.Options{}, raft, writer.CatchUp, input.wrap); errs[i] != nil {
 				stop() // one node that cannot run ends them all, with the reason
 			}
 		})
@@ -97,11 +97,17 @@ func RunDev(ctx context.Context, c DevConfig, stdin io.Reader, stdout, stderr io
 		})
 	}
 	if AwaitReady(ctx, peers) {
-		c.announce(stdout, peers)
+		// A reader that stalls must not keep the cluster from stopping.
+		_, _ = stream.Interruptible(ctx, func() (none struct{}, err error) {
+			c.announce(stdout, peers)
+			return none, nil
+		})
 	}
 	close(announced)
 	wg.Wait()
-	return c.reportStop(stdout, cmp.Or(errs...)) // the other errors most likely say the same
+	last := logwriter.New(stdout)
+	defer last.Flush()
+	return c.reportStop(last, cmp.Or(errs...)) // the other errors most likely say the same
 }
 
 // newLogger returns the logger of all nodes. It hides that they miss each other, unless more than errors is asked for.

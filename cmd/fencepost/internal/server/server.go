@@ -55,15 +55,14 @@ type Log struct {
 	JSON  bool
 }
 
-// Run runs a node until ctx ends, and logs to stderr. It sets up the whole process: its
+// Run runs a node until ctx ends, and logs to writer. It sets up the whole process: its
 // garbage collector and its metrics. A node that must not go on exits the process.
-func Run(ctx context.Context, c Config, stderr io.Writer) error {
+func Run(ctx context.Context, c Config, writer *logwriter.Writer) error {
 	c.defaultAlone()
 	if err := limitMemory(c.MemoryLimit, cgroupLimit()); err != nil {
 		return err
 	}
-	writer := logwriter.New(stderr, c.Log.JSON)
-	defer writer.Flush()
+	writer.SetJSON(c.Log.JSON)
 	log, err := c.Log.newLogger(writer, c.Node.Name, nil)
 	if err != nil {
 		return err
@@ -89,7 +88,7 @@ func Run(ctx context.Context, c Config, stderr io.Writer) error {
 		}
 		defer stop()
 	}
-	return serveNode(ctx, listen, c.ProbeAddr, c.Node, httpapi.Options{Limits: c.Limits, Access: permissions}, processMetrics(log), writer.Flush, unwrapped)
+	return serveNode(ctx, listen, c.ProbeAddr, c.Node, httpapi.Options{Limits: c.Limits, Access: permissions}, processMetrics(log), writer.CatchUp, unwrapped)
 }
 
 func unwrapped(node *cluster.Node) httpapi.Node { return node }
