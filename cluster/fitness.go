@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/internal/noroom"
 )
 
 const (
@@ -113,10 +114,19 @@ func (c *Config) warnOfOpenPort() {
 	c.Logger.Warn("Raft listens without TLS: whoever reaches this port can change everything; keep it in a network that you trust, or see --raft-tls-cert", "raft", c.RaftAddr)
 }
 
+// diskError is why the disk has no room for the log; nil: it has, or m is nil.
+func (m *member) diskError() error {
+	if m == nil {
+		return nil
+	}
+	return m.store.Full()
+}
+
 // unfitness is why this node should not lead; "": it can.
 func unfitness(cfg *Config, mb *member) string {
-	if mb != nil && mb.store.Full() != nil {
-		return "its disk is full"
+	if full := mb.diskError(); full != nil {
+		state, _ := noroom.Describe(full)
+		return "its disk " + state
 	}
 	if err := cfg.certificateError(); err != nil {
 		return err.Error()

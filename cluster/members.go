@@ -363,7 +363,7 @@ func apiProblem(mb *member, node *fsmpb.Node, answer PeerStatus, err error) stri
 	if err == nil {
 		err = fmt.Errorf("node %s answers there", answer.Name)
 	}
-	return fmt.Sprintf("it takes part in Raft, but its API does not answer at %s (%v). Check its --advertise-http and the firewall", node.HttpAddr, err)
+	return fmt.Sprintf("it takes part in Raft, but its API does not answer at %s (%v). Check its --advertise-http and the firewall, and that large packets get through", node.HttpAddr, err)
 }
 
 // raftProblem explains a member whose API answers, while this leader's heartbeats keep failing; "": they don't.

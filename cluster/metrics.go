@@ -42,7 +42,7 @@ func newMetrics() *metrics {
 			Name: "fencepost_pauses_total", Help: "Times that this process was paused for as long as the leader lease.",
 		}),
 		diskFull: register.NewGauge(prometheus.GaugeOpts{
-			Name: "fencepost_disk_full", Help: "1 while this node finds no room on its disk for the log.",
+			Name: "fencepost_disk_full", Help: "1 while this node finds no room on its disk for the log: it lacks bytes, inodes or quota.",
 		}),
 		snapshotsMissed: register.NewCounter(prometheus.CounterOpts{
 			Name: "fencepost_snapshots_failed_total", Help: "Snapshots that this node could not take; until it can, its log grows.",

@@ -60,7 +60,7 @@ func (rs *restores) roomOf(ctx context.Context, mb *member, m *fsmpb.Node) *Room
 			return &f.Condition.Room
 		}
 		if err == nil || try == roomTries || !mb.healthy(m.Id) {
-			rs.cfg.Logger.Warn("cannot check whether the backup fits on a member: it is down, or runs an older version", "name", m.Name, "error", err)
+			rs.cfg.Logger.Warn("cannot check whether the backup fits on a member: it does not answer, or runs an older version", "name", m.Name, "error", err)
 			return nil
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"fencepost/cluster/internal/clock"
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
+	"fencepost/internal/noroom"
 )
 
 // reporter says how a node is doing.
@@ -114,8 +115,9 @@ func (rp *reporter) Status() Status {
 // conditionWithProblems adds what an operator has to repair on this node.
 func (rp *reporter) conditionWithProblems() *Condition {
 	c := rp.condition()
-	if mb := rp.life.member.Load(); mb != nil && mb.store.Full() != nil {
-		c.Problems = append(c.Problems, "its disk is full, so it stores nothing. Make room, or enlarge it")
+	if full := rp.life.member.Load().diskError(); full != nil {
+		state, remedy := noroom.Describe(full)
+		c.Problems = append(c.Problems, "its disk "+state+", so its log can't grow. "+remedy)
 	}
 	for _, cert := range rp.cfg.certificates() {
 		c.Problems = append(c.Problems, cert.Endings()...)
@@ -245,7 +247,7 @@ func (rp *reporter) Ready() error {
 		}
 		return errors.New("not registered with the others yet")
 	case mb.store.Full() != nil:
-		return fmt.Errorf("no room on the disk for the log: %w", mb.store.Full())
+		return fmt.Errorf("no room on the disk for the log: %w", noroom.Explain(mb.store.Full()))
 	case rp.cfg.certificateError() != nil:
 		return rp.cfg.certificateError()
 	case s.LeaderURL == "":

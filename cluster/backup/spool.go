@@ -10,6 +10,7 @@ import (
 
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
+	"fencepost/internal/noroom"
 )
 
 const (
@@ -71,7 +72,7 @@ func NewSpool(dir string, limit int64, upload io.Reader, free FreeSpace) (*Spool
 	}
 	f, err := os.CreateTemp(dir, spoolPattern)
 	if err != nil {
-		return nil, fmt.Errorf("spool the backup: %w", err)
+		return nil, fmt.Errorf("spool the backup: %w", noroom.Explain(err))
 	}
 	s := &Spool{file: f}
 	room := func(bytes int64) bool {

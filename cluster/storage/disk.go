@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/internal/noroom"
 )
 
 // disk is what a node knows of the disk that its log is on. There are two kinds of failure.
@@ -30,7 +31,7 @@ type disk struct {
 	written atomic.Uint64 // bytes of log, with what there was at the start
 
 	mu     sync.Mutex // guards what follows
-	full   error      // of the write that found it full; nil: there is room, as far as is known
+	full   error      // of the last write that found it full; nil: there is room, as far as is known
 	since  time.Time
 	failed error // why nothing is written any more
 }
@@ -78,14 +79,16 @@ func (d *disk) noteFull(err error) {
 	d.mu.Lock()
 	first := d.full == nil
 	if first {
-		d.full, d.since = err, time.Now()
+		d.since = time.Now()
 	}
+	d.full = err
 	d.mu.Unlock()
 	if !first {
 		return
 	}
 	d.gauge.Set(1)
-	d.log.Error("the disk of the log is full: this node gives leadership away, and acknowledges nothing that it cannot store", "error", err)
+	state, _ := noroom.Describe(err)
+	d.log.Error("the disk of the log "+state+": this node gives leadership away, and acknowledges nothing that it cannot store", "error", err)
 	await.Signal(d.filled)
 }
 

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/datadir"
+	"fencepost/internal/noroom"
 )
 
 // snapshotStore is Raft's store of snapshots. It also removes what a failed snapshot leaves behind,
@@ -37,11 +39,20 @@ const metaChecksumFile = "meta.sum"
 func openSnapshots(dataDir string, log hclog.Logger) (*snapshotStore, error) {
 	s, err := raft.NewFileSnapshotStoreWithLogger(dataDir, 2, log)
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(tryNewFile(dataDir), err) // Raft's error has only the text of its cause
 	}
 	t := &snapshotStore{SnapshotStore: s, dir: filepath.Join(dataDir, "snapshots"), log: log, open: make(map[string]bool)}
 	t.clear() // what a crash left
 	return t, nil
+}
+
+// tryNewFile returns why no file can be created in a directory, or nil.
+func tryNewFile(dir string) error {
+	f, err := os.CreateTemp(dir, "probe-*")
+	if err != nil {
+		return noroom.Explain(err)
+	}
+	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
@@ -50,7 +61,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	sink, err := s.SnapshotStore.Create(version, index, term, c, cIndex, trans)
 	if err != nil {
 		s.clear()
-		return nil, err
+		return nil, noroom.Explain(err)
 	}
 	name := sink.ID() + unfinishedSuffix
 	s.open[name] = true

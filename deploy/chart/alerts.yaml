@@ -43,7 +43,7 @@ groups:
         expr: fencepost_disk_full == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no room on its disk for the log."
+          summary: "{{ $labels.instance }} has no room on its disk for the log: it lacks bytes, inodes or quota."
           runbook_url: docs/operations/runbook.md#the-disk-is-full
       - alert: FencepostCertificateExpires
         expr: fencepost_certificate_expires_seconds < 86400

@@ -13,6 +13,7 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/await"
+	"fencepost/internal/noroom"
 )
 
 const (
@@ -115,7 +116,7 @@ func (s *Store) keepWriting(ctx context.Context) {
 			close(synced)
 		}
 		if err != nil && !failing {
-			s.log.Warn("the history can't be written, and will have a gap if that lasts", "error", err)
+			s.log.Warn("the history can't be written, and will have a gap if that lasts", "error", noroom.Explain(err))
 		}
 		failing = err != nil
 	}

@@ -56,7 +56,7 @@ function Node({ name }) {
 	const c = store.cluster
 	const n = c.nodes.find(n => n.name === name)
 	if (!n) return html`<${Detail} view="nodes" kind="Node" name=${name}><p class="empty">There is no such node.</p><//>`
-	const why = n.leader ? 'It leads already.' : n.role !== 'voter' ? 'It does not vote yet.' : !n.healthy ? 'It does not answer.' :
+	const why = n.leader ? 'It leads already.' : n.role !== 'voter' ? 'It does not vote yet.' : !n.healthy ? (answers(n) ? 'It is not ready.' : 'It does not answer.') :
 		!store.me?.admin ? 'Only an admin can do that.' : away() ? 'Open the page of another node for that.' : ''
 	return html`
 		<${Detail} view="nodes" kind="Node" name=${name}>

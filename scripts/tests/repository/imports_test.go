@@ -28,11 +28,11 @@ var layers = map[string][]string{
 	"cluster/datadir":   {},
 	"cluster/certs":     {"internal/hangup"},
 	"cluster/transport": {"cluster/internal/await", "cluster/internal/latency", "cluster/internal/pipeline", "cluster/certs"},
-	"cluster/storage":   {"cluster/internal/await", "cluster/internal/latency", "cluster/datadir", "fsm"},
-	"cluster/backup":    {"fsm"},
+	"cluster/storage":   {"cluster/internal/await", "cluster/internal/latency", "cluster/datadir", "fsm", "internal/noroom"},
+	"cluster/backup":    {"fsm", "internal/noroom"},
 	"cluster/recovery":  {"cluster/storage", "cluster/datadir", "fsm"},
 	"cluster/feed":      {"cluster/internal/await", "fsm"},
-	"cluster":           {"cluster", "fsm", "internal/peers"},
+	"cluster":           {"cluster", "fsm", "internal/noroom", "internal/peers"},
 
 	"httpapi/wire":                {},
 	"httpapi/access":              {"cluster/certs", "cluster/datadir", "fsm"},
@@ -68,12 +68,13 @@ var layers = map[string][]string{
 
 	"internal/fencing": {},
 	"internal/hangup":  {},
+	"internal/noroom":  {},
 	"internal/peers":   {"cluster/certs", "httpapi/wire"},
 
 	"examples": {"client"},
 
 	"guard":   {"internal/fencing"},
-	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
+	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard", "internal/noroom"},
 	"scripts": {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
 }
 

@@ -16,6 +16,7 @@ import (
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/httpapi/wire"
+	"fencepost/internal/noroom"
 )
 
 // KeyFlag is the name of the flag with which a command can be repeated safely.
@@ -26,7 +27,7 @@ func Explain(w io.Writer, cmd *cobra.Command, err error) {
 	if s, ok := errors.AsType[*statusError](err); ok && s.err == nil {
 		return // the command that ended so has said why
 	}
-	fmt.Fprintln(w, display.Printable("fencepost: "+withoutSecrets(err.Error())))
+	fmt.Fprintln(w, display.Printable("fencepost: "+withoutSecrets(noroom.Explain(err).Error())))
 	if next := Advice(cmd, err); next != "" {
 		fmt.Fprintln(w, display.Printable(next))
 	}

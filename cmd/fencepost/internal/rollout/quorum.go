@@ -52,7 +52,7 @@ func keepsQuorum(pods []survey.Answer, replicas int) error {
 	if allMembersUp || onlyLastDown {
 		return nil
 	}
-	return fmt.Errorf("a member is down, so restarting another could lose the quorum. First repair it: see 'fencepost cluster status'. Not up: %s. %s",
+	return fmt.Errorf("a member is down or not ready, so restarting another could lose the quorum. First repair it: see 'fencepost cluster status'. Not up: %s. %s",
 		strings.Join(down, ", "), repairAdvice)
 }
 

@@ -9,7 +9,7 @@ import (
 	"fencepost/httpapi/wire"
 )
 
-// absentHints has a line for each node that is down for no known reason. Removing one takes a leader.
+// absentHints has a line for each node that is silent for no known reason. It may be running. Removing one takes a leader.
 func absentHints(s *wire.Cluster) (lines []string) {
 	for _, n := range s.Nodes {
 		explained := slices.ContainsFunc(s.Problems, func(problem string) bool {
@@ -18,7 +18,8 @@ func absentHints(s *wire.Cluster) (lines []string) {
 		if s.Leader == "" || answers(n) || explained {
 			continue
 		}
-		lines = append(lines, fmt.Sprintf("HINT: %s is a member, but does not answer. Start it; if it exits, its log says why. If it is gone for good, remove it: fencepost cluster remove %s",
+		lines = append(lines, fmt.Sprintf("HINT: %s is a member, but does not answer. If it is stopped, start it; if it exits, its log says why. "+
+			"If it runs, it may be paused or overloaded, or the network may drop its packets, perhaps only large ones. If it is gone for good, remove it: fencepost cluster remove %s",
 			n.Name, display.Quoted(n.Name)))
 	}
 	return lines

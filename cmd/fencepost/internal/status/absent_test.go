@@ -22,7 +22,7 @@ func TestAnAbsentMemberIsToBeStartedOrRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := out.String()
-	if strings.Count(got, "HINT") != 1 || !strings.Contains(got, "Start it") || !strings.Contains(got, "cluster remove n2") || strings.Contains(got, "older") {
+	if strings.Count(got, "HINT") != 1 || !strings.Contains(got, "If it is stopped, start it") || !strings.Contains(got, "cluster remove n2") || strings.Contains(got, "older") {
 		t.Errorf("want one hint, about n2, in:\n%s", got)
 	}
 }
