@@ -126,7 +126,7 @@ func TestP7_AForwardedRenewalDoesNotWaitBehindDeadDials(t *testing.T) {
 		for range dead {
 			stuck.Go(func() { f.renew(t) }) // they get the connection that the next one makes
 		}
-		time.Sleep(60 * time.Millisecond)
+		time.Sleep(110 * time.Millisecond)
 		if got := f.dials.Load(); got != dead {
 			t.Fatalf("%d dials hang, want %d", got, dead)
 		}
@@ -135,5 +135,37 @@ func TestP7_AForwardedRenewalDoesNotWaitBehindDeadDials(t *testing.T) {
 			t.Errorf("the renewal took %s, want at most 100ms", got)
 		}
 		stuck.Wait()
+	})
+}
+
+func TestP7_AnAbandonedRenewalCostsNoConnectionToTheLeader(t *testing.T) {
+	withBurstFollower(t, func(t *testing.T, f *burstFollower) {
+		f.renew(t)
+		for range 10 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			f.post(ctx, "/v1/leases/l/renew", `{"token":1}`)
+			cancel()
+		}
+		if got := f.dials.Load(); got != 1 {
+			t.Errorf("the follower has made %d connections, want 1", got)
+		}
+	})
+}
+
+func TestALeaderThatHangsGetsFewDials(t *testing.T) {
+	withBurstFollower(t, func(t *testing.T, f *burstFollower) {
+		const renewals = 100
+		f.deadDials.Store(renewals)
+		ctx, cancel := context.WithTimeout(t.Context(), 490*time.Millisecond)
+		defer cancel()
+		var burst sync.WaitGroup
+		for range renewals {
+			burst.Go(func() { f.post(ctx, "/v1/leases/l/renew", `{"token":1}`) })
+		}
+		burst.Wait()
+		time.Sleep(time.Minute)
+		if got := f.dials.Load(); got > 20 {
+			t.Errorf("the follower has dialled %d times in half a second, want at most 20", got)
+		}
 	})
 }

@@ -17,9 +17,9 @@ import (
 
 const (
 	dialRound = 50 * time.Millisecond
-	// firstDials is how many dials may start in a round after a quiet time.
+	// firstDials is how many dials may start in every round.
 	firstDials = 2
-	// quietAfter is longer than a round, because a busy node wakes the delayed dials late.
+	// quietAfter is when ended dials no longer count. It is longer than a round, because a busy node wakes late.
 	quietAfter = 4 * dialRound
 )
 
@@ -27,14 +27,15 @@ var errDialNotNeeded = errors.New("the request needs no new connection any more"
 
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// A dialPacer lets twice as many dials start in each round as in the one before. So requests that each do
-// need a connection, like a thousand waits, have theirs within half a second.
-// It never waits for a dial to end, so a dead one delays no other. The zero value is ready for use.
+// A dialPacer lets a few dials start in each round, and two more for each that has ended in the round before.
+// So a node that hangs or is slow gets few, and a dead dial delays no other. But requests that each do need
+// a connection, like a thousand waits, have theirs within ten handshakes' time, or half a second.
+// The zero value is ready for use.
 type dialPacer struct {
 	mu       sync.Mutex // guards what follows
 	roundEnd time.Time
-	allowed  int // in this round
-	started  int
+	allowed  int // more in this round
+	ended    int // in this round
 }
 
 // pace returns nil for nil.
@@ -47,6 +48,7 @@ func (p *dialPacer) pace(dial dialFunc) dialFunc {
 		for !known || waiting.Load() {
 			pause := p.start()
 			if pause == 0 {
+				defer p.end()
 				return dial(ctx, network, address)
 			}
 			select {
@@ -67,16 +69,22 @@ func (p *dialPacer) start() time.Duration {
 	if !now.Before(p.roundEnd) {
 		p.allowed = firstDials
 		if now.Sub(p.roundEnd) < quietAfter {
-			p.allowed = max(firstDials, 2*p.started)
+			p.allowed += 2 * p.ended
 		}
-		p.started = 0
+		p.ended = 0
 		p.roundEnd = now.Add(dialRound)
 	}
-	if p.started == p.allowed {
+	if p.allowed == 0 {
 		return p.roundEnd.Sub(now)
 	}
-	p.started++
+	p.allowed--
 	return 0
+}
+
+func (p *dialPacer) end() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.ended++
 }
 
 // waitingKey finds, in the context of a dial, whether its request is waiting for a connection.

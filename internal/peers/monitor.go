@@ -68,11 +68,12 @@ type Monitor struct {
 // findings are the latest results of all checks. Published ones don't change.
 type findings struct {
 	View
-	since   time.Time // when the leader last changed, which voids all results
-	results map[check]result
-	detour  Route
-	load    requestRate
-	next    chan struct{} // closed when there are newer findings
+	since    time.Time // when the leader last changed, which voids all results
+	results  map[check]result
+	detour   Route
+	electing bool // see isElecting
+	load     requestRate
+	next     chan struct{} // closed when there are newer findings
 }
 
 // A report is how one run of a check has ended.
@@ -149,6 +150,7 @@ func (m *Monitor) nextFindings(ended report) *findings {
 func (m *Monitor) publish(f *findings) {
 	before := f.detour
 	f.detour = f.chooseDetour()
+	f.electing = f.isElecting()
 	if f.detour.URL != before.URL && f.detour.URL != "" && (f.Leader.ID == "" || f.Leader.URL != "") {
 		m.cfg.Log.Info("forwarding by a detour", "leader", f.detour.Leader, "through", f.detour.URL)
 	}

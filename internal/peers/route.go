@@ -15,6 +15,9 @@ const (
 	// rerouteWait is how long requests wait for a detour, from the start of the search. A node that
 	// reaches nobody must not keep its clients from trying another one.
 	rerouteWait = 300 * time.Millisecond
+	// electionWait is how long each request waits for an election. It ends before a renewal of a lease
+	// with a TTL of five seconds is overdue.
+	electionWait = 500 * time.Millisecond
 	// directHeadStart is how long the leader itself may take to answer before relays are tried.
 	directHeadStart = 100 * time.Millisecond
 	// clockRefresh is how long a reading of the cluster clock is counted on from.
@@ -73,7 +76,11 @@ func (m *Monitor) LeaderURL(id string, term uint64) string {
 // early, and waits briefly until found returns true.
 func (m *Monitor) Reroute(ctx context.Context, found func() bool) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, rerouteWait)
+	wait := rerouteWait
+	if m.latest.Load().electing {
+		wait = electionWait
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	m.recheck.Store(true)
 	for f := m.latest.Load(); !found() && !f.searchIsOver(began); f = m.latest.Load() {
@@ -90,11 +97,32 @@ func (f *findings) searchIsOver(began time.Time) bool {
 	leader := f.at(f.Leader.URL)
 	switch {
 	case f.Leader.URL == "":
-		return time.Since(f.since) >= rerouteWait
+		return time.Since(f.since) >= rerouteWait && !f.electing
 	case leader.err != nil:
 		return time.Since(leader.failingSince) >= rerouteWait
 	}
 	return leader.ended.After(began)
+}
+
+// isElecting reports whether a majority of the voters, with this node, answers and has no leader. Another node
+// would then be of no use to a client. Each request waits for the election instead, since thousands of
+// clients that are refused at once are back at once, and take the processor from it.
+func (f *findings) isElecting() bool {
+	if f.Leader.ID != "" {
+		return false
+	}
+	voters, leaderless := 0, 0
+	for _, m := range f.Members {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		urls := f.urlsOf(m.ID)
+		if m.ID == f.ID || len(urls) > 0 && f.at(urls[0]).status.LeaderURL == "" {
+			leaderless++
+		}
+	}
+	return leaderless > voters/2
 }
 
 // advertisedURL returns the URL that the node at a URL gives as its own. With permissions, a node
