@@ -134,7 +134,7 @@ func (k *keeper) drop(l *Lease, cause error) {
 	l.ended = cause
 	delete(k.leases, l)
 	l.renewal.batch = nil
-	l.renewal.closeRounds(0, len(l.renewal.open))
+	l.renewal.closeRounds(0, len(l.renewal.open), (*round).endNow)
 	if l.stopWork != nil {
 		l.stopWork(cause)
 	}

@@ -100,7 +100,7 @@ func TestOpenRenewalsAreBoundedAndEndWhenUseless(t *testing.T) {
 		"released": func(_ *Client, _ *network, l *Lease) { l.Release(l.Context()) },
 		"lost":     func(_ *Client, _ *network, l *Lease) { <-l.Lost() },
 		"closed":   func(c *Client, _ *network, _ *Lease) { c.Close() },
-		"renewed":  func(_ *Client, net *network, _ *Lease) { net.set(nil); sleep(3 * time.Second) },
+		"renewed":  func(_ *Client, net *network, _ *Lease) { net.set(nil); sleep(2*DefaultAttemptTimeout + time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

@@ -103,7 +103,7 @@ func (c *Caller) probeUntilSilent(ctx context.Context, target probeTarget) {
 			timeout = max(minProbeTimeout, min(2*time.Since(began), retry.MaxStretch*minProbeTimeout))
 		case !transport.OutOfDescriptors(err):
 			missed++
-			c.Nodes.CheckOthers(target.node, timeout)
+			c.Nodes.CheckNetwork(target.node, maxMissedProbes*timeout)
 		}
 		if missed == maxMissedProbes {
 			return

@@ -13,13 +13,12 @@ func (a *attempt) answerTime() time.Duration {
 	return cmp.Or(a.overdueAfter, a.timeout)
 }
 
-// checkOthersIfSilent has the connections to the other nodes checked once the attempt has used half its
-// time, so that markSilent knows which to keep. The caller stops the timer when the attempt has ended.
-func (c *Caller) checkOthersIfSilent(a *attempt) *time.Timer {
-	half := a.answerTime() / 2
-	return time.AfterFunc(half, func() {
+// checkNetworkIfSilent has the network checked once the attempt has used half its time, so that
+// markSilent knows which connections to keep. The caller stops the timer when the attempt has ended.
+func (c *Caller) checkNetworkIfSilent(a *attempt) *time.Timer {
+	return time.AfterFunc(a.answerTime()/2, func() {
 		if a.suspect.Load() {
-			c.Nodes.CheckOthers(a.node, half)
+			c.Nodes.CheckNetwork(a.node, a.answerTime())
 		}
 	})
 }
@@ -29,6 +28,6 @@ func (c *Caller) checkOthersIfSilent(a *attempt) *time.Timer {
 func (c *Caller) markSilent(a *attempt) {
 	c.Nodes.MarkSilent(a.node)
 	if a.suspect.Swap(false) || c.Config.CustomTransport {
-		c.Nodes.CloseUnproven(a.node, a.answerTime())
+		c.Nodes.CloseSuspects(a.node, a.answerTime())
 	}
 }

@@ -68,7 +68,7 @@ func (c *Caller) noAnswerOnStream(node *endpoints.Endpoint, err error) result {
 	case errors.Is(err, context.Canceled):
 	case errors.Is(err, context.DeadlineExceeded): // also the application's: short ones must not keep the client at a silent node
 		c.Nodes.MarkSilent(node)
-		c.Nodes.CloseUnproven(node, c.Config.AttemptTimeout)
+		c.Nodes.CloseSuspects(node, c.Config.AttemptTimeout)
 	default:
 		c.Nodes.MarkFailed(node, "")
 	}

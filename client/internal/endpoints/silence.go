@@ -1,37 +1,66 @@
 package endpoints
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Silence on a connection that has worked before has two causes. If the node is slow or hangs, the
 // connections to the other nodes are worth keeping. If a NAT or a firewall has forgotten the connection, it
 // has probably forgotten them all, and the next attempt needs a new one. A ping tells the two apart.
 
-// CheckOthers is for a request that has had no answer from e for a while, and is not overdue yet.
-// It pings the other nodes on their idle connections, unless they have answered in that time.
-func (s *Set) CheckOthers(e *Endpoint, silentFor time.Duration) {
-	for _, other := range s.unheardFor(silentFor) {
-		if other != e && other.HTTP.HasIdle() {
-			s.ping(other)
+// checkLasts is for how many timeouts an answered ping counts. So a cluster that stays slow gets few pings.
+const checkLasts = 4
+
+// CheckNetwork is for a request that has had no answer from e for half its timeout. It pings the next node
+// to which there is an idle connection, unless the network is known to work.
+func (s *Set) CheckNetwork(e *Endpoint, timeout time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.networkWorks(e, timeout/2) || s.isPinging() {
+		return
+	}
+	for _, other := range after(e, s.all) {
+		if other.HTTP.HasIdle() {
+			s.ping(other, checkLasts*timeout)
+			return
 		}
 	}
 }
 
-// CloseUnproven is for a request that is overdue at e. It closes the idle connections of e, and of each
-// node that has not answered in that time.
-func (s *Set) CloseUnproven(e *Endpoint, silentFor time.Duration) {
-	for _, suspect := range append(s.unheardFor(silentFor), e) {
+// CloseSuspects is for a request that has had no answer from e for its timeout. It closes the idle
+// connections to e, and all others unless the network is known to work.
+func (s *Set) CloseSuspects(e *Endpoint, timeout time.Duration) {
+	suspects := []*Endpoint{e}
+	s.mu.Lock()
+	if !s.networkWorks(e, timeout) {
+		suspects = append(suspects, after(e, s.all)...)
+	}
+	s.mu.Unlock()
+	for _, suspect := range suspects {
 		suspect.Stream.Retire()
 		suspect.HTTP.DiscardIdle()
 	}
 }
 
-func (s *Set) unheardFor(d time.Duration) (list []*Endpoint) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, e := range s.all {
-		if time.Since(e.heardAt) >= d {
-			list = append(list, e)
-		}
+// networkWorks reports whether another node has answered while e was silent, or a recent check still counts.
+// The caller holds the mutex.
+func (s *Set) networkWorks(e *Endpoint, silentFor time.Duration) bool {
+	now := time.Now()
+	heard := func(other *Endpoint) bool { return other != e && now.Sub(other.heardAt) < silentFor }
+	return now.Before(s.checkedUntil) || slices.ContainsFunc(s.all, heard)
+}
+
+// isPinging needs the mutex.
+func (s *Set) isPinging() bool {
+	return slices.ContainsFunc(s.all, func(e *Endpoint) bool { return e.pinging })
+}
+
+// after returns the endpoints of a list other than e, beginning with the one that follows it.
+func after(e *Endpoint, list []*Endpoint) []*Endpoint {
+	i := slices.Index(list, e)
+	if i < 0 {
+		return list
 	}
-	return list
+	return slices.Concat(list[i+1:], list[:i])
 }

@@ -2,7 +2,6 @@ package endpoints
 
 import (
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"time"
 )
@@ -14,7 +13,7 @@ const (
 	// warmFor is how long one call of KeepWarm lasts. Holders and waiters call it every second.
 	warmFor = 2 * time.Second
 	// A poll that takes maxQueueing longer than the fastest shows a cluster that has enough to do.
-	maxQueueing = 50 * time.Millisecond
+	maxQueueing = 100 * time.Millisecond
 	// A spare node is pinged at random intervals, well within the 90 seconds after which an idle connection
 	// is closed. So clients also return to a restarted node one by one.
 	minWarmPause = 15 * time.Second
@@ -44,24 +43,24 @@ func (d *Discovery) warm(pollTook time.Duration) {
 	prompt := pollTook-d.fastestPoll < maxQueueing
 	wanted := now.After(d.warmFrom) && now.Before(d.warmUntil)
 	d.mu.Unlock()
-	if !wanted || !prompt {
-		return
-	}
-	if e := d.set.nextToWarm(now); e != nil {
-		d.set.ping(e)
+	if wanted && prompt {
+		d.set.pingDueSpare(now)
 	}
 }
 
-// nextToWarm returns the spare endpoint whose ping has been due for longest, or nil.
-func (s *Set) nextToWarm(now time.Time) (next *Endpoint) {
+// pingDueSpare pings the spare endpoint whose ping has been due for longest, if there is one.
+func (s *Set) pingDueSpare(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	var next *Endpoint
 	for _, e := range s.spares() {
 		if now.After(e.pingDue) && (next == nil || e.pingDue.Before(next.pingDue)) {
 			next = e
 		}
 	}
-	return next
+	if next != nil {
+		s.ping(next, 0)
+	}
 }
 
 // spares returns the endpoints with TLS that are next in turn. The caller holds the mutex.
@@ -70,23 +69,17 @@ func (s *Set) spares() (list []*Endpoint) {
 	if len(candidates) == 1 || !s.isConfigured(s.current) {
 		candidates = s.all
 	}
-	position := slices.Index(candidates, s.current)
-	for i := 1; i < len(candidates) && len(list) < maxWarm; i++ {
-		e := candidates[(position+i)%len(candidates)]
+	for _, e := range after(s.current, candidates) {
 		if strings.HasPrefix(e.URL, "https:") && !e.gone && !e.unresolved() && e.HTTP.OwnsConnections() {
 			list = append(list, e)
 		}
 	}
-	return list
+	return list[:min(len(list), maxWarm)]
 }
 
-// ping asks a node for /livez in the background, unless it is being asked. Any response counts.
-func (s *Set) ping(e *Endpoint) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if e.pinging {
-		return
-	}
+// ping asks a node for /livez in the background. Any response shows for so long that the network works.
+// The caller holds the mutex.
+func (s *Set) ping(e *Endpoint, countsFor time.Duration) {
 	e.postponePing()
 	e.pinging = s.tasks.Start(func() {
 		_, err := e.Ping(s.tasks.Context(), "/livez", pingTimeout)
@@ -95,6 +88,7 @@ func (s *Set) ping(e *Endpoint) {
 		e.pinging = false
 		if err == nil {
 			e.heardAt = time.Now()
+			s.checkedUntil = e.heardAt.Add(countsFor)
 		}
 	})
 }

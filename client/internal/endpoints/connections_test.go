@@ -1,0 +1,148 @@
+package endpoints
+
+import (
+	"crypto/tls"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"fencepost/client/internal/background"
+	"fencepost/client/internal/credentials"
+	"fencepost/client/internal/transport"
+	"fencepost/scripts/testkit/poll"
+)
+
+// A tlsNode counts its connections and requests.
+type tlsNode struct {
+	*httptest.Server
+	connections, requests atomic.Int32
+}
+
+// newTLSSet returns a set of three nodes, none of which is connected.
+func newTLSSet(t *testing.T) (*Set, []*tlsNode) {
+	var nodes []*tlsNode
+	var urls []string
+	for range 3 {
+		n := new(tlsNode)
+		n.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { n.requests.Add(1) }))
+		n.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+			if state == http.StateNew {
+				n.connections.Add(1)
+			}
+		}
+		n.StartTLS()
+		t.Cleanup(n.Close)
+		nodes = append(nodes, n)
+		urls = append(urls, n.URL)
+	}
+	source, err := credentials.Open(credentials.Config{}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	tasks := background.New()
+	s := NewSet(urls, transport.Config{Credentials: source, TLS: &tls.Config{InsecureSkipVerify: true}}, tasks)
+	t.Cleanup(func() {
+		tasks.Stop()
+		tasks.Wait(0)
+		s.CloseIdle()
+	})
+	return s, nodes
+}
+
+func connect(t *testing.T, list ...*Endpoint) {
+	for _, e := range list {
+		if _, err := e.Ping(t.Context(), "/livez", time.Minute); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func awaitPings(t *testing.T, s *Set) {
+	poll.Eventually(t, "the pings end", func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return !s.isPinging()
+	})
+}
+
+func TestANodeThatHasClosedItsConnectionsIsLeftForAConnectedOne(t *testing.T) {
+	s, nodes := newTLSSet(t)
+	first, third := s.all[0], s.all[2]
+	connect(t, first, third)
+	s.MarkAnswered(third, "")
+	s.MarkAnswered(first, "")
+	if s.Pick() != first {
+		t.Fatal("a connected node is left")
+	}
+
+	nodes[0].CloseClientConnections()
+	poll.Eventually(t, "the client sees the close", func() bool { return !first.HTTP.Connected() })
+
+	if got := s.Pick(); got != third {
+		t.Errorf("got %s, want the connected %s", got.URL, third.URL)
+	}
+	s.MarkAnswered(third, first.URL)
+	if got := s.Pick(); got != first {
+		t.Errorf("got %s, want the leader %s", got.URL, first.URL)
+	}
+}
+
+func TestASlowClusterGetsOnePing(t *testing.T) {
+	s, nodes := newTLSSet(t)
+	connect(t, s.all...)
+	for _, silent := range s.all {
+		s.CheckNetwork(silent, time.Hour)
+		awaitPings(t, s)
+		for _, e := range s.all {
+			e.heardAt = time.Time{}
+		}
+	}
+	if got := nodes[0].requests.Load() + nodes[1].requests.Load() + nodes[2].requests.Load() - 3; got != 1 {
+		t.Errorf("%d pings were sent, want 1", got)
+	}
+
+	s.CloseSuspects(s.all[0], time.Hour)
+	if s.all[0].HTTP.Connected() || !s.all[1].HTTP.Connected() || !s.all[2].HTTP.Connected() {
+		t.Error("want only the silent node's connection closed")
+	}
+}
+
+func TestConnectionsAreWarmedOneAtATimeAndOnlyAfterAPromptPoll(t *testing.T) {
+	s, nodes := newTLSSet(t)
+	d := NewDiscovery(s, s.tasks)
+	afterPoll := func(what string, took time.Duration, want int32) {
+		t.Helper()
+		d.warm(took)
+		awaitPings(t, s)
+		if got := nodes[1].connections.Load() + nodes[2].connections.Load(); got != want {
+			t.Fatalf("%s: %d spare connections, want %d", what, got, want)
+		}
+	}
+	afterPoll("without a lease", time.Second, 0)
+	d.warmUntil = time.Now().Add(time.Hour)
+	afterPoll("after a slow poll", time.Second+maxQueueing, 0)
+	afterPoll("after a prompt poll", time.Second, 1)
+	afterPoll("after another", time.Second, 2)
+}
+
+func TestPollsGiveWayToSlowRenewals(t *testing.T) {
+	d := NewDiscovery(nil, nil)
+	began := time.Now()
+	polls := func(after time.Duration) bool {
+		d.polling = false
+		return d.claimPoll(began.Add(after))
+	}
+	polls(0)
+	d.NoteRenewal(slowRenewal)
+	if polls(maxPollPause-1) || !polls(maxPollPause) {
+		t.Error("want the next poll after maxPollPause")
+	}
+	d.NoteRenewal(0)
+	if !polls(maxPollPause + pollEvery) {
+		t.Error("polls still give way after a quick renewal")
+	}
+}
