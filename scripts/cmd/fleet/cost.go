@@ -12,9 +12,8 @@ import (
 
 // A cost is what an event has cost the fleet.
 type cost struct {
-	lost        []string // the cause of each lost lease
-	ended       []string // the same for waits and watches
-	lostPlaces  int      // in the queues
+	reports
+	lostPlaces  int // in the queues
 	terms       uint64
 	connections float64 // for each client
 }
@@ -63,12 +62,9 @@ func (f *fleet) measure(ctx context.Context, e event) (c cost, err error) {
 		}
 	}
 	for _, w := range f.workers {
-		lost, ended, err := w.takeReports()
-		if err != nil {
+		if err := w.takeReports(&c.reports); err != nil {
 			return c, err
 		}
-		c.lost = append(c.lost, lost...)
-		c.ended = append(c.ended, ended...)
 	}
 	return c, nil
 }

@@ -43,16 +43,19 @@ type worker struct {
 	ready  chan struct{}
 	exited chan struct{}
 
-	mu          sync.Mutex // guards what follows
-	lost, ended []string   // the causes, since takeReports
+	mu      sync.Mutex // guards reports
+	reports reports    // since takeReports
+}
+
+// reports are what has gone wrong for clients.
+type reports struct {
+	lost  []string // the cause of each lost lease
+	ended []string // the same for waits and watches
+	late  int      // renewals that came after 'fencepost lock' would have stopped its job
 }
 
 func startFleet(ctx context.Context, s settings) (*fleet, error) {
-	config := nodes.Config{Program: s.bin, Dir: s.dir, TLS: true, Permissions: true}
-	if s.quota < 1 {
-		config.Env = []string{"GOMAXPROCS=1"} // two threads would get twice the quota
-	}
-	cluster, err := nodes.New(config)
+	cluster, err := nodes.New(nodes.Config{Program: s.bin, Dir: s.dir, TLS: true, Permissions: true})
 	if err != nil {
 		return nil, err
 	}
@@ -147,27 +150,30 @@ func (w *worker) readReports(stdout io.Reader) {
 		case "ready":
 			close(w.ready)
 		case "lost":
-			w.lost = append(w.lost, cause)
+			w.reports.lost = append(w.reports.lost, cause)
+		case "late":
+			w.reports.late++
 		default:
-			w.ended = append(w.ended, cause)
+			w.reports.ended = append(w.reports.ended, cause)
 		}
 		w.mu.Unlock()
 	}
 }
 
-// takeReports returns the lost leases and the ended waits and watches since the last call.
-func (w *worker) takeReports() (lost, ended []string, err error) {
+// takeReports adds the worker's reports since the last call to all.
+func (w *worker) takeReports(all *reports) error {
 	select {
 	case <-w.exited:
-		return nil, nil, fmt.Errorf("the worker of %s has exited", w.prefix)
+		return fmt.Errorf("the worker of %s has exited", w.prefix)
 	default:
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	lost, ended = w.lost, w.ended
-	w.lost = nil
-	w.ended = nil
-	return lost, ended, nil
+	all.lost = append(all.lost, w.reports.lost...)
+	all.ended = append(all.ended, w.reports.ended...)
+	all.late += w.reports.late
+	w.reports = reports{}
+	return nil
 }
 
 func (f *fleet) clients() (count int) {

@@ -2,6 +2,9 @@
 // the manual recommends: three nodes with TLS and permissions, and a client of its own for each holder.
 // A tenth as many clients wait or watch. It needs Linux, and an idle machine.
 //
+// For each event, it prints the lost leases, the renewals that came so late that 'fencepost lock' would have
+// stopped its job, the waiters that lost their place, the new terms, and the new connections for each client.
+//
 //	make fleet FLEETFLAGS='-holders 300 -ttl 5s -quota 0.25 -events pause-leader'
 package main
 
@@ -34,7 +37,7 @@ func main() {
 	flag.StringVar(&s.events, "events", strings.Join(eventNames(), ","), "what happens to the cluster, in order")
 	flag.IntVar(&s.holders, "holders", 2000, "clients that hold a lease each")
 	flag.DurationVar(&s.ttl, "ttl", 0, "of their leases; 0: the default")
-	flag.Float64Var(&s.quota, "quota", 1, "the part of each 100 ms in which a node may run; below 1, each node also has one thread")
+	flag.Float64Var(&s.quota, "quota", 1, "the part of each 100 ms in which a node may run")
 	flag.Float64Var(&s.maxConnections, "max-connections", 2, "that a failover may cost each client, on average; 0: any number")
 	flag.StringVar(&s.dir, "dir", "", "keep the nodes' data and logs in this empty folder")
 	flag.Parse()
@@ -62,14 +65,14 @@ func (s settings) run(ctx context.Context) error {
 	defer f.close()
 
 	fmt.Printf("%d holders, and %d clients that wait or watch\n", s.holders, f.clients()-s.holders)
-	fmt.Printf("%-18s %11s %11s %6s %22s\n", "EVENT", "LOST LEASES", "LOST PLACES", "TERMS", "CONNECTIONS PER CLIENT")
+	fmt.Printf("%-18s %11s %13s %11s %6s %22s\n", "EVENT", "LOST LEASES", "LATE RENEWALS", "LOST PLACES", "TERMS", "CONNECTIONS PER CLIENT")
 	var failures []error
 	for _, e := range events {
 		cost, err := f.measure(ctx, e)
 		if err != nil {
 			return fmt.Errorf("%s: %w", e.name, err)
 		}
-		fmt.Printf("%-18s %11d %11d %6d %22.2f\n", e.name, len(cost.lost), cost.lostPlaces, cost.terms, cost.connections)
+		fmt.Printf("%-18s %11d %13d %11d %6d %22.2f\n", e.name, len(cost.lost), cost.late, cost.lostPlaces, cost.terms, cost.connections)
 		failures = append(failures, cost.judge(e, s.maxConnections))
 		if len(cost.lost) > 0 {
 			break // the later events would meet a smaller fleet

@@ -13,6 +13,7 @@ const quotaPeriod = 100 * time.Millisecond
 
 // A throttle imitates a processor quota: it stops the nodes for a part of each period. It also pauses a node.
 type throttle struct {
+	nodes   []*nodes.Node
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
@@ -20,34 +21,33 @@ type throttle struct {
 	paused *nodes.Node
 }
 
-// startThrottle lets each node run for this part of the time. The nodes take turns, since real quotas are not in step.
+// startThrottle lets the nodes run for this part of the time.
 func startThrottle(all []*nodes.Node, quota float64) *throttle {
 	ctx, cancel := context.WithCancel(context.Background())
-	t := &throttle{cancel: cancel}
-	if quota == 1 {
-		return t
-	}
-	for i, n := range all {
-		offset := quotaPeriod * time.Duration(i) / time.Duration(len(all))
-		t.running.Go(func() { t.limit(ctx, n, offset, time.Duration(quota*float64(quotaPeriod))) })
+	t := &throttle{nodes: all, cancel: cancel}
+	if quota < 1 {
+		t.running.Go(func() { t.limit(ctx, time.Duration(quota*float64(quotaPeriod))) })
 	}
 	return t
 }
 
-func (t *throttle) limit(ctx context.Context, n *nodes.Node, offset, runFor time.Duration) {
-	defer t.signal(n, syscall.SIGCONT)
-	for next := time.Now().Add(offset); sleep(ctx, time.Until(next)) == nil; next = next.Add(quotaPeriod) {
-		t.signal(n, syscall.SIGCONT)
+func (t *throttle) limit(ctx context.Context, runFor time.Duration) {
+	defer t.signal(syscall.SIGCONT)
+	for ctx.Err() == nil {
+		t.signal(syscall.SIGCONT)
 		time.Sleep(runFor)
-		t.signal(n, syscall.SIGSTOP)
+		t.signal(syscall.SIGSTOP)
+		time.Sleep(quotaPeriod - runFor)
 	}
 }
 
-func (t *throttle) signal(n *nodes.Node, s syscall.Signal) {
+func (t *throttle) signal(s syscall.Signal) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.paused != n {
-		_ = n.Signal(s) // it may be down for a restart
+	for _, n := range t.nodes {
+		if n != t.paused {
+			_ = n.Signal(s) // it may be down for a restart
+		}
 	}
 }
 

@@ -1,8 +1,9 @@
 // Command worker is a part of the fleet. Each of its holders, waiters and watchers has a client of its own,
 // as a process would. It uses only what every client since 0.5.0 offers, so it also builds in a release's tree.
 //
-// It prints "ready" once all have begun, and then one line for each lost lease ("lost …") and for each
-// wait or watch that has ended ("ended …"). It exits when its standard input ends.
+// It prints "ready" once all have begun, and then one line for each lost lease ("lost …"), each renewal
+// that came too late for the job of 'fencepost lock' ("late"), and each wait or watch that has ended ("ended …").
+// It exits when its standard input ends.
 package main
 
 import (
@@ -74,7 +75,7 @@ func (w *worker) hold(number int) {
 	if w.ttl > 0 {
 		opts = append(opts, client.TTL(w.ttl))
 	}
-	lease, err := w.newClient().Acquire(context.Background(), name, opts...)
+	lease, err := w.newClient(client.WithHooks(reportLateRenewals())).Acquire(context.Background(), name, opts...)
 	if err != nil {
 		exit(err)
 	}
@@ -89,6 +90,17 @@ func (w *worker) hold(number int) {
 	w.begun.Done()
 	<-lease.Lost()
 	fmt.Printf("lost %q\n", context.Cause(lease.Context()))
+}
+
+// reportLateRenewals is for one lease. 'fencepost lock' stops its job a fifth of the TTL before the deadline.
+func reportLateRenewals() client.Hooks {
+	var deadline time.Time // the hooks of a lease run in order
+	return client.Hooks{Renewed: func(l *client.Lease) {
+		if !deadline.IsZero() && time.Until(deadline) < l.TTL()/5 {
+			fmt.Println("late")
+		}
+		deadline = l.Deadline()
+	}}
 }
 
 func (w *worker) wait(name string) {
