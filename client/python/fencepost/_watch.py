@@ -5,6 +5,7 @@ from __future__ import annotations
 import collections
 import contextlib
 import dataclasses
+import random
 import urllib.parse
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -13,7 +14,7 @@ from . import _limits as limits
 from ._arguments import check_index
 from ._cluster.calls import Call, Request, back_off
 from ._cluster.nodes import Nodes
-from ._errors import Compacted, NetworkError, Refused, TimedOut, Unavailable, log
+from ._errors import Compacted, NetworkError, Refused, TimedOut, Unavailable
 from ._http.connection import Connection
 from ._http.messages import document
 from ._http.socket import Timeout
@@ -101,8 +102,8 @@ class Follower:
             except (Refused, Unavailable) as e:
                 if not self._begun or isinstance(e, Refused) and e.code and e.status != 429:
                     raise
-                log.warning("a watch is interrupted, and will resume: %s", e)
-                await nodes.driver.sleep(limits.CONNECT_SECONDS)
+                nodes.waiters.get().warn("a watch is interrupted, and will resume", str(e))
+                await nodes.driver.sleep(random.uniform(0.5, 1.5) * limits.CONNECT_SECONDS)
             else:
                 self._stream, self._heard, self._repeats = answer.connection, monotonic(), self._had
                 return answer.connection

@@ -6,6 +6,7 @@ import contextlib
 import http.client
 import http.server
 import socket
+import ssl
 import threading
 import unittest
 from collections.abc import Callable
@@ -24,7 +25,9 @@ class Seen(NamedTuple):
 
 
 class Relay:
-    def __init__(self, test: unittest.TestCase, answer: Callable[[Seen], tuple[int, bytes] | None] = lambda seen: None) -> None:
+    def __init__(
+        self, test: unittest.TestCase, answer: Callable[[Seen], tuple[int, bytes] | None] = lambda seen: None, tls: ssl.SSLContext | None = None
+    ) -> None:
         self.seen: list[Seen] = []
         self.sockets: list[socket.socket] = []
         self.closed: set[int] = set()
@@ -70,11 +73,13 @@ class Relay:
                 pass
 
         server = Server(("127.0.0.1", 0), Handler)
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
         server.socket.listen(256)
         test.addCleanup(server.server_close)
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         test.addCleanup(server.shutdown)
-        self.url = f"http://127.0.0.1:{server.server_port}"
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{server.server_port}"
 
     def asked(self, suffix: str) -> list[Seen]:
         return [seen for seen in self.seen if seen.path.endswith(suffix)]

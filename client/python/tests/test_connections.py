@@ -8,7 +8,7 @@ import unittest
 import unittest.mock
 
 from fencepost import AsyncClient, Client, Lease, OutcomeUnknown, Refused
-from fencepost._runtime.clock import clocks
+from fencepost._runtime.clock import after, clocks
 from fencepost._runtime.descriptors import is_scarce
 
 from .relay import DROP, Relay
@@ -22,13 +22,13 @@ class Kept(unittest.TestCase):
         idle.start()
         self.addCleanup(idle.stop)
 
-    def test_leases_without_a_client_share_two_connections(self):
+    def test_leases_without_a_client_share_one_connection(self):
         relay = Relay(self)
         with unittest.mock.patch.dict(os.environ, FENCEPOST_ENDPOINTS=relay.url):
             for _ in range(5):
                 with Lease(self.id(), ttl=3600) as lease:
                     lease.put(self.id(), "")
-        self.assertEqual((len(relay.seen), len(relay.sockets)), (15, 2))
+        self.assertEqual((len(relay.seen), len(relay.sockets)), (15, 1))
 
     def test_many_clients_keep_few_connections(self):
         relay = Relay(self)
@@ -85,8 +85,8 @@ class Kept(unittest.TestCase):
         relay, client, send = self.burst(5)
         send()
         pool = client._nodes._pool.get()
-        for i in range(4):
-            pool._others[i] = pool._others[i]._replace(expires=clocks())
+        for idle in pool._all()[:4]:
+            pool._idle[idle.socket] = idle._replace(since=after(clocks(), -3600))
         client.get("absent")
         eventually("the four older ones are closed", lambda: len(relay.closed) == 4)
         self.assertEqual(len(relay.sockets), 5)

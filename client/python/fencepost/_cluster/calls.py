@@ -25,8 +25,8 @@ from .nodes import Nodes
 _NOT_APPLIED = ("no_leader", "shutting_down", "overloaded", "not_ready", "not_live")
 
 
-async def back_off(nodes: Nodes) -> None:
-    await nodes.driver.sleep(random.uniform(0.05, 0.25))
+async def back_off(nodes: Nodes, again: bool = False) -> None:
+    await nodes.driver.sleep(random.uniform(0.25, 0.5) if again else random.uniform(0.05, 0.25))
 
 
 @dataclasses.dataclass
@@ -94,7 +94,7 @@ class Call:
                 if not count or self._attempts % count == 0:
                     if failing_since + limits.ATTEMPT_SECONDS < monotonic() < request.queue_until:
                         nodes.waiters.get().warn(f"{self._name}: still waiting, and no node answers", self._causes())
-                    await back_off(nodes)
+                    await back_off(nodes, again=self._attempts > 2 * count)
         finally:
             self._close_previous()
             self._hedge.close()
@@ -174,6 +174,7 @@ class Call:
         began = monotonic()
         probe = self._nodes.waiters.get().probe(connection.address)
         while not await connection.arrives(limits.PROBE_SECONDS):
+            self._nodes.pacing.get().keep_warm()
             if failure := probe.failure_since(began):
                 raise failure
             if monotonic() >= min(self._request.queue_until + connection.seconds, began + limits.QUEUE_SECONDS):

@@ -8,7 +8,6 @@ from .. import _limits as limits
 from .._errors import NetworkError
 from .._http.connection import Connection
 from .._http.messages import Secret
-from .._http.socket import Timeout
 from .._runtime.clock import Instant
 
 
@@ -31,7 +30,7 @@ class Hedge:
         self._open.append(newest)
         if len(self._open) > self._most:
             self._remove(self._open[0])
-        timeout = Timeout(newest.connection.driver, seconds)
+        timeout = newest.connection.timeout(seconds)
         allowed = seconds
         while True:
             await timeout.wait([attempt.connection.socket for attempt in self._open])

@@ -17,14 +17,18 @@ from .._http.connection import Connection
 from .._http.endpoints import Address, Endpoint
 from .._http.messages import Response
 from .._http.pool import Pool
+from .._http.pooled import Chore, PooledConnection
 from .._runtime.clock import monotonic
 from .._runtime.descriptors import Priority
 from .._runtime.driver import Background, Driver
 from .._runtime.process import PerProcess
 from .members import Failure, Roster
+from .pacing import Pacing
 from .waiters import Waiters
 
 _RETURN_SECONDS = 10.0  # after each failure in a row, before the client goes back to a leader that has failed it
+_POLL_DELAY_SECONDS = 0.1  # a client that is gone by then needs no members
+_MAX_POLL_DELAYS = 50  # while the node's connection is busy, so that a slow node gets no handshake for a poll
 
 
 class Nodes:
@@ -43,9 +47,10 @@ class Nodes:
         self._roster = Roster(driver, credentials)
         self._pool = PerProcess(Pool)
         self.waiters = PerProcess(Waiters)
+        self.pacing = PerProcess(Pacing)
 
     def connection(self, address: Address, seconds: float, priority: Priority = Priority.NORMAL) -> Connection:
-        return Connection(self.driver, address, self.credentials.tls, seconds, self._pool.get(), priority)
+        return PooledConnection(self.driver, address, self.credentials.tls, seconds, self._pool.get(), priority)
 
     def close_idle(self) -> None:
         self._pool.get().close()
@@ -65,11 +70,32 @@ class Nodes:
     def pick(self) -> Address | None:
         """None: no name has an address yet."""
         at, among, failures = self._at, self.all(), self._failures
-        if at in among:
-            return at
+        if at and at in among:
+            return self._replace_if_restarted(at)
         if any(not address.cluster and address not in failures for address in among):
             among = [address for address in among if not address.cluster]
         return min(among, key=lambda address: failures.get(address, Failure()).until) if among else None
+
+    def _replace_if_restarted(self, at: Address) -> Address:
+        """A node closes all its connections when it restarts, and then rarely leads. So a spare that is connected takes over."""
+        pool = self._pool.get()
+        idle = pool.addresses()
+        if at not in idle or len(idle) == 1 or pool.is_connected(at):
+            return at
+        for spare in self._spares(at):
+            if monotonic() >= self._failures.get(spare, Failure()).until and pool.is_connected(spare):
+                self._at = spare
+                return spare
+        return at
+
+    def _spares(self, at: Address) -> list[Address]:
+        """The other addresses with TLS, in the order of a failover. A client that was given a proxy stays away from the members."""
+        candidates = self.configured()
+        given_one_member = len(candidates) == 1 and any(member.target == at.target for member in self.members)
+        if given_one_member or at.cluster:
+            candidates = self.all()
+        spares = [other for other in candidates if other != at and other.endpoint.scheme == "https" and other.target not in self._roster.former]
+        return sorted(spares, key=lambda spare: self._failures.get(spare, Failure()).until)
 
     def answered(self, address: Address, response: Response) -> None:
         """Keeps using an address, or goes on to the leader that it names, which saves a hop."""
@@ -105,13 +131,12 @@ class Nodes:
         self._failures = failures
         if self._at == address:
             self._at = None
-        self._pool.get().close(address)
         address.endpoint.refresh(soon=True)
 
     def broke(self, address: Address, error: NetworkError) -> None:
         """Leaves an address after a network error, unless the error says nothing about the node."""
         if isinstance(error, KeptConnectionClosed):
-            self._pool.get().close(address)  # the next attempt gets a new connection
+            self._pool.get().close(address)  # a NAT may reset each in turn, so the next attempt gets a new one
         elif not isinstance(error, NoDescriptor):
             self.failed(address, math.inf if isinstance(error, TimedOut) else 0.0)
 
@@ -131,27 +156,39 @@ class Nodes:
         alive, driver = weakref.ref(self), self.driver
 
         async def discover() -> None:
-            await driver.sleep(0.1)  # a client that is gone by then needs no members
+            await driver.sleep(_POLL_DELAY_SECONDS)
             if nodes := alive():
                 await nodes._discover()
 
-        self._discovery.start(discover, self._discovery_pause)
+        self._discovery.start(discover, max(self._discovery_pause, self.pacing.get().min_poll_pause()))
         return limits.MEMBERS_SECONDS / 5
+
+    async def _pick_for_poll(self) -> Address | None:
+        pool = self._pool.get()
+        for _ in range(_MAX_POLL_DELAYS):
+            address = self.pick()
+            if address not in pool.busy or address in pool.addresses():
+                return address
+            await self.driver.sleep(_POLL_DELAY_SECONDS)
+        return self.pick()
 
     async def _discover(self) -> None:
         for _ in self.all():
-            address = self.pick()
+            address = await self._pick_for_poll()
             if address is None:
                 return
             await self.credentials.refresh()
             token = self.credentials.token
             try:
-                with contextlib.closing(self.connection(address, limits.ATTEMPT_SECONDS)) as connection:
+                with contextlib.closing(self.connection(address, limits.MAX_STRETCH * limits.ATTEMPT_SECONDS)) as connection:
                     await connection.open()
+                    began = monotonic()
                     response = await connection.get("/v1/cluster?consistency=stale", {"Prefer": "return=minimal", **authorization(token)})
             except NetworkError as e:
                 self.broke(address, e)
                 continue
+            if connection.kept and response.status < 500:  # a spare is of no use where connections are not kept
+                self._warm(address, monotonic() - began)
             await self.credentials.note(token, response.status)
             self._discovery_pause = min(2 * self._discovery_pause, limits.MEMBERS_SECONDS)
             cluster = response.document
@@ -162,6 +199,10 @@ class Nodes:
             if 200 < response.status < 500:
                 return  # we may not ask
             self.failed(address)  # its list may be outdated
+
+    def _warm(self, polled: Address, took: float) -> None:
+        if spare := self.pacing.get().next_to_warm(polled, took, self._spares(polled)):
+            Chore(self.driver, spare, self.credentials.tls, self._pool.get()).ping(may_dial=True)
 
     async def _learn(self, scheme: str, cluster: Mapping[str, Any]) -> None:
         configured = self.configured()

@@ -27,21 +27,31 @@ class Connection:
         self.driver = driver
         self.tls = tls
         self.seconds = seconds
+        self.kept = False  # the socket comes from the pool
         self._pool = pool
         self._priority = priority
         self._socket: Socket | None = None
-        self._kept = False  # the socket comes from the pool
         self._opened = False
+        self._asked = False  # a request was sent, or begun
 
     async def open(self) -> None:
         """Takes a kept connection, or connects. An address that the user did not give has to name our
         cluster, before it sees a credential."""
-        self._socket = self._pool.take(self.address, self.tls, self._priority) if self._pool else None
-        self._kept = self._socket is not None
-        if not self._kept:
+        if self._pool and self._priority is not Priority.WAITER:
+            self._pool.busy.add(self.address)
+        if not self.reuse():
             await self._connect()
-            if self.address.cluster:
-                await self._check_cluster()
+            await self._admit()
+
+    def reuse(self) -> bool:
+        """Takes a kept connection, if there is one."""
+        self._socket = self._pool.take(self.address, self.tls, self._priority) if self._pool else None
+        self.kept = self._opened = self._socket is not None
+        return self.kept
+
+    async def _admit(self) -> None:
+        if self.address.cluster:
+            await self._check_cluster()
         self._opened = True
 
     async def _connect(self) -> None:
@@ -49,7 +59,15 @@ class Connection:
         self._socket = Socket(self.address.family, self._priority)
         await self._socket.connect(self.address.target, Timeout(self.driver, seconds))
         if self.tls is not None and self.address.endpoint.scheme == "https":
-            await self._socket.start_tls(self.tls, self.address.endpoint.host, Timeout(self.driver, seconds))
+            self._socket.start_tls(self.tls, self.address.endpoint.host)
+            await self._shake_hands(seconds)
+
+    async def _shake_hands(self, seconds: float) -> None:
+        await self.socket.shake_hands(Timeout(self.driver, seconds))
+
+    def timeout(self, seconds: float) -> Timeout:
+        """Returns the timeout for sending a request, or for its answer."""
+        return Timeout(self.driver, seconds)
 
     async def _check_cluster(self) -> None:
         response = await self.get("/livez")
@@ -70,8 +88,9 @@ class Connection:
         return await self.receive()
 
     async def send(self, method: str, path: str, headers: Mapping[str, str], body: bytes) -> None:
+        self._asked = True
         self.response = Response()
-        await self.socket.send(request(self.address.endpoint, method, path, headers, body), Timeout(self.driver, self.seconds))
+        await self.socket.send(request(self.address.endpoint, method, path, headers, body), self.timeout(self.seconds))
 
     def read_now(self) -> bool:
         """Adds what has arrived to the response, without waiting. False: that was nothing."""
@@ -84,7 +103,7 @@ class Connection:
             elif self.socket.ended:
                 self.response.feed(b"")
         except NetworkError as e:
-            if self._kept and not self.response.begun:
+            if self.kept and not self.response.begun:
                 raise KeptConnectionClosed(str(e)) from e.__cause__
             raise
         return bool(data) or self.response.complete
@@ -108,17 +127,22 @@ class Connection:
         """Reads the answer, or only the headers of a stream. All reads share one timeout, or a node that
         trickles would never be left."""
         response = self.response
-        timeout = Timeout(self.driver, self.seconds)
+        timeout = self.timeout(self.seconds)
         while not response.complete and not (stream and response.status == 200):
             await self.read(timeout)
+        if stream and self._pool:
+            self._pool.busy.discard(self.address)
         return response
 
     def close(self) -> None:
         """Returns the connection to the pool if its last exchange is complete, and else closes it."""
         sock, self._socket = self._socket, None
+        if self._pool:
+            self._pool.busy.discard(self.address)
         if sock is None:
             return
-        if self._pool and self._opened and self.response.complete and self.response.keep_alive:
+        between_exchanges = not self._asked or self.response.complete and self.response.keep_alive
+        if self._pool and self._opened and between_exchanges:
             self._pool.put(sock, self.address, self.tls, self._priority)
             return
         sock.close()

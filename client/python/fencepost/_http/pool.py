@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import collections
+import contextlib
 import ssl
 import weakref
 from typing import NamedTuple
 
+from .. import _limits as limits
 from .._errors import NetworkError
 from .._runtime import clock
-from .._runtime.descriptors import Priority, ceiling, is_scarce
+from .._runtime.descriptors import Priority, ceiling, has_spares, is_scarce
+from .._runtime.driver import Background, Driver, Work
 from .endpoints import Address
 from .socket import Socket
 
 _MAX_IDLE = 64  # for renewals and releases, and as many for other requests
 _MAX_IDLE_WHEN_SCARCE = 16  # for a connection that was opened while descriptors were scarce
 _MAX_POOLS = 8  # in a process that keep connections, since a program may make a client for each lease
-_IDLE_SECONDS = 25.0  # a node closes a connection after two minutes, and a proxy or a firewall may do so sooner
+_IDLE_SECONDS = 90.0  # longer than the pause between two pings; a node closes a connection after two minutes
 
 _in_use: collections.deque[weakref.ref[Pool]] = collections.deque()
 
@@ -25,7 +28,8 @@ class _Idle(NamedTuple):
     socket: Socket
     address: Address
     tls: ssl.SSLContext | None
-    expires: clock.Instant
+    since: clock.Instant
+    of_holder: bool  # a renewal, a release or a cancel has used it last
 
 
 class Pool:
@@ -33,28 +37,32 @@ class Pool:
     whoever pops a connection owns it."""
 
     def __init__(self) -> None:
-        self._holders: collections.deque[_Idle] = collections.deque()
-        self._others: collections.deque[_Idle] = collections.deque()
+        self.busy: set[Address] = set()  # a connection to each is in use, and is expected back soon
+        self._idle: dict[Socket, _Idle] = {}  # the oldest first
+        self._chores: dict[Address, Background] = {}
         self._listed = False  # in _in_use
 
     def take(self, address: Address, tls: ssl.SSLContext | None, priority: Priority) -> Socket | None:
-        """The newest connection that fits. It closes those that it passes over: a client stays with one address."""
-        while idle := _pop(self._idle(priority)):
-            fits = idle.address == address and idle.tls is tls and idle.socket.fileno() < ceiling(priority)
-            if fits and clock.until(idle.expires, clock.clocks()) > 0 and _is_quiet(idle.socket):
+        """The newest connection that fits. A waiter would keep it for long, so it leaves the last one to renewals and probes."""
+        self._close_outdated(tls)
+        candidates = self._to(address)
+        if priority is Priority.WAITER:
+            candidates = candidates[:-1]
+        for idle in candidates:
+            if _may_use(idle, priority) and self._claim(idle):
                 return idle.socket
-            idle.socket.close()
         return None
 
     def put(self, sock: Socket, address: Address, tls: ssl.SSLContext | None, priority: Priority) -> None:
-        idle = self._idle(priority)
-        _close_expired(idle)
-        most = _MAX_IDLE_WHEN_SCARCE if is_scarce(sock.fileno()) else _MAX_IDLE
-        short = priority is not Priority.HOLDER and sock.fileno() >= ceiling(Priority.WAITER)
-        if short or len(idle) >= most:
+        of_holder = priority is Priority.HOLDER
+        if not of_holder and sock.fileno() >= ceiling(Priority.WAITER):
             sock.close()
             return
-        idle.append(_Idle(sock, address, tls, clock.after(clock.clocks(), _IDLE_SECONDS)))
+        most = _MAX_IDLE_WHEN_SCARCE if is_scarce(sock.fileno()) else _MAX_IDLE
+        alike = [idle for idle in self._all() if idle.of_holder == of_holder]
+        if len(alike) >= most:
+            self._close(alike[0])  # the oldest may be to a node that is no longer in use
+        self._idle[sock] = _Idle(sock, address, tls, clock.clocks(), of_holder)
         if not self._listed:
             self._list()
 
@@ -66,38 +74,69 @@ class Pool:
             oldest._listed = False
             oldest.close()
 
+    def addresses(self) -> set[Address]:
+        """Those with an idle connection."""
+        return {idle.address for idle in self._all()}
+
+    def unproven(self, since: float) -> set[Address]:
+        """The addresses with idle connections, of which none has carried an answer since then."""
+        return self.addresses() - {idle.address for idle in self._all() if idle.since[0] > since}
+
+    def is_connected(self, address: Address) -> bool:
+        """Whether there is an idle connection that the peer has not closed."""
+        for idle in self._to(address):
+            if self._claim(idle):
+                self._idle[idle.socket] = idle
+                return True
+        return False
+
+    def start_chore(self, driver: Driver, address: Address, work: Work[None]) -> bool:
+        """Starts a ping or a handshake in the background. False: the address has one under way, or nothing can be started."""
+        if address not in self._chores and len(self._chores) >= 2 * limits.MAX_ADDRESSES:
+            self._chores = {}
+        return self._chores.setdefault(address, Background(driver)).start(work, 0.0)
+
     def close(self, address: Address | None = None) -> None:
         """Closes the connections to one address, or to all."""
-        for connections in self._holders, self._others:
-            taken = [_pop(connections) for _ in range(len(connections))]
-            for idle in filter(None, reversed(taken)):
-                if address in (None, idle.address):
-                    idle.socket.close()
-                else:
-                    connections.append(idle)
+        for idle in self._all():
+            if address in (None, idle.address):
+                self._close(idle)
 
-    def _idle(self, priority: Priority) -> collections.deque[_Idle]:
-        return self._holders if priority is Priority.HOLDER else self._others
+    def _all(self) -> list[_Idle]:
+        return list(self._idle.copy().values())
+
+    def _to(self, address: Address) -> list[_Idle]:
+        """The newest first."""
+        return [idle for idle in reversed(self._all()) if idle.address == address]
+
+    def _claim(self, idle: _Idle) -> bool:
+        """Takes a connection out of the pool. False: another thread has it, or it was of no use and is closed."""
+        if not self._idle.pop(idle.socket, None):
+            return False
+        if _is_quiet(idle.socket):
+            return True
+        idle.socket.close()
+        return False
+
+    def _close(self, idle: _Idle) -> None:
+        with contextlib.suppress(KeyError):  # another thread has it
+            self._idle.pop(idle.socket).socket.close()
+
+    def _close_outdated(self, tls: ssl.SSLContext | None) -> None:
+        """Closes the connections that have expired, or were made with other TLS files."""
+        cutoff = clock.after(clock.clocks(), -_IDLE_SECONDS)
+        for idle in self._all():
+            if idle.tls is not tls or clock.until(idle.since, cutoff) <= 0:
+                self._close(idle)
 
 
-def _pop(connections: collections.deque[_Idle]) -> _Idle | None:
-    try:
-        return connections.pop()
-    except IndexError:
-        return None
-
-
-def _close_expired(connections: collections.deque[_Idle]) -> None:
-    """After a burst, take() keeps finding a newer connection, and never reaches the oldest."""
-    now = clock.clocks()
-    for _ in range(len(connections)):
-        try:
-            if clock.until(connections[0].expires, now) > 0:
-                return
-            oldest = connections.popleft()  # another thread may have taken the expired one; any idle one may be closed
-        except IndexError:
-            return
-        oldest.socket.close()
+def _may_use(idle: _Idle, priority: Priority) -> bool:
+    """Other requests get a holder's connection only while there are enough descriptors to replace it."""
+    if priority is Priority.HOLDER:
+        return True
+    if idle.of_holder:
+        return has_spares() and idle.socket.fileno() < ceiling(Priority.WAITER)
+    return idle.socket.fileno() < ceiling(priority)
 
 
 def _is_quiet(sock: Socket) -> bool:

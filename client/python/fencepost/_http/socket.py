@@ -9,7 +9,7 @@ import socket
 import ssl
 import sys
 import weakref
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from .._errors import NetworkError, TimedOut
@@ -43,6 +43,20 @@ class Timeout:
         ready = any(sock.ended for sock in sockets) or await self._driver.wait([sock.fileno() for sock in sockets], write, step)
         took = monotonic() - began
         self.left -= min(took, step) if ready else max(took, step)
+
+
+class StagedTimeout(Timeout):
+    """Calls one function when half of the time is used, and another when all is. It calls each at most once."""
+
+    def __init__(self, driver: Driver, seconds: float, halfway: Callable[[], None], expired: Callable[[], None]) -> None:
+        super().__init__(driver, seconds / 2)
+        self._stages = [(halfway, seconds / 2), (expired, 0.0)]  # each with the time that follows it
+
+    async def wait(self, sockets: Sequence[Socket], write: bool = False) -> None:
+        if self.left <= 0 and self._stages:
+            notify, self.left = self._stages.pop(0)
+            notify()
+        await super().wait(sockets, write)
 
 
 class _Failures:
@@ -95,18 +109,21 @@ class Socket:
             return False
         return True
 
-    async def start_tls(self, context: ssl.SSLContext, host: str, timeout: Timeout) -> None:
+    def start_tls(self, context: ssl.SSLContext, host: str) -> None:
         with _failures:
             # The final dot of an absolute DNS name is in no certificate, and TLS forbids it in the server name.
-            tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host.removesuffix("."))
-            while not _shake_hands(tls):
+            self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host.removesuffix("."))
+
+    async def shake_hands(self, timeout: Timeout) -> None:
+        """Follows start_tls. After a timeout, another call continues the handshake."""
+        with _failures:
+            while self._tls and not _shake_hands(self._tls):
                 await self._send_all(self._outgoing.read(), timeout)
                 await timeout.wait([self])
                 self._incoming.write(self._receive_all())
                 if self.ended:
                     self._incoming.write_eof()
             await self._send_all(self._outgoing.read(), timeout)
-        self._tls = tls
 
     async def send(self, data: bytes, timeout: Timeout) -> None:
         """If the peer has closed the connection, the next read says so: it may have answered without reading everything."""

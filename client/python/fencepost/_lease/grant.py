@@ -38,6 +38,7 @@ class Grant:
         self.failure: Error | None = None  # of the last renewal
         self.on_loss: Callable[[], None] = lambda: None  # any thread may call it
         self.renewed = sent  # when the newest request was sent that has succeeded
+        self.renewed_before = sent  # likewise, the one before it
         self._hooks: HookQueue | None = None  # once the work may start
         self._end: First[str] = First()
         self._loss_type = LeaseLost
@@ -58,7 +59,9 @@ class Grant:
         if self.expire(now):
             return
         self.failure = None
-        self.renewed = max(self.renewed, sent)
+        if sent > self.renewed:
+            self.renewed_before = self.renewed
+            self.renewed = sent
         if clock.until(sent, now) + lasts - limits.MARGIN * self.ttl > clock.until(self.deadline, now):
             self._count_from(sent, lasts)
         self.due = max(self.due, clock.after(sent, self.ttl / 12))

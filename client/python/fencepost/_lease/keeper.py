@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import logging
 import math
 import random
 import threading
@@ -30,6 +31,7 @@ _MAX_PAUSE_SECONDS = 0.5  # between failed attempts
 class _Schedule:
     awaited: Renewal | None = None  # no other starts until it has ended, or is overdue
     failures: int = 0  # in a row
+    began: float = 0.0  # the first attempt of the latest renewal
     retry_at: float = -math.inf
     denied: bool = False  # the client lacks the permission for this lease
 
@@ -73,6 +75,7 @@ class Keeper:
                     await self._alarm.wait(seconds)
             finally:
                 self._running.release()
+                self._nodes.pacing.get().renewal_seconds = 0.0
 
     async def _step(self) -> float:
         """Starts what is due, and says in how many seconds to call it again."""
@@ -102,6 +105,7 @@ class Keeper:
             await self._start(Renewal(self._nodes, batch))
         if lost and not self.driver.spawn(functools.partial(_report, lost), "fencepost reports losses"):
             await _report(lost)
+        self._nodes.pacing.get().keep_warm()
         return min(pause, self._nodes.refresh())
 
     def _due_batches(self, band: list[tuple[float, Grant]]) -> Iterator[list[Grant]]:
@@ -126,12 +130,15 @@ class Keeper:
         for grant in renewal.grants:
             if schedule := self._grants.get(grant):
                 schedule.awaited = renewal
+                if not schedule.failures:
+                    schedule.began = clock.monotonic()
         overdue = functools.partial(self._schedule_next, renewal)
         if not self.driver.spawn(functools.partial(self._renew, renewal, overdue), "fencepost renews leases"):
             await self._renew(renewal, None)  # out of threads, so the next attempt can't start until this one has ended
 
     async def _renew(self, renewal: Renewal, overdue: Callable[[Error], None] | None) -> None:
         error = None
+        is_retry = all(grant.failure for grant in renewal.grants)
         try:
             await renewal.run(overdue)
         except Error as e:
@@ -143,7 +150,7 @@ class Keeper:
         if isinstance(error, Refused) and len(renewal.grants) > 1:
             await self._adapt(renewal.grants, error)
         if error:
-            log.info("renewing %d leases failed: %s", len(renewal.grants), error)
+            log.log(logging.DEBUG if is_retry else logging.INFO, "renewing %d leases failed: %s", len(renewal.grants), error)
 
     def _schedule_next(self, renewal: Renewal, error: Error | None) -> None:
         """After a failure, the next attempt comes at once while there are nodes that were not asked, and else after a pause."""
@@ -154,6 +161,7 @@ class Keeper:
             schedule = self._grants.get(grant)
             if schedule is None or schedule.awaited is not renewal:
                 continue
+            self._nodes.pacing.get().renewal_seconds = clock.monotonic() - schedule.began
             schedule.failures = schedule.failures + 1 if error else 0
             beyond = min(schedule.failures - max(addresses, 1), 4)
             pause = jitter * min(0.05 * 2**beyond, _MAX_PAUSE_SECONDS, grant.ttl / 12) if beyond >= 0 else 0.0

@@ -14,7 +14,6 @@ from .._cluster.nodes import Nodes
 from .._credentials.credentials import authorization
 from .._errors import Error, NetworkError, TimedOut, Unavailable
 from .._http.connection import Connection
-from .._http.socket import Timeout
 from .._runtime import clock
 from .._runtime.descriptors import Priority
 from .grant import Grant
@@ -26,7 +25,8 @@ def attempt_seconds(grants: Sequence[Grant]) -> float:
 
 
 class Renewal:
-    """When it is overdue, the next attempt starts beside it. It stays open while its answer could extend a lease."""
+    """When it is overdue, the next attempt starts beside it. It stays open while its answer could extend a lease.
+    Ending it would close its connection, so once it is overtaken, it still stays open until the next renewal is answered."""
 
     def __init__(self, nodes: Nodes, grants: Sequence[Grant]) -> None:
         self.grants = grants
@@ -76,10 +76,10 @@ class Renewal:
 
     async def _receive(self, connection: Connection, sent: clock.Instant, overdue: Callable[[Error], None] | None) -> bool:
         """False: it is given up, because no lease needs it any more, or it has been overdue for long."""
-        timeout = Timeout(connection.driver, self._seconds)
+        timeout = connection.timeout(self._seconds)
         late = False
         while not connection.response.complete:
-            if all(grant.ended or grant.renewed > sent for grant in self.grants):
+            if all(grant.ended or grant.renewed_before > sent for grant in self.grants):
                 return False
             try:
                 await timeout.wait([connection.socket])
@@ -92,8 +92,17 @@ class Renewal:
                 timeout.left = (limits.MAX_OPEN_RENEWALS - 1) * self._seconds
                 self._nodes.broke(connection.address, e)
                 overdue(self._unanswered(f"{connection.address}: {e}"))
-            connection.read_now()
-        return True
+            try:
+                connection.read_now()
+            except NetworkError:
+                if self._is_overtaken(sent):
+                    return False
+                raise
+        return not self._is_overtaken(sent)
+
+    def _is_overtaken(self, sent: clock.Instant) -> bool:
+        """If so, its result is too old to say anything about the leases or the node."""
+        return all(grant.ended or grant.renewed > sent for grant in self.grants)
 
     def _settle(self, answer: Mapping[str, Any], sent: clock.Instant) -> bool:
         """False: the answer is not a node's."""

@@ -63,6 +63,10 @@ def open_socket(family: int, priority: Priority) -> socket.socket:
     return sock
 
 
+def has_spares() -> bool:
+    return len(_spares) >= _SPARE_DESCRIPTORS
+
+
 def refill_spares() -> None:
     for _ in range(_SPARE_DESCRIPTORS - len(_spares)):
         try:

@@ -75,15 +75,16 @@ class Background:
     def __reduce__(self) -> tuple[Any, ...]:
         return Background, (self._driver,)  # so that a Client can be passed to another process
 
-    def start(self, work: Work[None], every: float) -> None:
-        """Starts the work, unless it runs, or last began less than so many seconds ago."""
+    def start(self, work: Work[None], every: float) -> bool:
+        """Starts the work, unless it runs, or last began less than so many seconds ago. True: it was started."""
         if self.running() or monotonic() < self._began + every:
-            return
+            return False
         before, self._began = self._began, monotonic()
         if job := self._driver.spawn(work, "fencepost finds nodes"):
             self._job = job
         else:
             self._began = before
+        return job is not None
 
     def running(self) -> bool:
         return self._job is not None and self._job.running()

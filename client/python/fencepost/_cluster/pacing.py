@@ -1,0 +1,59 @@
+"""When a client polls, and when it pings its spare nodes.
+
+A TLS handshake costs a node several times as much as a renewal, and after a failover all clients would
+make one at once. So a client that holds or awaits a lease connects to the other nodes ahead of time."""
+
+from __future__ import annotations
+
+import math
+import random
+from collections.abc import Sequence
+
+from .._http.endpoints import Address
+from .._runtime.clock import monotonic
+
+_WARM_AFTER_SECONDS = 1.0  # a shorter job needs no spare connection
+_WARM_FOR_SECONDS = 2.0  # after each call of keep_warm
+_MAX_QUEUEING_SECONDS = 0.05  # a poll that takes this much longer than the fastest shows a busy cluster
+_PING_PAUSE_SECONDS = 15.0, 45.0  # random, so that clients return to a restarted node one by one
+_MAX_WARM = 4  # nodes, beside the one in use
+_SLOW_RENEWAL_SECONDS = 0.25
+_YIELDING_POLL_SECONDS = 20.0  # between polls, while renewals are slow
+
+
+class Pacing:
+    """Threads share it without a lock. A race costs at most a ping or a poll."""
+
+    def __init__(self) -> None:
+        self.renewal_seconds = 0.0  # that the latest renewal has taken, with all its attempts
+        self._warm_from = self._warm_until = -math.inf
+        self._fastest_poll = math.inf
+        self._ping_due: dict[Address, float] = {}
+
+    def min_poll_pause(self) -> float:
+        return _YIELDING_POLL_SECONDS if self.renewal_seconds >= _SLOW_RENEWAL_SECONDS else 0.0
+
+    def keep_warm(self) -> None:
+        """Holders and waiters call it at least once a second."""
+        now = monotonic()
+        if now > self._warm_until:
+            self._warm_from = now + _WARM_AFTER_SECONDS
+        self._warm_until = now + _WARM_FOR_SECONDS
+
+    def next_to_warm(self, polled: Address, took: float, spares: Sequence[Address]) -> Address | None:
+        """Follows a poll. Returns the spare node to ping now, if any."""
+        now = monotonic()
+        self._fastest_poll = min(self._fastest_poll, took)
+        due = {address: self._ping_due.get(address, -math.inf) for address in spares[:_MAX_WARM]}
+        chosen = min(due, key=due.__getitem__, default=None)
+        self._ping_due = {**due, polled: _next_ping(now)}
+        wanted = self._warm_from <= now < self._warm_until
+        prompt = took - self._fastest_poll < _MAX_QUEUEING_SECONDS
+        if chosen is None or now < due[chosen] or not wanted or not prompt:
+            return None
+        self._ping_due[chosen] = _next_ping(now)
+        return chosen
+
+
+def _next_ping(now: float) -> float:
+    return now + random.uniform(*_PING_PAUSE_SECONDS)
