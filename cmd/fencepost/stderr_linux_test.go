@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -279,9 +280,13 @@ func TestLockWaitsForTheReaderBeforeItEnds(t *testing.T) {
 			t.Run(job, func(t *testing.T) {
 				p := newPiped(t, c, stalledPipe(t))
 				p.Path = "/bin/bash"
-				p.Args = []string{"bash", "-c", `"$0" lock "$1" --ttl 1h -- sh -c "$1"; exit $?`, c.Program, job}
+				p.Args = []string{"bash", "-c", `"$0" lock "$1" --ttl 1h -- sh -c "echo began; read line; $1"; exit $?`, c.Program, job}
+				stdin, goOn := pipeEnds(t)
+				p.Stdin = stdin
+				p.start().line()
 				began := time.Now()
-				p.start().wantExit(code)
+				goOn.Close()
+				p.wantExit(code)
 				if took := time.Since(began); took < 2*time.Second {
 					t.Errorf("it ended after %s", took)
 				}
@@ -289,6 +294,31 @@ func TestLockWaitsForTheReaderBeforeItEnds(t *testing.T) {
 		})
 	}
 	cases.Wait()
+}
+
+func TestDevStopsWhileItsAnnouncementIsStalled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long: waits for a reader")
+	}
+	t.Parallel()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	said, stdout := io.Pipe()
+	defer said.Close()
+	ended := make(chan int, 1)
+	go func() { ended <- run(ctx, []string{"dev", "--nodes", "1", "--port", "0"}, nil, stdout, io.Discard) }()
+	go func() {
+		said.Read(make([]byte, 1)) // the rest of that write stays blocked
+		interrupt()
+	}()
+	select {
+	case code := <-ended:
+		if code != exitDone {
+			t.Errorf("exit %d", code)
+		}
+	case <-time.After(time.Minute):
+		t.Error("it does not end")
+	}
 }
 
 // net/http logs the bytes that follow an answer, and then closes the connection.
