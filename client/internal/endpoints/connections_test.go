@@ -127,22 +127,45 @@ func TestConnectionsAreWarmedOneAtATimeAndOnlyAfterAPromptPoll(t *testing.T) {
 	afterPoll("after a slow poll", time.Second+maxQueueing, 0)
 	afterPoll("after a prompt poll", time.Second, 1)
 	afterPoll("after another", time.Second, 2)
+	s.all[1].closeIdle()
+	afterPoll("with one spare connection left", time.Second, 2)
+	s.all[2].closeIdle()
+	afterPoll("with none left", time.Second, 3)
 }
 
-func TestPollsGiveWayToSlowRenewals(t *testing.T) {
-	d := NewDiscovery(nil, nil)
-	began := time.Now()
-	polls := func(after time.Duration) bool {
-		d.polling = false
-		return d.claimPoll(began.Add(after))
+func TestPollsGiveWayToRenewals(t *testing.T) {
+	s, nodes := newTLSSet(t)
+	d := NewDiscovery(s, s.tasks)
+	polls := func(what string, want bool) {
+		t.Helper()
+		before := nodes[0].requests.Load()
+		_, _ = d.askBesideRenewals(t.Context(), s.all[0]) // the answer is no list of members
+		if got := nodes[0].requests.Load() > before; got != want {
+			t.Fatalf("%s: a poll was sent: %v", what, got)
+		}
 	}
-	polls(0)
-	d.NoteRenewal(slowRenewal)
-	if polls(maxPollPause-1) || !polls(maxPollPause) {
-		t.Error("want the next poll after maxPollPause")
+	renewalTakes := func(took time.Duration) {
+		s.NoteRenewal(took)
+		s.renewal.at = time.Now().Add(time.Hour)
+		d.askedAt = s.renewal.at
 	}
-	d.NoteRenewal(0)
-	if !polls(maxPollPause + pollEvery) {
-		t.Error("polls still give way after a quick renewal")
+	renewalTakes(0)
+	polls("without a connection", false)
+	connect(t, s.all[0])
+	polls("on an idle connection", true)
+	renewalTakes(slowRenewal)
+	polls("after a slow renewal", false)
+	d.askedAt = time.Now().Add(-maxPollPause)
+	polls("after the longest pause", true)
+}
+
+func TestAHintCostsNoHandshakeWhileRenewalsAreSlow(t *testing.T) {
+	s, _ := newTLSSet(t)
+	follower, leader := s.all[0], s.all[1]
+	connect(t, follower)
+	s.MarkAnswered(follower, leader.URL)
+	s.renewal = renewal{at: time.Now().Add(time.Hour), slow: true}
+	if got := s.Pick(); got != follower {
+		t.Errorf("got %s, want the connected %s", got.URL, follower.URL)
 	}
 }

@@ -38,6 +38,7 @@ type Endpoint struct {
 	avoidUntil time.Time
 	gone       bool // it is no member, and does not serve
 	pinging    bool
+	pingFailed bool      // the last one
 	pingDue    time.Time // while it is a spare
 	heardAt    time.Time // when a ping or a call was last answered
 }

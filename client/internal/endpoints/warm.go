@@ -2,6 +2,7 @@ package endpoints
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 )
@@ -52,9 +53,13 @@ func (d *Discovery) warm(pollTook time.Duration) {
 func (s *Set) pingDueSpare(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	spares := s.spares()
+	// In a rolling restart, the node in use is the next to go.
+	urgent := !slices.ContainsFunc(spares, func(e *Endpoint) bool { return e.HTTP.Connected() })
 	var next *Endpoint
-	for _, e := range s.spares() {
-		if now.After(e.pingDue) && (next == nil || e.pingDue.Before(next.pingDue)) {
+	for _, e := range spares {
+		due := now.After(e.pingDue) || urgent && !e.pingFailed
+		if due && !e.pinging && (next == nil || e.pingDue.Before(next.pingDue)) {
 			next = e
 		}
 	}
@@ -86,6 +91,7 @@ func (s *Set) ping(e *Endpoint, countsFor time.Duration) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		e.pinging = false
+		e.pingFailed = err != nil
 		if err == nil {
 			e.heardAt = time.Now()
 			s.checkedUntil = e.heardAt.Add(countsFor)
@@ -93,10 +99,12 @@ func (s *Set) ping(e *Endpoint, countsFor time.Duration) {
 	})
 }
 
-// connectedSpare returns a node to use in place of the current one, if that has closed all its connections.
-// A node does so when it restarts, and then rarely leads. The caller holds the mutex.
+// connectedSpare returns a node to use in place of a current one that has no connection, or nil.
+// A node that has closed its connections has restarted, and then rarely leads. And while renewals are slow,
+// even the leader is not worth a handshake. The caller holds the mutex.
 func (s *Set) connectedSpare() *Endpoint {
-	if s.current != s.answered || s.current.HTTP.Connected() {
+	slow := s.renewal.slow && s.renewal.isRecent()
+	if s.current != s.answered && !slow || s.current.HTTP.Connected() {
 		return nil
 	}
 	for _, e := range s.spares() {

@@ -102,6 +102,9 @@ type dialer struct {
 
 // dial connects to an IP address, or to the first address of a name that accepts.
 func (d dialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if ctx.Value(withoutDial{}) != nil {
+		return nil, ErrNoIdleConnection
+	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
@@ -207,33 +210,12 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	return p.client.Transport.RoundTrip(req)
 }
 
-// OwnsConnections is false for the application's transport, whose connections the pool can't see.
-func (p *Pool) OwnsConnections() bool { return p.config.Custom == nil }
-
-// Connected reports whether a connection is open, apart from those of Waiting.
-func (p *Pool) Connected() bool { return p.usage.open.Load() > 0 }
-
-// HasIdle reports whether a request would probably find an open connection.
-func (p *Pool) HasIdle() bool { return p.usage.open.Load() > p.usage.requests.Load() }
-
-// AllBusy reports whether there are connections, and a request would probably need one more.
-func (p *Pool) AllBusy() bool { return p.Connected() && !p.HasIdle() }
-
 // CloseIdle closes the connections that carry no request.
 func (p *Pool) CloseIdle() {
 	p.client.CloseIdleConnections()
 	if p.Waiting != nil {
 		p.Waiting.CloseIdle()
 	}
-}
-
-// DiscardIdle is CloseIdle, but does nothing if all connections are busy. Go's transport would close those,
-// too, as soon as their answers have shown that they work.
-func (p *Pool) DiscardIdle() {
-	if !p.AllBusy() {
-		p.client.CloseIdleConnections()
-	}
-	p.Waiting.CloseIdle()
 }
 
 // Abbreviate returns the beginning of a name or URL that is too long for an error message.

@@ -1,0 +1,61 @@
+package endpoints
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"fencepost/client/internal/transport"
+	"fencepost/httpapi/wire"
+)
+
+// Polls are a third of a holder's requests, and can wait. So they give way to renewals.
+
+const (
+	// slowRenewal shows a cluster that has enough to do.
+	slowRenewal = 250 * time.Millisecond
+	// maxPollPause is how long polls give way at most.
+	maxPollPause = 20 * time.Second
+)
+
+var errPollSkipped = errors.New("the poll has given way to renewals")
+
+// A renewal is the latest one of any lease.
+type renewal struct {
+	at   time.Time // when an attempt last ended, or became overdue
+	slow bool
+}
+
+// NoteRenewal notes how long the latest renewal has taken so far, with all its attempts.
+func (s *Set) NoteRenewal(took time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.renewal = renewal{at: time.Now(), slow: took >= slowRenewal}
+}
+
+func (s *Set) latestRenewal() renewal {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.renewal
+}
+
+// isRecent reports whether the next renewal is likely to come before the next poll.
+func (r renewal) isRecent() bool { return time.Since(r.at) < pollEvery }
+
+// askBesideRenewals asks a node for the members, or returns errPollSkipped. While leases are renewed often,
+// it asks only if that is quick, and leaves it to them to connect.
+func (d *Discovery) askBesideRenewals(ctx context.Context, node *Endpoint) (*wire.Cluster, error) {
+	latest := d.set.latestRenewal()
+	if latest.isRecent() && time.Since(d.askedAt) < maxPollPause {
+		if latest.slow {
+			return nil, errPollSkipped
+		}
+		ctx = transport.WithoutDial(ctx)
+	}
+	cluster, err := node.Cluster(ctx)
+	if errors.Is(err, transport.ErrNoIdleConnection) {
+		return nil, errPollSkipped
+	}
+	d.askedAt = time.Now()
+	return cluster, err
+}
