@@ -18,14 +18,18 @@ type event struct {
 	happen    func(f *fleet, ctx context.Context, leader *nodes.Node) error
 }
 
+const usualEvents = "restart-leader,restart-next,restart-next,kill-leader,pause-leader,new-certificates"
+
 func allEvents() []event {
 	return []event{
 		{"restart-leader", 1, (*fleet).restart},
-		{"restart-follower", 1, (*fleet).restartFollower},
-		{"rolling-restart", 3, (*fleet).restartEach},
+		{"restart-next", 1, (*fleet).restartNext},
 		{"kill-leader", 1, (*fleet).kill},
 		{"pause-leader", 1, (*fleet).pause},
-		{"new-certificates", 3, (*fleet).replaceCertificates},
+		{"new-certificates", 1, (*fleet).replaceCertificates},
+		// In these, all clients need a new connection at once.
+		{"restart-all", 3, (*fleet).restartAll},
+		{"new-ca", 3, (*fleet).replaceCAs},
 	}
 }
 
@@ -49,6 +53,7 @@ func parseEvents(list string) (events []event, err error) {
 
 // restart stops a node gracefully, starts it, and waits until the cluster is healthy.
 func (f *fleet) restart(ctx context.Context, n *nodes.Node) error {
+	f.restarted = n
 	if err := n.Terminate(); err != nil {
 		return err
 	}
@@ -65,21 +70,19 @@ func (f *fleet) startAgain(ctx context.Context, n *nodes.Node) error {
 	return f.cluster.WaitHealthy(ctx)
 }
 
-func (f *fleet) restartFollower(ctx context.Context, leader *nodes.Node) error {
-	follower := slices.IndexFunc(f.cluster.Nodes, func(n *nodes.Node) bool { return n != leader })
-	return f.restart(ctx, f.cluster.Nodes[follower])
+// restartNext restarts the node after the one that was restarted last, whether it leads or not.
+func (f *fleet) restartNext(ctx context.Context, _ *nodes.Node) error {
+	all := f.cluster.Nodes
+	return f.restart(ctx, all[(slices.Index(all, f.restarted)+1)%len(all)])
 }
 
-// restartEach is an upgrade in a hurry: the leader goes first, and the next node as soon as the cluster is healthy.
-func (f *fleet) restartEach(ctx context.Context, leader *nodes.Node) error {
-	all := f.cluster.Nodes
-	first := slices.Index(all, leader)
-	for i := range all {
-		if err := f.restart(ctx, all[(first+i)%len(all)]); err != nil {
-			return err
-		}
+// restartAll is an upgrade in a hurry: the leader goes first, and the next node as soon as the cluster is healthy.
+func (f *fleet) restartAll(ctx context.Context, leader *nodes.Node) error {
+	err := f.restart(ctx, leader)
+	for i := 1; i < len(f.cluster.Nodes) && err == nil; i++ {
+		err = f.restartNext(ctx, nil)
 	}
-	return nil
+	return err
 }
 
 // kill leaves the leader down until every holder has had to renew elsewhere.
@@ -97,15 +100,24 @@ func (f *fleet) pause(ctx context.Context, leader *nodes.Node) error {
 	return f.throttle.pause(ctx, leader, time.Second)
 }
 
-// replaceCertificates changes the CAs too, which makes every client and node replace its connections.
+// replaceCertificates gives all nodes new certificates at once, for the API and for Raft.
 func (f *fleet) replaceCertificates(ctx context.Context, _ *nodes.Node) error {
-	for _, step := range []func() error{f.certificates.trustNewCAs, f.certificates.issue, f.certificates.dropOldCAs} {
-		if err := step(); err != nil {
-			return err
-		}
-		if err := sleep(ctx, 6*time.Second); err != nil { // until all have reread their files
-			return err
-		}
+	if err := f.certificates.issue(); err != nil {
+		return err
 	}
-	return f.cluster.WaitHealthy(ctx) // as a client that trusts only the new CA
+	return f.certificates.awaitInUse(ctx)
+}
+
+// replaceCAs changes the files of all nodes and clients at the same instant, three times.
+func (f *fleet) replaceCAs(ctx context.Context, _ *nodes.Node) error {
+	if err := f.certificates.addNewCAs(); err != nil {
+		return err
+	}
+	if err := f.settle(ctx); err != nil {
+		return err
+	}
+	if err := f.replaceCertificates(ctx, nil); err != nil {
+		return err
+	}
+	return f.certificates.dropOldCAs()
 }

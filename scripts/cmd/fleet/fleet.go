@@ -30,6 +30,7 @@ type fleet struct {
 	admin        *client.Client
 	throttle     *throttle
 	workers      []*worker
+	restarted    *nodes.Node // most recently
 }
 
 // A worker is a process with the clients of one service, which has a principal of its own.
@@ -74,6 +75,9 @@ func (f *fleet) start(ctx context.Context) (err error) {
 		if err := f.addWorker(min(left, holdersPerWorker)); err != nil {
 			return err
 		}
+	}
+	if err := f.certificates.takeOver(); err != nil {
+		return err
 	}
 	if err := f.cluster.Start(ctx); err != nil {
 		return err

@@ -34,7 +34,7 @@ func main() {
 	var s settings
 	flag.StringVar(&s.bin, "bin", "bin/fencepost", "program under test")
 	flag.StringVar(&s.worker, "worker", "bin/fleet-worker", "the program in scripts/cmd/fleet/worker")
-	flag.StringVar(&s.events, "events", strings.Join(eventNames(), ","), "what happens to the cluster, in order")
+	flag.StringVar(&s.events, "events", usualEvents, "what happens to the cluster, in order: any of "+strings.Join(eventNames(), ", "))
 	flag.IntVar(&s.holders, "holders", 2000, "clients that hold a lease each")
 	flag.DurationVar(&s.ttl, "ttl", 0, "of their leases; 0: the default")
 	flag.Float64Var(&s.quota, "quota", 1, "the part of each 100 ms in which a node may run")
