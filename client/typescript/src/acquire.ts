@@ -94,9 +94,11 @@ export class Acquisition {
       }
     }
     const waiting = new Scope(this.#signal);
+    const stopWarming = this.#cluster.warmer.keep();
     try {
       return await this.#wait(waiting.signal);
     } finally {
+      stopWarming();
       waiting.abort();
     }
   }
@@ -156,7 +158,7 @@ export class Acquisition {
     try {
       if (wait_ms === 0) return await node.exchange(message, this.#stretch * ATTEMPT_MS, signal);
       const { body } = post("", { ...this.#request, wait_ms });
-      return await stand(node, { ...message, body }, wait_ms, this.#stretch, this.#cluster.settings.credentials, signal);
+      return await stand(this.#cluster, node, { ...message, body }, wait_ms, this.#stretch, signal);
     } catch (error) {
       if (error instanceof NetworkError && error.silent) this.#stretch = Math.min(2 * this.#stretch, MAX_STRETCH);
       throw error;

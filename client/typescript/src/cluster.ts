@@ -10,8 +10,10 @@ import type { Outage } from "./outage.js";
 import { Pool } from "./pool.js";
 import { Scope } from "./scope.js";
 import type { Settings } from "./settings.js";
+import { Silence } from "./silence.js";
 import { backoffMs, now, type Signal, sleep, Stopwatch } from "./time.js";
 import { judge, type Verdict } from "./verdict.js";
+import { Warmer } from "./warmer.js";
 import { parse } from "./wire.js";
 
 /** How long a call waits for one node before it asks another. */
@@ -67,6 +69,7 @@ function weight({ verdict, error }: Failure): number {
 /** Makes calls, with retries and failover. */
 export class Cluster {
   readonly pool: Pool;
+  readonly warmer: Warmer;
   readonly members: Members;
   /** Renewals and checks are few, and waits have their seats. */
   readonly #gates: Partial<Record<Purpose, Gate>>;
@@ -75,7 +78,8 @@ export class Cluster {
 
   constructor(readonly settings: Settings) {
     this.pool = new Pool(settings);
-    this.members = new Members(this.pool, settings);
+    this.warmer = new Warmer(this.pool);
+    this.members = new Members(this.pool, settings, this.warmer);
     const size = Math.min(MAX_CALLS, Math.ceil(descriptorLimit() / DESCRIPTORS_PER_CALL));
     this.#gates = { call: new Gate(size), release: new Gate(size) };
   }
@@ -164,12 +168,17 @@ export class Cluster {
   async #attempt<T extends object>(call: HedgedCall<T>, limitMs: number, signal: Signal): Promise<Reply<T> | Failure> {
     const { credentials } = this.settings;
     let node: Node | undefined;
+    let silence: Silence | undefined;
     try {
       await credentials.refresh();
       node = await this.pool.pick(signal);
       if (call.signals?.some((s) => s?.aborted)) return { verdict: "unsent", error: new Error("aborted") };
       const attempt = { node, sent: new Stopwatch(), token: credentials.token };
-      const message = { ...call, headers: { ...call.headers, ...authorization(attempt.token) } };
+      silence = new Silence(this, node);
+      const onConnected = (reused: boolean) => {
+        if (reused) silence?.suspect(call.purpose === "wait" ? Infinity : limitMs); // a wait has its probes
+      };
+      const message = { ...call, onConnected, headers: { ...call.headers, ...authorization(attempt.token) } };
       const answered = call.exchange
         ? { ...attempt, answer: await call.exchange(node, message, signal) }
         : await call.hedge.exchange(attempt, message, limitMs);
@@ -187,8 +196,11 @@ export class Cluster {
       // A caller's short timeout must not keep the client at a silent node.
       const cancelled = signal.aborted && (signal.reason as Error | null)?.name !== "TimeoutError";
       if (node && !cancelled && !error.local) this.pool.failed(node, error.silent);
+      if (error.silent && !cancelled) silence?.closeUnproven();
       await credentials.refresh(REREAD_MS / 10); // perhaps the handshake has failed
       return { verdict: error.sent ? "unknown" : "unsent", error, silent: error.silent };
+    } finally {
+      silence?.end();
     }
   }
 }

@@ -4,8 +4,11 @@ import type { ClientRequest } from "node:http";
 import type { Socket } from "node:net";
 import { now } from "./time.js";
 
-/** What a request is for, from the least urgent to the most. A check is a probe or a poll of the members. */
-const PURPOSES = ["wait", "check", "call", "release", "renewal"] as const;
+/**
+ * What a request is for, from the least urgent to the most. A check is a probe or a poll of the members.
+ * A ping tests or opens a connection to a node that is not in use.
+ */
+const PURPOSES = ["ping", "wait", "check", "call", "release", "renewal"] as const;
 export type Purpose = (typeof PURPOSES)[number];
 
 /** How many connections are closed to make room for one. */
@@ -54,6 +57,7 @@ export function mayConnect(purpose: Purpose): boolean {
 
 /** Closes connections for a request that got no descriptor: idle ones, and then the newest of less urgent requests. */
 export function makeRoom(purpose: Purpose): void {
+  if (purpose === "ping") return;
   reservedUntil.set(purpose, now() + RESERVED_MS);
   const newestFirst = [...connections].filter(([socket, use]) => !socket.destroyed && mayClose(purpose, use)).reverse();
   const cost = (use: Use) => urgency(use.purpose) + (use.request ? PURPOSES.length : 0);
@@ -66,6 +70,7 @@ export function makeRoom(purpose: Purpose): void {
 
 /** Waits and calls share their connections. The others' are reserved, and only a release or a renewal may close one. */
 function mayClose(purpose: Purpose, use: Use): boolean {
+  if (use.purpose === "ping") return true; // the connection is only a spare
   if (!isShared(use.purpose) && urgency(purpose) < urgency("release")) return false;
   return !use.request || urgency(use.purpose) < urgency(purpose);
 }

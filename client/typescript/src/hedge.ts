@@ -1,4 +1,4 @@
-import { type Answer, type Message, NetworkError, type Node } from "./node.js";
+import { type Answer, LINGER_MS, type Message, NetworkError, type Node } from "./node.js";
 import { Scope } from "./scope.js";
 import { type Signal, type Stopwatch, timeout } from "./time.js";
 
@@ -13,6 +13,8 @@ interface Open {
   attempt: Attempt;
   scope: Scope;
   outcome: Promise<Answer | NetworkError>;
+  /** Nobody needs its answer. Ending it would close its connection, so it may go on until the next success. */
+  outdated: boolean;
 }
 
 /** Keeps overdue attempts open beside the next one, so that a slow answer still counts. */
@@ -32,13 +34,16 @@ export class Hedge {
   async exchange(attempt: Attempt, message: Message, limitMs: number): Promise<Attempt & { answer: Answer }> {
     const scope = new Scope(this.#signal);
     let connected = false;
-    const outcome = attempt.node
-      .exchange({ ...message, onConnected: () => (connected = true) }, Infinity, scope.signal)
-      .catch((error: unknown) => {
-        if (error instanceof NetworkError) return error;
-        throw error;
-      });
-    const newest = { attempt, scope, outcome };
+    const onConnected = (reused: boolean) => {
+      connected = true;
+      scope.timeout(Infinity);
+      message.onConnected?.(reused);
+    };
+    const outcome = attempt.node.exchange({ ...message, onConnected }, Infinity, scope.signal).catch((error: unknown) => {
+      if (error instanceof NetworkError) return error;
+      throw error;
+    });
+    const newest = { attempt, scope, outcome, outdated: false };
     this.#open.push(newest);
     this.#close(this.#open.slice(0, -this.#most));
 
@@ -46,11 +51,13 @@ export class Hedge {
     const overdue = timeout(limitMs, timer.signal).then(() => undefined);
     try {
       for (;;) {
-        const ended = await Promise.race([...this.#open.map(async (open) => ({ open, result: await open.outcome })), overdue]);
-        if (!ended) return { ...attempt, answer: await this.#overdue(newest, connected, limitMs) };
+        const wanted = this.#open.filter((open) => !open.outdated);
+        const ended = await Promise.race([...wanted.map(async (open) => ({ open, result: await open.outcome })), overdue]);
+        if (!ended) return { ...attempt, answer: await this.#overdue(newest, message, connected, limitMs) };
         const { open, result } = ended;
         const succeeded = !(result instanceof NetworkError) && result.status === 200;
-        this.#close(succeeded ? this.#open.slice(0, this.#open.indexOf(open) + 1) : [open]); // older answers would add nothing
+        if (succeeded) this.#supersede(open);
+        this.#close([open]);
         // The failure of an older attempt is no news.
         if (result instanceof NetworkError) {
           if (open === newest) throw result;
@@ -63,15 +70,27 @@ export class Hedge {
     }
   }
 
-  /** Closes what is open. The hedge can be used again. */
-  close(): void {
-    this.#close(this.#open);
+  /** Ignores the answers to what is open. The hedge can be used again. */
+  outdate(): void {
+    for (const open of this.#open) open.outdated = true;
   }
 
-  /** An attempt that has no connection yet is closed, so that it is sure not to be applied. */
-  async #overdue(open: Open, connected: boolean, limitMs: number): Promise<Answer> {
+  /** After a success, older answers would add nothing. */
+  #supersede(succeeded: Open): void {
+    this.#close(this.#open.filter((open) => open.outdated));
+    for (const open of this.#open.slice(0, this.#open.indexOf(succeeded))) open.outdated = true;
+  }
+
+  /**
+   * An attempt that has no connection yet is closed, so that it is sure not to be applied.
+   * A late renewal does no harm, so its handshake may go on.
+   */
+  async #overdue(open: Open, { purpose }: Message, connected: boolean, limitMs: number): Promise<Answer> {
     const late = `no answer within ${Math.round(limitMs)} ms`;
-    if (connected) throw new NetworkError(`${open.attempt.node.toString()}: ${late}`, true, true);
+    if (connected || purpose === "renewal") {
+      if (!connected) open.scope.timeout(LINGER_MS - limitMs);
+      throw new NetworkError(`${open.attempt.node.toString()}: ${late}`, connected, true);
+    }
     open.scope.abort(new Error(late));
     this.#close([open]);
     const result = await open.outcome;

@@ -5,12 +5,19 @@ import type { Pool } from "./pool.js";
 import { Scope } from "./scope.js";
 import { baseUrl, type Settings } from "./settings.js";
 import { now, type Signal, sleep } from "./time.js";
+import type { Warmer } from "./warmer.js";
 import { parse, type Schemas } from "./wire.js";
 
 const MAX_MEMBERS = 64;
 const REQUEST_MS = 5000;
 // A program that makes one quick call needs no members. And polling goes on for this long after the last call.
 const SHORT_USE_MS = 100;
+// While renewals take this long, polls give way to them, and come only after the long pause.
+const SLOW_RENEWAL_MS = 250;
+const LONG_PAUSE_MS = 20_000;
+// A poll waits for a busy connection, so that a slow node gets no handshake for its sake.
+const MAX_BUSY_WAIT_MS = 5000;
+const BUSY_CHECK_MS = 100;
 
 /** Pauses that double. */
 class Schedule {
@@ -29,24 +36,39 @@ class Schedule {
 export class Members {
   readonly #pool: Pool;
   readonly #settings: Settings;
+  readonly #warmer: Warmer;
   readonly #polls = new Schedule(5000);
   #probes = new Schedule(600_000);
   #told = { cluster: "", index: 0, urls: [] as string[] };
   #anyLeft = false;
   #users = 0;
-  #polling: Scope | undefined;
+  #polling = new Scope();
+  #polledAt = -Infinity;
+  #renewalsSlow = false;
   #lastUsed = 0;
   #lingering = false;
 
-  constructor(pool: Pool, settings: Settings) {
+  constructor(pool: Pool, settings: Settings, warmer: Warmer) {
     this.#pool = pool;
     this.#settings = settings;
+    this.#warmer = warmer;
+    this.#polling.abort(); // a new client is idle
+  }
+
+  /** Aborts when the client falls idle. It ends background requests, which would keep the process alive. */
+  get inUse(): Signal {
+    return this.#polling.signal;
+  }
+
+  /** Notes how long the latest renewal has taken, with all its attempts. */
+  noteRenewal(tookMs: number): void {
+    this.#renewalsSlow = tookMs >= SLOW_RENEWAL_MS;
   }
 
   /** Polls until the returned function is called. An idle client sends nothing. */
   follow(): () => void {
     this.#users++;
-    if (!this.#polling) {
+    if (this.#polling.aborted) {
       this.#polling = new Scope();
       this.#polls.next ||= now() + SHORT_USE_MS;
       void this.#run(this.#polling.signal);
@@ -66,33 +88,46 @@ export class Members {
     }
     this.#lingering = false;
     if (this.#users > 0) return;
-    this.#polling?.abort();
-    this.#polling = undefined;
+    this.#polling.abort();
+    this.#renewalsSlow = false;
   }
 
   async #run(signal: Signal): Promise<void> {
     for (;;) {
       await sleep(this.#polls.next - now(), signal, { ref: false });
       if (signal.aborted) return;
-      await this.#poll(signal).catch(() => undefined); // the next poll may go better
+      const givesWay = this.#renewalsSlow && now() - this.#polledAt < LONG_PAUSE_MS;
+      if (!givesWay) await this.#poll(signal).catch(() => undefined); // the next poll may go better
       this.#polls.advance();
     }
   }
 
+  async #awaitConnection(signal: Signal): Promise<Node> {
+    const began = now();
+    for (;;) {
+      const node = await this.#pool.pick(signal);
+      if (!node.busy || signal.aborted || now() - began >= MAX_BUSY_WAIT_MS) return node;
+      await sleep(BUSY_CHECK_MS, signal, { ref: false });
+    }
+  }
+
   async #poll(signal: Signal): Promise<void> {
-    const node = await this.#pool.pick(signal);
+    const node = await this.#awaitConnection(signal);
     const { credentials } = this.#settings;
     await credentials.refresh();
     const { token } = credentials;
+    this.#polledAt = now();
     const answer = await ask(node, "/v1/cluster?consistency=stale", signal, {
       ...authorization(token),
       prefer: "return=minimal",
     });
+    const tookMs = now() - this.#polledAt;
     await credentials.note(token, answer?.status);
     const cluster = answer?.status === 200 ? parse<Schemas["Cluster"]>(answer.body, "nodes") : undefined;
     if (signal.aborted) return;
     // Between renewals, nothing else would leave this node.
     if (!answer || answer.status >= 500 || cluster?.removed) return this.#pool.failed(node, !answer);
+    this.#warmer.polled(tookMs, signal);
     if (!cluster?.cluster_id || cluster.nodes.length === 0) return;
     if (cluster.cluster_id === this.#told.cluster && cluster.index < this.#told.index) return; // this node lags
 

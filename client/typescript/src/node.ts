@@ -8,7 +8,7 @@ import type { Credentials } from "./credentials.js";
 import { isShared, isShortage, makeRoom, mayConnect, type Purpose, track } from "./descriptors.js";
 import { describe } from "./errors.js";
 import { Scope } from "./scope.js";
-import type { Signal } from "./time.js";
+import { now, type Signal } from "./time.js";
 
 export interface Message {
   method: "GET" | "POST" | "PUT" | "DELETE";
@@ -19,7 +19,7 @@ export interface Message {
   /** Default: "call". */
   purpose?: Purpose;
   /** Called when the request has a connection, so that the node may read it. */
-  onConnected?: () => void;
+  onConnected?: (reused: boolean) => void;
 }
 
 export interface Answer {
@@ -44,7 +44,10 @@ export class NetworkError extends Error {
 }
 
 const MAX_ANSWER_BYTES = 16 << 20;
-const IDLE_MS = 30_000;
+/** Nodes close an idle connection after 120 seconds. */
+const IDLE_MS = 90_000;
+/** How long a ping or a slow handshake may go on. Ending it would close a connection that a later attempt can use. */
+export const LINGER_MS = 8000;
 // With TLS 1.3, a server refuses our certificate after our side of the handshake, but before it reads the request.
 const CERTIFICATE_REFUSED = /^ERR_SSL_.*ALERT_.*(CERTIFICATE|UNKNOWN_CA)/;
 
@@ -60,9 +63,14 @@ interface Agents {
 
 /** One address of an endpoint, with its connections. Idle ones don't keep the process alive. */
 export class Node {
+  /** When the latest answer began, whatever its status. */
+  heardAt = -Infinity;
   readonly #credentials: Credentials;
   #agents: Agents | undefined;
   readonly #secure: boolean;
+  #pinging = false;
+  /** How many exchanges are under way, apart from waits. */
+  #shortExchanges = 0;
 
   constructor(
     readonly url: URL,
@@ -82,28 +90,57 @@ export class Node {
     // The certificate is checked against this name. TLS forbids a dot at its end.
     const servername = isIP(hostOf(this.url)) ? "" : this.url.hostname.replace(/\.$/, "");
     const trust = OLD_BUN ? this.#credentials.tlsOptions : { secureContext: tls };
-    const agent = () => (this.#secure ? new https.Agent({ ...options, ...trust, servername }) : new http.Agent(options));
+    // A resumed session would skip the check of the node's certificate, which may have expired since.
+    const secure = { ...options, ...trust, servername, maxCachedSessions: 0 };
+    const agent = () => (this.#secure ? new https.Agent(secure) : new http.Agent(options));
     this.#agents = { shared: agent(), reserved: agent(), tls };
     return this.#agents;
   }
 
-  /** Checks keep a reserved connection open. Until there is one, a renewal or release takes a shared one that is idle. */
+  /** What may use a reserved connection takes an idle shared one before it opens another. */
   #agent(purpose: Purpose): http.Agent {
     const { shared, reserved } = this.#currentAgents();
     if (isShared(purpose)) return shared;
-    return purpose !== "check" && !hasIdle(reserved) && hasIdle(shared) ? shared : reserved;
+    return !hasIdle(reserved) && hasIdle(shared) ? shared : reserved;
+  }
+
+  get hasIdleConnection(): boolean {
+    const { shared, reserved } = this.#currentAgents();
+    return hasIdle(shared) || hasIdle(reserved);
+  }
+
+  get connected(): boolean {
+    const { shared, reserved } = this.#currentAgents();
+    return this.hasIdleConnection || hasBusy(shared) || hasBusy(reserved);
+  }
+
+  /** Whether no connection is idle now, but one should soon be. */
+  get busy(): boolean {
+    return this.#shortExchanges > 0 && !this.hasIdleConnection;
   }
 
   toString(): string {
     return hostOf(this.url) === this.address ? this.url.host : `${this.url.host} (${this.address})`;
   }
 
+  /** Asks for /livez in the background, unless a ping is under way. Only `heardAt` shows the result. */
+  ping(signal: Signal): void {
+    if (this.#pinging) return;
+    this.#pinging = true;
+    void this.exchange({ method: "GET", path: "/livez", purpose: "ping" }, LINGER_MS, signal)
+      .catch(() => undefined)
+      .finally(() => (this.#pinging = false));
+  }
+
   /** Sends a request, and reads the whole answer within the time. */
   async exchange(message: Message, limitMs: number, signal?: Signal): Promise<Answer> {
     const scope = new Scope(signal).timeout(limitMs);
+    const short = message.purpose !== "wait";
+    if (short) this.#shortExchanges++;
     try {
       return await this.read(await this.open(message, scope.signal), scope.signal);
     } finally {
+      if (short) this.#shortExchanges--;
       scope.abort();
     }
   }
@@ -135,7 +172,7 @@ export class Node {
       if (!OLD_BUN) request.on("close", () => signal.removeEventListener("abort", destroy));
       const connected = () => {
         sent = true;
-        onConnected?.();
+        onConnected?.(request.reusedSocket);
       };
       if (OLD_BUN) connected();
       request.on("socket", (socket) => {
@@ -152,6 +189,7 @@ export class Node {
         reject(this.failure(error, sent && !CERTIFICATE_REFUSED.test(error.code ?? ""), signal));
       });
       request.on("response", (head) => {
+        this.heardAt = now();
         response = head;
         resolve(head);
       });
@@ -204,6 +242,10 @@ function idleSockets(agent: http.Agent): Socket[] {
 
 function hasIdle(agent: http.Agent): boolean {
   return idleSockets(agent).some((socket) => !socket.destroyed);
+}
+
+function hasBusy(agent: http.Agent): boolean {
+  return Object.values(agent.sockets).some((sockets) => sockets?.some((socket) => !socket.destroyed));
 }
 
 function shortage(sent: boolean): NetworkError {

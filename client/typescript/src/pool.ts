@@ -9,6 +9,7 @@ const LOOKUP_EVERY_MS = 30_000;
 const LOOKUP_AFTER_FAILURE_MS = 1000;
 const LOOKUP_WAIT_MS = 1500;
 const MAX_PENALTY_MS = 8000;
+const MAX_SPARES = 4;
 
 /** Chooses whom to ask. It stays with a node until that fails, and then takes the one that has had longest to recover. */
 export class Pool {
@@ -17,6 +18,7 @@ export class Pool {
   members: Endpoint[] = [];
   readonly #failures = new WeakMap<Node, { until: number; penaltyMs: number }>();
   #current: Node | undefined;
+  #lastAnswered: Node | undefined;
 
   constructor({ endpoints, credentials }: Settings) {
     this.configured = endpoints.map((base) => new Endpoint(base, credentials));
@@ -30,6 +32,30 @@ export class Pool {
     return this.#endpoints.flatMap((endpoint) => endpoint.nodes);
   }
 
+  /** The nodes with TLS that are next in turn. */
+  get spares(): Node[] {
+    const configured = this.configured.flatMap((endpoint) => endpoint.nodes);
+    const usesConfigured = !this.#current || configured.includes(this.#current);
+    const candidates = configured.length > 1 && usesConfigured ? configured : this.nodes;
+    const others = candidates.filter((node) => node !== this.#current && node.url.protocol === "https:");
+    return this.#inTurn(others).slice(0, MAX_SPARES);
+  }
+
+  #inTurn(nodes: Node[]): Node[] {
+    return nodes.sort((a, b) => this.#rank(a) - this.#rank(b));
+  }
+
+  /** The time of the node's last failure, plus its penalty. */
+  #rank(node: Node): number {
+    return this.#failures.get(node)?.until ?? 0;
+  }
+
+  /** A node that restarts closes all its connections. A spare that has a working one then saves a handshake. */
+  #connectedSpare(): Node | undefined {
+    if (!this.#current || this.#current !== this.#lastAnswered || this.#current.connected) return undefined;
+    return this.spares.find((node) => node.hasIdleConnection && node.heardAt > this.#rank(node));
+  }
+
   /** It waits for DNS only while no name has ever had an address. */
   async pick(signal: Signal): Promise<Node> {
     const lookups = this.#endpoints.flatMap(
@@ -40,8 +66,7 @@ export class Pool {
       await Promise.race([...lookups, timeout(LOOKUP_WAIT_MS, waiting.signal)]);
       waiting.abort();
     }
-    const rank = (node: Node) => this.#failures.get(node)?.until ?? 0;
-    this.#current ??= this.nodes.sort((a, b) => rank(a) - rank(b))[0];
+    this.#current = this.#connectedSpare() ?? this.#current ?? this.#inTurn(this.nodes)[0];
     if (this.#current) return this.#current;
     const reasons = this.configured.map(({ url, error }) => describe(error ?? `no name server has answered for ${url.hostname}`));
     throw new NetworkError(reasons.join("; "), false, false);
@@ -49,6 +74,7 @@ export class Pool {
 
   answered(node: Node): void {
     this.#failures.delete(node);
+    this.#lastAnswered = node;
   }
 
   /** A silent node costs a timeout at each try, so it goes further back each time. */
@@ -56,8 +82,8 @@ export class Pool {
     const before = this.#failures.get(node)?.penaltyMs ?? 0;
     const penaltyMs = silent ? Math.min(2 * before || 1000, MAX_PENALTY_MS) : 0;
     this.#failures.set(node, { until: now() + penaltyMs, penaltyMs });
-    if (silent) node.closeIdleConnections(); // they would hang, too
     if (this.#current === node) this.#current = undefined;
+    if (this.#lastAnswered === node) this.#lastAnswered = undefined;
     for (const endpoint of this.#endpoints) void endpoint.refresh(LOOKUP_AFTER_FAILURE_MS);
   }
 }

@@ -1,4 +1,4 @@
-import { ATTEMPT_MS } from "./cluster.js";
+import { ATTEMPT_MS, type Cluster } from "./cluster.js";
 import { type Credentials, REREAD_MS } from "./credentials.js";
 import type { Answer, Message, Node } from "./node.js";
 import { whenHung } from "./prober.js";
@@ -15,20 +15,21 @@ const OVERLAP_MS = 3000;
  * answer is then ignored: under the same key, the new one gets that answer, too. `stretch` multiplies the timeouts.
  */
 export async function stand(
+  cluster: Cluster,
   node: Node,
   message: Message,
   waitMs: number,
   stretch: number,
-  credentials: Credentials,
   signal: Signal,
 ): Promise<Answer | undefined> {
+  const { credentials } = cluster.settings;
   const request = new Scope(signal);
   const watching = new Scope(request.signal);
   const long = waitMs > RESEND_MS;
   const answer = node
     .exchange(message, long ? RESEND_MS + OVERLAP_MS : waitMs + stretch * ATTEMPT_MS, request.signal)
     .finally(() => request.abort());
-  whenHung(node, stretch, watching.signal, () => request.abort(new Error("the node has stopped answering")));
+  whenHung(cluster, node, stretch, watching.signal, () => request.abort(new Error("the node has stopped answering")));
   try {
     // If the request ends first, it aborts the sleep, and its answer counts.
     const due = [

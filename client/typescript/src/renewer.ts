@@ -77,6 +77,8 @@ class Batch {
   #shortestTtlMs = Infinity;
   #renewing = false;
   #failures = 0;
+  /** When the first attempt of the latest renewal began. */
+  #began = 0;
   #alarm: { at: number; scope: Scope } | undefined;
 
   constructor(renewer: Renewer, group: string, denied: boolean, maxLeases: number) {
@@ -85,6 +87,7 @@ class Batch {
     this.#denied = denied;
     this.#maxLeases = maxLeases;
     this.#life.signal.addEventListener("abort", renewer.cluster.members.follow());
+    this.#life.signal.addEventListener("abort", renewer.cluster.warmer.keep());
   }
 
   get empty(): boolean {
@@ -118,7 +121,7 @@ class Batch {
       dueInMs = Math.min(dueInMs, keeper.term.dueInMs);
     }
     if (!this.#renewing) {
-      if (dueInMs > 0) this.#hedge.close();
+      if (dueInMs > 0) this.#hedge.outdate();
       else void this.#renew();
     }
     this.#stepWithin(this.#renewing ? leftMs : dueInMs);
@@ -142,6 +145,7 @@ class Batch {
 
   async #renew(): Promise<void> {
     this.#renewing = true;
+    if (this.#failures === 0) this.#began = now();
     const asked = [...this.#keepers];
     let succeeded = false;
     try {
@@ -156,6 +160,7 @@ class Batch {
     } catch (error) {
       await this.#fail(asked, error as Error);
     }
+    this.#renewer.cluster.members.noteRenewal(now() - this.#began);
     if (this.#maxLeases !== this.#renewer.maxLeases) {
       for (const keeper of [...this.#keepers]) this.#renewer.add(keeper, this.#denied);
     }

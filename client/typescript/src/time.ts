@@ -59,7 +59,7 @@ function probeTimers(): boolean {
   return "_idleTimeout" in Object(timer);
 }
 
-function startTimer(ms: number, callback: () => void, ref = true): Cancel {
+export function startTimer(ms: number, callback: () => void, ref = true): Cancel {
   const delayMs = Math.min(Math.max(0, ms), MAX_TIMER_MS);
   if (timersAreReal) {
     const timer = setTimeout(callback, delayMs);

@@ -4,6 +4,7 @@ import { describe, refusedAs, RefusedError, UnavailableError } from "./errors.js
 import { NetworkError, type Node } from "./node.js";
 import { Outage } from "./outage.js";
 import { Scope } from "./scope.js";
+import { Silence } from "./silence.js";
 import { type StreamMessage, StreamParser } from "./stream.js";
 import { backoffMs, now, type Signal, sleep } from "./time.js";
 import { judge } from "./verdict.js";
@@ -131,8 +132,14 @@ async function* stream(
     accept: "text/event-stream",
     ...(position.done !== undefined && { "last-event-id": position.done }),
   };
+  const silence = new Silence(cluster, node);
+  const onConnected = (reused: boolean) => {
+    if (reused) silence.suspect(limitMs);
+  };
   try {
-    const response = await node.open({ method: "GET", path, headers, purpose: "wait" }, scope.signal);
+    const response = await node.open({ method: "GET", path, headers, purpose: "wait", onConnected }, scope.signal);
+    silence.end();
+    silence.suspect(); // the connection has worked now
     await credentials.note(token, response.statusCode);
     if (response.statusCode !== 200 || !response.headers["content-type"]?.startsWith("text/event-stream")) {
       throw judge("watch", node, await node.read(response, scope.signal)).error;
@@ -153,8 +160,10 @@ async function* stream(
     }
     throw new Error(`${node.toString()}: the stream has ended`);
   } catch (error) {
+    if (scope.signal.aborted && !signal.aborted) silence.closeUnproven();
     throw scope.signal.aborted ? node.failure(error, true, scope.signal) : error;
   } finally {
+    silence.end();
     scope.abort();
   }
 }

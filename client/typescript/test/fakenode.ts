@@ -1,6 +1,7 @@
 // A stand-in for a node. It runs on the test's own event loop, so a stall of the machine can't make it look slow.
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import * as https from "node:https";
 import type { AddressInfo } from "node:net";
 import { json } from "node:stream/consumers";
 import type { TestContext } from "node:test";
@@ -29,11 +30,18 @@ export class FakeNode {
   /** How long after a grant or renewal the next renewal is due, for a TTL of an hour. */
   dueInMs = HOUR_MS / 3;
   override: Override = () => false;
-  readonly #server: Server = createServer((message, response) => void this.#serve(message, response).catch(() => undefined));
+  readonly #server: Server;
+  readonly #scheme: string;
   #token = 1;
 
-  static async start(t: TestContext): Promise<FakeNode> {
-    const node = new FakeNode();
+  private constructor(tls: https.ServerOptions | undefined) {
+    this.#scheme = tls ? "https" : "http";
+    this.#server = tls ? https.createServer(tls) : createServer();
+    this.#server.on("request", (message, response) => void this.#serve(message, response).catch(() => undefined));
+  }
+
+  static async start(t: TestContext, tls?: https.ServerOptions): Promise<FakeNode> {
+    const node = new FakeNode(tls);
     node.#server.keepAliveTimeout = 0;
     await once(node.#server.listen(0, "127.0.0.1"), "listening");
     t.after(() => {
@@ -48,7 +56,11 @@ export class FakeNode {
   }
 
   get url(): string {
-    return `http://127.0.0.1:${this.port}`;
+    return `${this.#scheme}://127.0.0.1:${this.port}`;
+  }
+
+  closeConnections(): void {
+    this.#server.closeAllConnections();
   }
 
   seen(verb: string): Request[] {

@@ -1,0 +1,59 @@
+import type { Node } from "./node.js";
+import type { Pool } from "./pool.js";
+import { now, type Signal } from "./time.js";
+
+/** A shorter job needs no spare connection. */
+const SHORT_JOB_MS = 1000;
+/** A poll that takes this much longer than the fastest shows a cluster that has enough to do. */
+const MAX_QUEUEING_MS = 50;
+// Pauses end well before an idle connection is closed. They are random, so that clients return to a restarted node one by one.
+const MIN_PAUSE_MS = 15_000;
+const MAX_PAUSE_MS = 45_000;
+
+/**
+ * Connects to the spare nodes ahead of time, while a lease is held or awaited. A TLS handshake costs a node
+ * several times as much as a renewal, and after a failover all clients would make one at once.
+ */
+export class Warmer {
+  readonly #pool: Pool;
+  readonly #pings = new WeakMap<Node, { at: number; pauseMs: number }>();
+  #users = 0;
+  #usedSince = 0;
+  #fastestPollMs = Infinity;
+
+  constructor(pool: Pool) {
+    this.#pool = pool;
+  }
+
+  /** Keeps connections warm until the returned function is called. */
+  keep(): () => void {
+    if (this.#users === 0) this.#usedSince = now();
+    this.#users++;
+    return () => {
+      this.#users--;
+    };
+  }
+
+  /** Follows a poll of the members. It opens or refreshes at most one connection. */
+  polled(tookMs: number, signal: Signal): void {
+    this.#fastestPollMs = Math.min(this.#fastestPollMs, tookMs);
+    const prompt = tookMs - this.#fastestPollMs < MAX_QUEUEING_MS;
+    const wanted = this.#users > 0 && now() - this.#usedSince >= SHORT_JOB_MS;
+    if (!prompt || !wanted) return;
+    const [next] = this.#pool.spares.sort((a, b) => this.#dueAt(a) - this.#dueAt(b));
+    if (!next || now() < this.#dueAt(next)) return;
+    this.#pings.set(next, { at: now(), pauseMs: randomPauseMs() });
+    next.ping(signal);
+  }
+
+  /** The pause counts from the last ping or answer. Without either, a ping is due at once. */
+  #dueAt(node: Node): number {
+    const ping = this.#pings.get(node) ?? { at: -Infinity, pauseMs: randomPauseMs() };
+    this.#pings.set(node, ping);
+    return Math.max(0, Math.max(ping.at, node.heardAt) + ping.pauseMs);
+  }
+}
+
+function randomPauseMs(): number {
+  return MIN_PAUSE_MS + Math.random() * (MAX_PAUSE_MS - MIN_PAUSE_MS);
+}

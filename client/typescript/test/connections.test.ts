@@ -1,0 +1,179 @@
+// Which connections the client keeps, closes and opens, beyond the conformance suite's cases of C25.
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer } from "node:net";
+import { describe, test, type TestContext } from "node:test";
+import type { TLSSocket } from "node:tls";
+import { Cluster } from "../src/cluster.js";
+import { Hedge } from "../src/hedge.js";
+import type { Message, Node } from "../src/node.js";
+import { whenHung } from "../src/prober.js";
+import { Scope } from "../src/scope.js";
+import { settings } from "../src/settings.js";
+import { Silence } from "../src/silence.js";
+import { sleep, Stopwatch } from "../src/time.js";
+import { needsAllTools } from "./environment.js";
+import { FakeNode, HOUR_MS, until } from "./fakenode.js";
+
+const SELF_SIGNED = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -subj /CN=node";
+const openssl = spawnSync("openssl", [...SELF_SIGNED.split(" "), "-addext", "subjectAltName=IP:127.0.0.1"], { encoding: "utf8" });
+const skip = openssl.error && !needsAllTools && "openssl is not installed";
+const pem = openssl.stdout;
+
+const check: Message = { method: "GET", path: "/check", purpose: "check" };
+const renewal: Message = { method: "GET", path: "/renew", purpose: "renewal" };
+
+function clusterOf(endpoints: string[]): Cluster {
+  return new Cluster(settings({ endpoints, tls: { ca: pem } }));
+}
+
+/** Starts nodes with TLS, and a client of them that has no connection yet. The signal ends with the test. */
+async function start(t: TestContext, count: number) {
+  const fakes = await Promise.all(Array.from({ length: count }, () => FakeNode.start(t, { key: pem, cert: pem })));
+  const cluster = clusterOf(fakes.map((fake) => fake.url));
+  const signal = new Scope();
+  t.after(() => signal.abort());
+  type Three<T> = [T, T, T];
+  return { cluster, signal, fakes: fakes as Three<FakeNode>, nodes: cluster.pool.nodes as Three<Node> };
+}
+
+async function visit(...nodes: Node[]): Promise<void> {
+  for (const node of nodes) {
+    await node.exchange(check, HOUR_MS);
+    await until("the connection is idle", () => node.hasIdleConnection);
+  }
+}
+
+function attemptAt(node: Node) {
+  return { node, sent: new Stopwatch(), token: "" };
+}
+
+void describe("connections", { skip, concurrency: true }, () => {
+  test("no TLS session is resumed", async (t) => {
+    const { fakes, nodes } = await start(t, 1);
+    await visit(nodes[0]);
+    nodes[0].closeIdleConnections();
+    const resumed: boolean[] = [];
+    fakes[0].override = ({ message }) => !resumed.push((message.socket as TLSSocket).isSessionReused());
+    await visit(nodes[0]);
+    assert.deepEqual(resumed, [false]);
+  });
+
+  test("silence on a new connection closes no other", async (t) => {
+    const { cluster, nodes } = await start(t, 1);
+    await visit(nodes[0]);
+    new Silence(cluster, nodes[0]).closeUnproven();
+    assert.ok(nodes[0].hasIdleConnection);
+  });
+
+  test("a waiter at a hung node keeps the connections that answer a ping, and closes the others", async (t) => {
+    const { cluster, signal, fakes, nodes } = await start(t, 3);
+    const [hung, working, forgotten] = nodes;
+    await visit(working, forgotten);
+    await forgotten.exchange({ ...check, purpose: "call" }, HOUR_MS); // the ping can use only one of its connections
+    fakes[0].override = ({ verb }) => verb === "livez";
+    fakes[2].override = () => true;
+    t.after(cluster.members.follow());
+    await new Promise<void>((resolve) => whenHung(cluster, hung, 1, signal, resolve));
+    await until("the ping is answered", () => fakes[1].seen("livez").length > 0 && working.hasIdleConnection);
+    assert.equal(new Set(fakes[1].requests.map(({ message }) => message.socket)).size, 1);
+    assert.equal(forgotten.hasIdleConnection, false);
+  });
+
+  test("an overtaken renewal goes on until the next one is answered", async (t) => {
+    const { signal, fakes, nodes } = await start(t, 2);
+    await visit(nodes[0]);
+    fakes[0].override = () => true;
+    const hedge = new Hedge(16, signal);
+    await assert.rejects(hedge.exchange(attemptAt(nodes[0]), renewal, 1), /no answer/);
+    await hedge.exchange(attemptAt(nodes[1]), renewal, HOUR_MS);
+    assert.ok(nodes[0].connected);
+    await hedge.exchange(attemptAt(nodes[1]), renewal, HOUR_MS);
+    assert.ok(!nodes[0].connected);
+  });
+
+  test("an overdue renewal's handshake goes on, and that of a call does not", async (t) => {
+    const { signal, fakes } = await start(t, 1);
+    const overdue = new Scope();
+    const relay = createServer((socket) => {
+      socket.on("error", () => undefined);
+      const forward = () => socket.pipe(connect(fakes[0].port, "127.0.0.1").on("error", () => undefined)).pipe(socket);
+      void sleep(HOUR_MS, overdue).then(forward);
+    });
+    await once(relay.listen(0, "127.0.0.1"), "listening");
+    t.after(() => relay.close());
+    t.after(() => overdue.abort());
+    const node = await clusterOf([`https://127.0.0.1:${(relay.address() as AddressInfo).port}`]).pool.pick(signal);
+    const hedge = new Hedge(16, signal);
+    await assert.rejects(hedge.exchange(attemptAt(node), { ...check, purpose: "call" }, 1), { sent: false });
+    assert.ok(!node.connected);
+    await assert.rejects(hedge.exchange(attemptAt(node), renewal, 1), /no answer/);
+    assert.ok(node.connected);
+    overdue.abort();
+    await until("its connection is kept", () => node.hasIdleConnection);
+  });
+
+  test("after a restart of the node in use, the client goes on where it has a connection", async (t) => {
+    const { cluster, signal, fakes, nodes } = await start(t, 3);
+    await visit(nodes[0], nodes[2]);
+    cluster.pool.answered(await cluster.pool.pick(signal));
+    assert.equal(await cluster.pool.pick(signal), nodes[0]);
+    fakes[0].closeConnections();
+    await until("the client has noticed", () => !nodes[0].connected);
+    assert.equal(await cluster.pool.pick(signal), nodes[2]);
+  });
+
+  test("each prompt poll warms one spare, and only for a lease that is not new", async (t) => {
+    const { cluster, signal, nodes } = await start(t, 3);
+    const pinged: number[] = [];
+    for (const [i, node] of nodes.entries()) node.ping = () => void pinged.push(i);
+    const poll = (tookMs: number) => {
+      cluster.warmer.polled(tookMs, signal);
+      return pinged.splice(0);
+    };
+    await cluster.pool.pick(signal);
+    assert.deepEqual(poll(10), []);
+    t.after(cluster.warmer.keep());
+    assert.deepEqual(poll(10), []);
+    await sleep(1100, signal);
+    assert.deepEqual([poll(60), poll(59), poll(10), poll(10)], [[], [1], [2], []]);
+  });
+
+  test("a ping ends when the client falls idle, so that the process can exit", async (t) => {
+    const { cluster, fakes, nodes } = await start(t, 2);
+    fakes[1].override = () => true;
+    const unfollow = cluster.members.follow();
+    const { inUse } = cluster.members;
+    nodes[1].ping(inUse);
+    unfollow();
+    await until("the client is idle", () => inUse.aborted);
+    assert.ok(!nodes[1].connected);
+  });
+
+  test("polls give way to slow renewals", async (t) => {
+    const { cluster, signal, fakes } = await start(t, 1);
+    cluster.members.noteRenewal(250);
+    t.after(cluster.members.follow());
+    await until("the first poll", () => fakes[0].seen("cluster").length > 0);
+    await sleep(1000, signal); // the second would be due
+    assert.equal(fakes[0].seen("cluster").length, 1);
+    cluster.members.noteRenewal(249);
+    await until("the second poll", () => fakes[0].seen("cluster").length > 1);
+  });
+
+  test("a poll waits for a busy connection, also for that of an earlier call", async (t) => {
+    const { cluster, signal, fakes, nodes } = await start(t, 1);
+    await nodes[0].exchange({ ...check, purpose: "call" }, HOUR_MS);
+    await until("the connection is idle", () => nodes[0].hasIdleConnection);
+    fakes[0].override = ({ verb }) => verb === "renew";
+    const renewed = nodes[0].exchange(renewal, HOUR_MS, signal);
+    await until("the renewal has arrived", () => fakes[0].seen("renew").length > 0);
+    t.after(cluster.members.follow());
+    await sleep(300, signal); // the poll is due
+    fakes[0].seen("renew")[0]?.response.end();
+    await renewed;
+    await until("the poll has arrived", () => fakes[0].seen("cluster").length > 0);
+    assert.equal(new Set(fakes[0].requests.map(({ message }) => message.socket)).size, 1);
+  });
+});
