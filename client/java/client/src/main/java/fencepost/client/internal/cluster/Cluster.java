@@ -31,6 +31,7 @@ public final class Cluster {
     private final long patienceMs;
     private final Log log;
     private final Pool pool;
+    private final Warmer warmer;
     private final Members members;
     /** Renewals and checks are few, and waits have their seats. */
     private final Map<Purpose, Semaphore> turns;
@@ -43,7 +44,8 @@ public final class Cluster {
         this.patienceMs = patienceMs;
         this.log = log;
         this.pool = new Pool(endpoints, credentials);
-        this.members = new Members(pool, credentials);
+        this.warmer = new Warmer(pool);
+        this.members = new Members(pool, warmer, credentials);
         int calls = Math.max(1, Math.min(MAX_CALLS, Descriptors.LIMIT / DESCRIPTORS_PER_CALL));
         this.turns = Map.of(Purpose.CALL, new Semaphore(calls, true), Purpose.RELEASE, new Semaphore(calls, true));
     }
@@ -81,6 +83,10 @@ public final class Cluster {
 
     public Pool pool() {
         return pool;
+    }
+
+    public Warmer warmer() {
+        return warmer;
     }
 
     public Members members() {

@@ -13,6 +13,7 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Supplier;
 
 /** A URL, with a node for each of its addresses. It keeps the last good ones while DNS fails. */
 final class Endpoint {
@@ -20,6 +21,7 @@ final class Endpoint {
 
     private final BaseUrl url;
     private final Credentials credentials;
+    private final Supplier<List<Node>> allNodes;
     private final boolean literal;
     private volatile List<Node> nodes = List.of();
     private volatile String failure;
@@ -27,9 +29,10 @@ final class Endpoint {
     private final AtomicBoolean lookingUp = new AtomicBoolean();
     private volatile Future<?> lookup = CompletableFuture.completedFuture(null);
 
-    Endpoint(BaseUrl url, Credentials credentials) {
+    Endpoint(BaseUrl url, Credentials credentials, Supplier<List<Node>> allNodes) {
         this.url = url;
         this.credentials = credentials;
+        this.allNodes = allNodes;
         this.literal = url.hostIsAddress();
         this.failure = "no name server has answered for " + url.host();
         if (literal) {
@@ -79,6 +82,6 @@ final class Endpoint {
                 return node;
             }
         }
-        return new Node(url, address, credentials::tls);
+        return new Node(url, address, credentials::tls, allNodes);
     }
 }

@@ -34,7 +34,7 @@ public final class Hedge implements Sender {
         if (open.size() >= maxOpen) {
             close(open.peek());
         }
-        Open newest = new Open(attempt, attempt.node().send(request));
+        Open newest = new Open(attempt, attempt.node().send(request, limitMs));
         open.add(newest);
         Allowance allowance = new Allowance(limitMs, STEP_MS);
         do {
@@ -58,6 +58,7 @@ public final class Hedge implements Sender {
     private NetworkException overdue(Open attempt, long limitMs) {
         String late = "no answer within " + limitMs + " ms";
         if (attempt.exchange.sent()) {
+            attempt.exchange.markOverdue();
             return new NetworkException(attempt.attempt.node() + ": " + late, NetworkException.Kind.SILENT, true, null);
         }
         open.remove(attempt);

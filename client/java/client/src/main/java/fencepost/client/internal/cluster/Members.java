@@ -22,6 +22,11 @@ public final class Members {
     private static final int MAX_MEMBERS = 64;
     private static final long REQUEST_MS = 5000;
     private static final long MAX_POLL_PAUSE_MS = 5000;
+    /** While renewals take this long, polls give way to them, and are SLOW_POLL_PAUSE_MS apart. */
+    private static final long SLOW_RENEWAL_MS = 250;
+    private static final long SLOW_POLL_PAUSE_MS = 20_000;
+    private static final long MAX_BUSY_WAIT_MS = 5000;
+    private static final long BUSY_STEP_MS = 100;
     private static final long MAX_MEETING_PAUSE_MS = 600_000;
     /** A program that makes one quick call needs no members. */
     private static final long SHORT_USE_MS = 100;
@@ -42,9 +47,12 @@ public final class Members {
     private record View(String cluster, long index, List<BaseUrl> urls) { }
 
     private final Pool pool;
+    private final Warmer warmer;
     private final Credentials credentials;
     private final AtomicInteger users = new AtomicInteger();
     private volatile long lastUsed;
+    private volatile boolean renewalsSlow;
+    private volatile long polledAt = -Time.FOREVER;
     private volatile boolean closed;
     /** Whoever sets this may use the fields below. */
     private final AtomicBoolean polling = new AtomicBoolean();
@@ -53,8 +61,9 @@ public final class Members {
     private View view = new View("", 0, List.of());
     private boolean anyLeft;
 
-    Members(Pool pool, Credentials credentials) {
+    Members(Pool pool, Warmer warmer, Credentials credentials) {
         this.pool = pool;
+        this.warmer = warmer;
         this.credentials = credentials;
     }
 
@@ -67,6 +76,11 @@ public final class Members {
     public void unfollow() {
         lastUsed = Time.now();
         users.decrementAndGet();
+    }
+
+    /** Takes how long the latest renewal has taken, with all its attempts. */
+    public void noteRenewal(long tookMs) {
+        renewalsSlow = tookMs >= SLOW_RENEWAL_MS;
     }
 
     void close() {
@@ -87,7 +101,7 @@ public final class Members {
         try {
             if (inUse()) {
                 polls.advance(MAX_POLL_PAUSE_MS);
-                poll();
+                pollUnlessBusy();
             }
         } catch (NetworkException e) {
             // The next poll may go better.
@@ -97,11 +111,29 @@ public final class Members {
         }
     }
 
-    private void poll() throws NetworkException {
-        Node node = pool.pick();
+    /** It waits a while for a busy connection, so that a slow node gets no handshake for the sake of a poll (C25). */
+    private void pollUnlessBusy() throws NetworkException {
+        long began = Time.now();
+        while (inUse() && !givesWay()) {
+            Node node = pool.pick();
+            if (!node.allBusy() || Time.now() - began >= MAX_BUSY_WAIT_MS) {
+                poll(node);
+                return;
+            }
+            Threads.sleep(BUSY_STEP_MS);
+        }
+    }
+
+    boolean givesWay() {
+        return renewalsSlow && Time.now() - polledAt < SLOW_POLL_PAUSE_MS;
+    }
+
+    private void poll(Node node) throws NetworkException {
         credentials.refresh();
         String token = credentials.token();
+        polledAt = Time.now();
         Answer answer = ask(node, POLL.bearer(token));
+        long tookMs = Time.now() - polledAt;
         if (answer == null) {
             pool.failed(node, true); // between renewals, nothing else would leave this node
             return;
@@ -112,6 +144,7 @@ public final class Members {
             pool.failed(node, false);
             return;
         }
+        warmer.afterPoll(node, tookMs);
         View next = new View(cluster.text("cluster_id"), cluster.number("index"), urls(cluster, node.url().secure()));
         boolean lags = next.cluster.equals(view.cluster) && next.index < view.index;
         if (!next.cluster.isEmpty() && !next.urls.isEmpty() && !lags) {
@@ -168,7 +201,7 @@ public final class Members {
                 return Optional.of(known);
             }
         }
-        Endpoint endpoint = new Endpoint(url, credentials);
+        Endpoint endpoint = new Endpoint(url, credentials, pool::nodes);
         Threads.await(endpoint.refresh(0), REQUEST_MS);
         for (Node node : endpoint.nodes()) {
             Answer answer = ask(node, Request.of("GET", "/livez").purpose(Purpose.CHECK));

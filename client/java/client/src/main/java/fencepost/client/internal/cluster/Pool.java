@@ -29,17 +29,23 @@ public final class Pool {
     /** How long the client keeps to a follower after the leader has failed it. Trying a silent leader again costs a timeout. */
     private static final long AVOID_LEADER_MS = 10_000;
     private static final long AVOID_SILENT_LEADER_MS = 300_000;
+    private static final int MAX_SPARES = 4;
 
-    private record Penalty(long lengthMs, long until) { }
+    private record Penalty(long lengthMs, long until, long ignoreHintsUntil) {
+        long began() {
+            return until - lengthMs;
+        }
+    }
 
     private final List<Endpoint> configured;
     /** The configured endpoints, and then those that were learned from the cluster. */
     private volatile List<Endpoint> endpoints;
     private final Map<Node, Penalty> penalties = new ConcurrentHashMap<>();
     private final AtomicReference<Node> current = new AtomicReference<>();
+    private volatile Node lastAnswered;
 
     Pool(List<BaseUrl> urls, Credentials credentials) {
-        configured = urls.stream().map(url -> new Endpoint(url, credentials)).toList();
+        configured = urls.stream().map(url -> new Endpoint(url, credentials, this::nodes)).toList();
         endpoints = configured;
     }
 
@@ -63,6 +69,13 @@ public final class Pool {
         return nodes;
     }
 
+    /** Returns the nodes with TLS that are worth a warm connection: the other configured ones, or else the members. */
+    List<Node> spares(Node inUse) {
+        List<Node> given = configured.stream().flatMap(endpoint -> endpoint.nodes().stream()).toList();
+        List<Node> candidates = given.size() > 1 && given.contains(inUse) ? given : nodes();
+        return candidates.stream().filter(node -> node != inUse && node.url().secure()).limit(MAX_SPARES).toList();
+    }
+
     /** It waits for DNS only while no name has ever had an address. */
     public Node pick() throws NetworkException {
         for (Endpoint endpoint : endpoints) {
@@ -70,7 +83,8 @@ public final class Pool {
         }
         Node chosen = current.get();
         if (chosen != null) {
-            return chosen;
+            boolean restarted = chosen == lastAnswered && chosen.url().secure() && !chosen.connected();
+            return restarted ? moveToConnectedSpare(chosen) : chosen;
         }
         awaitFirstAddress();
         List<Node> nodes = nodes();
@@ -84,6 +98,18 @@ public final class Pool {
         return chosen;
     }
 
+    /** A node that has closed all its connections has probably restarted. It then rarely leads, so a handshake would be wasted. */
+    private Node moveToConnectedSpare(Node restarted) {
+        for (Node spare : spares(restarted)) {
+            if (spare.heardAt() > penaltyOf(spare).began() && spare.hasIdle()) {
+                penalties.put(restarted, new Penalty(0, Time.now(), 0));
+                current.compareAndSet(restarted, spare);
+                return spare;
+            }
+        }
+        return restarted;
+    }
+
     private void awaitFirstAddress() {
         Allowance allowance = new Allowance(LOOKUP_WAIT_MS, 5);
         while (nodes().isEmpty() && configured.stream().anyMatch(Endpoint::lookingUp) && allowance.spend() && !Threads.interrupted()) {
@@ -92,12 +118,13 @@ public final class Pool {
     }
 
     private Penalty penaltyOf(Node node) {
-        return penalties.getOrDefault(node, new Penalty(0, 0));
+        return penalties.getOrDefault(node, new Penalty(0, 0, 0));
     }
 
     /** Takes an answer, with the URL of the leader that it names. That is empty if it names none. */
     void answered(Node node, String leader) {
         penalties.remove(node);
+        lastAnswered = node;
         if (node.isAt(leader)) {
             return;
         }
@@ -112,17 +139,14 @@ public final class Pool {
     }
 
     private boolean failedRecently(Node leader) {
-        Penalty penalty = penalties.get(leader);
-        return penalty != null && Time.now() < penalty.until() + (penalty.lengthMs() > 0 ? AVOID_SILENT_LEADER_MS : AVOID_LEADER_MS);
+        return Time.now() < penaltyOf(leader).ignoreHintsUntil();
     }
 
     /** A silent node costs a timeout at each try, so it goes further back each time. */
     public void failed(Node node, boolean silent) {
         long lengthMs = silent ? Math.min(Math.max(2 * penaltyOf(node).lengthMs(), 1000), MAX_PENALTY_MS) : 0;
-        penalties.put(node, new Penalty(lengthMs, Time.now() + lengthMs));
-        if (silent) {
-            node.closeIdleConnections(); // they would hang, too
-        }
+        long until = Time.now() + lengthMs;
+        penalties.put(node, new Penalty(lengthMs, until, until + (silent ? AVOID_SILENT_LEADER_MS : AVOID_LEADER_MS)));
         current.compareAndSet(node, null);
         for (Endpoint endpoint : endpoints) {
             endpoint.refresh(LOOKUP_AFTER_FAILURE_MS);

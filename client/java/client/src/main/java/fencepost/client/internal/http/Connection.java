@@ -35,6 +35,7 @@ final class Connection {
     private InputStream in;
     private OutputStream out;
     private long idleSince;
+    private volatile boolean handshakeBegun;
     /** Counts the beginnings and ends of reads, so that a timer can tell whether its read is still running. */
     private final AtomicInteger reads = new AtomicInteger();
 
@@ -54,6 +55,7 @@ final class Connection {
     }
 
     private Socket handshake(BaseUrl url) throws IOException {
+        handshakeBegun = true;
         SSLSocket secure = (SSLSocket) tls.getSocketFactory().createSocket(channel.socket(), url.tlsName(), url.port(), true);
         SSLParameters parameters = secure.getSSLParameters();
         parameters.setEndpointIdentificationAlgorithm("HTTPS"); // without it, any name would be accepted
@@ -63,6 +65,10 @@ final class Connection {
         secure.setSSLParameters(parameters);
         secure.startHandshake();
         return secure;
+    }
+
+    boolean handshakeBegun() {
+        return handshakeBegun;
     }
 
     void write(byte[] bytes) throws IOException {

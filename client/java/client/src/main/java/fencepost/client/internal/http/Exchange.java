@@ -1,5 +1,6 @@
 package fencepost.client.internal.http;
 
+import fencepost.client.internal.runtime.Allowance;
 import fencepost.client.internal.runtime.Log;
 import fencepost.client.internal.runtime.Threads;
 import fencepost.client.internal.runtime.Time;
@@ -25,34 +26,58 @@ public final class Exchange implements AutoCloseable {
     private static final int SHORT_REQUEST_BYTES = 4096;
     /** For how long even a short poll goes on reading what has arrived. */
     private static final long BURST_MS = 20;
+    private static final long STEP_MS = 250;
+    /** For how long a handshake may go on, also if its request is given up. */
+    private static final long HANDSHAKE_MS = 8000;
 
     private enum State { CONNECTING, SENT, CLOSED_UNSENT, CLOSED_SENT }
 
     private final Node node;
     private final Connection connection;
+    private final Purpose purpose;
+    private final long began = Time.now();
     private final ResponseParser parser = new ResponseParser();
     private final AtomicReference<State> state = new AtomicReference<>(State.CONNECTING);
     /** It is null if the caller's thread has written the request. */
     private Future<?> sending;
+    /** It is null on a new connection, and once anything has arrived. */
+    private Silence silence;
     private volatile Exception connectFailure;
     private volatile boolean written;
     private volatile boolean evicted;
 
-    private Exchange(Node node, Connection connection) {
+    private Exchange(Node node, Connection connection, Purpose purpose) {
         this.node = node;
         this.connection = connection;
+        this.purpose = purpose;
     }
 
-    static Exchange begin(Node node, Request request) throws NetworkException {
-        byte[] bytes = request.encode(node.url());
-        Connection idle = node.takeIdle();
-        Exchange exchange = new Exchange(node, idle != null ? idle : newConnection(node, request.purpose()));
-        if (request.purpose() == Purpose.WAIT) {
+    private static Exchange open(Node node, Connection connection, Purpose purpose) {
+        Exchange exchange = new Exchange(node, connection, purpose);
+        node.exchanges().add(exchange);
+        if (purpose == Purpose.WAIT) {
             Descriptors.waitBegins(exchange);
         }
-        if (idle == null) {
-            exchange.sending = Threads.start(() -> exchange.connectAndWrite(bytes));
-        } else if (bytes.length > SHORT_REQUEST_BYTES) {
+        return exchange;
+    }
+
+    static Exchange begin(Node node, Request request, long limitMs) throws NetworkException {
+        Connection idle = node.takeIdle();
+        if (idle != null) {
+            Exchange exchange = beginOn(idle, node, request);
+            exchange.silence = limitMs == Time.FOREVER ? null : new Silence(node, limitMs);
+            return exchange;
+        }
+        byte[] bytes = request.encode(node.url());
+        Exchange exchange = open(node, newConnection(node, request.purpose()), request.purpose());
+        exchange.sending = Threads.start(() -> exchange.connectAndWrite(bytes));
+        return exchange;
+    }
+
+    static Exchange beginOn(Connection idle, Node node, Request request) {
+        byte[] bytes = request.encode(node.url());
+        Exchange exchange = open(node, idle, request.purpose());
+        if (bytes.length > SHORT_REQUEST_BYTES) {
             exchange.sending = Threads.start(() -> exchange.write(bytes));
         } else {
             exchange.write(bytes);
@@ -108,6 +133,21 @@ public final class Exchange implements AutoCloseable {
         return now == State.SENT || now == State.CLOSED_SENT;
     }
 
+    /** Returns whether the request is meant to stay open. */
+    boolean waits() {
+        return purpose == Purpose.WAIT;
+    }
+
+    /** Reads the whole answer, and returns null if the time is up first. */
+    Answer await(long limitMs) throws NetworkException {
+        Allowance allowance = new Allowance(limitMs, STEP_MS);
+        Answer answer;
+        do {
+            answer = poll(allowance.stepMs());
+        } while (answer == null && allowance.spend());
+        return answer;
+    }
+
     /** Waits for more of the response, up to the time. It returns the answer once that is whole, and else null. */
     public Answer poll(long timeoutMs) throws NetworkException {
         long end = Time.now() + Math.max(timeoutMs, BURST_MS);
@@ -118,6 +158,7 @@ public final class Exchange implements AutoCloseable {
         if (!parser.done()) {
             return null;
         }
+        node.noteAnswer();
         if (written && parser.reusable() && state.compareAndSet(State.SENT, State.CLOSED_SENT)) {
             node.giveBack(connection);
         }
@@ -138,6 +179,16 @@ public final class Exchange implements AutoCloseable {
 
     /** Returns whether anything has arrived. */
     private boolean read(long timeoutMs) throws NetworkException {
+        boolean arrived = receive(timeoutMs);
+        if (arrived) {
+            silence = null;
+        } else if (silence != null) {
+            silence.pingOthersIfDue();
+        }
+        return arrived;
+    }
+
+    private boolean receive(long timeoutMs) throws NetworkException {
         if (sending != null && !Threads.await(sending, timeoutMs)) {
             if (Threads.interrupted()) {
                 throw failure(new InterruptedIOException());
@@ -154,10 +205,32 @@ public final class Exchange implements AutoCloseable {
         }
     }
 
-    /** Closes the exchange, and returns the failure of a node that is silent. */
+    /** Closes the idle connections that the request's silence puts in doubt. The exchange stays open. */
+    public void markOverdue() {
+        if (silence != null) {
+            silence.closeUnproven();
+            silence = null;
+        }
+    }
+
+    /** Closes the exchange, and returns the failure of a node that is silent. A handshake goes on, for a later request. */
     public NetworkException giveUp(String why) {
+        markOverdue();
+        boolean handshaking = sending != null && !sending.isDone() && connection.handshakeBegun();
+        if (handshaking && state.compareAndSet(State.CONNECTING, State.CLOSED_UNSENT)) {
+            node.background().start(this::finishHandshake, connection::close);
+        }
         close();
         return new NetworkException(node + ": " + why, NetworkException.Kind.SILENT, sent(), null);
+    }
+
+    private void finishHandshake() {
+        boolean connected = Threads.await(sending, began + HANDSHAKE_MS - Time.now()) && connectFailure == null;
+        if (connected) {
+            node.giveBack(connection);
+        } else {
+            connection.close();
+        }
     }
 
     private NetworkException failure(Exception cause) {
@@ -188,6 +261,7 @@ public final class Exchange implements AutoCloseable {
     @Override
     public void close() {
         Descriptors.waitEnds(this);
+        node.exchanges().remove(this);
         if (state.compareAndSet(State.CONNECTING, State.CLOSED_UNSENT) || state.compareAndSet(State.SENT, State.CLOSED_SENT)) {
             connection.close();
         }

@@ -1,35 +1,47 @@
 package fencepost.client.internal.http;
 
-import fencepost.client.internal.runtime.Allowance;
 import fencepost.client.internal.runtime.Threads;
+import fencepost.client.internal.runtime.Time;
 import java.net.InetAddress;
 import java.util.Deque;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
 /** One address of an endpoint, with its idle connections. */
 public final class Node {
-    private static final long IDLE_MS = 30_000;
-    private static final long STEP_MS = 250;
+    /** Nodes close an idle connection after two minutes. */
+    private static final long IDLE_MS = 90_000;
+    private static final long SWEEP_MS = 15_000;
 
     private final BaseUrl url;
     private final InetAddress address;
     private final Supplier<SSLContext> tls;
+    private final Supplier<List<Node>> allNodes;
     /** How the cluster would write the URL of this node: with its name, or with its address. */
     private final List<String> spellings;
     /** The most recently used first. */
     private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
+    /** Keeps a request from taking an idle connection while another thread checks it. The check doesn't block. */
+    private final ReentrantLock checking = new ReentrantLock();
+    private final Set<Exchange> exchanges = ConcurrentHashMap.newKeySet();
     private final AtomicBoolean sweeping = new AtomicBoolean();
     private final Prober prober = new Prober(this);
+    private final Pinger pinger = new Pinger(this);
+    private final Background background = new Background();
+    private volatile long heardAt;
     private volatile boolean retired;
 
-    public Node(BaseUrl url, InetAddress address, Supplier<SSLContext> tls) {
+    public Node(BaseUrl url, InetAddress address, Supplier<SSLContext> tls, Supplier<List<Node>> allNodes) {
         this.url = url;
         this.address = address;
         this.tls = tls;
+        this.allNodes = allNodes;
         this.spellings = List.of(spelling(url, url.tlsName()), spelling(url, address.getHostAddress()));
     }
 
@@ -54,22 +66,69 @@ public final class Node {
         return prober;
     }
 
-    /** Begins to send a request, and does not block. */
-    public Exchange send(Request request) throws NetworkException {
-        return Exchange.begin(this, request);
+    public Pinger pinger() {
+        return pinger;
+    }
+
+    Background background() {
+        return background;
+    }
+
+    /** Returns the nodes that the client knows. */
+    List<Node> allNodes() {
+        return allNodes.get();
+    }
+
+    /** Returns the open requests. */
+    Set<Exchange> exchanges() {
+        return exchanges;
+    }
+
+    /** Returns when the node last answered, with any status, or else 0. */
+    public long heardAt() {
+        return heardAt;
+    }
+
+    void noteAnswer() {
+        heardAt = Time.now();
+        pinger.postpone();
+    }
+
+    /**
+     * Begins to send a request, and does not block.
+     *
+     * @param limitMs after how long the request is overdue, or FOREVER if its silence says nothing about other connections
+     */
+    public Exchange send(Request request, long limitMs) throws NetworkException {
+        return Exchange.begin(this, request, limitMs);
     }
 
     /** Sends a request, and reads the whole answer within the time. */
     public Answer exchange(Request request, long limitMs) throws NetworkException {
-        try (Exchange exchange = send(request)) {
-            Allowance allowance = new Allowance(limitMs, STEP_MS);
-            do {
-                Answer answer = exchange.poll(allowance.stepMs());
-                if (answer != null) {
-                    return answer;
-                }
-            } while (allowance.spend());
-            throw exchange.giveUp("no answer within " + limitMs + " ms");
+        try (Exchange exchange = send(request, limitMs)) {
+            Answer answer = exchange.await(limitMs);
+            if (answer == null) {
+                throw exchange.giveUp("no answer within " + limitMs + " ms");
+            }
+            return answer;
+        }
+    }
+
+    public boolean connected() {
+        return hasIdle() || !exchanges.isEmpty();
+    }
+
+    /** Returns whether a request would need a new connection now, though one should soon be free. */
+    public boolean allBusy() {
+        return !hasIdle() && exchanges.stream().anyMatch(exchange -> !exchange.waits());
+    }
+
+    public boolean hasIdle() {
+        checking.lock();
+        try {
+            return firstUsable() != null;
+        } finally {
+            checking.unlock();
         }
     }
 
@@ -82,6 +141,7 @@ public final class Node {
     /** Keeps no connections from now on. Requests still work. */
     public void retire() {
         retired = true;
+        background.close();
         closeIdleConnections();
     }
 
@@ -90,12 +150,24 @@ public final class Node {
         return url.secure() ? tls.get() : null;
     }
 
-    /** Returns null if there is none. A connection from before a change of the TLS files is not used again (C16). */
+    /** Returns null if there is none. */
     Connection takeIdle() {
-        for (Connection connection = idle.poll(); connection != null; connection = idle.poll()) {
+        checking.lock();
+        try {
+            Connection connection = firstUsable();
+            return connection != null && idle.remove(connection) ? connection : null;
+        } finally {
+            checking.unlock();
+        }
+    }
+
+    /** A connection from before a change of the TLS files is not used again (C16). */
+    private Connection firstUsable() {
+        for (Connection connection = idle.peek(); connection != null; connection = idle.peek()) {
             if (connection.usable(tls())) {
                 return connection;
             }
+            idle.remove(connection);
             connection.close();
         }
         return null;
@@ -113,7 +185,7 @@ public final class Node {
 
     private void sweepLater() {
         if (sweeping.compareAndSet(false, true)) {
-            Threads.after(IDLE_MS / 2, this::sweep);
+            Threads.after(SWEEP_MS, this::sweep);
         }
     }
 

@@ -14,6 +14,7 @@ import fencepost.client.internal.http.Request;
 import fencepost.client.internal.json.Json;
 import fencepost.client.internal.runtime.Allowance;
 import fencepost.client.internal.runtime.Threads;
+import fencepost.client.internal.runtime.Time;
 import java.util.Map;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
@@ -63,7 +64,7 @@ final class AcquireSender implements Sender {
     private Answer queue(Attempt attempt, Request request, long waitMs, BooleanSupplier stopped) throws NetworkException {
         Map<String, Object> waiting = document.get();
         waiting.put("wait_ms", waitMs);
-        Exchange exchange = attempt.node().send(request.body(Names.utf8(Json.write(waiting))));
+        Exchange exchange = attempt.node().send(request.body(Names.utf8(Json.write(waiting))), Time.FOREVER);
         Prober prober = attempt.node().prober();
         int hangs = prober.hangs();
         long limitMs = waitMs + stretch * Cluster.ATTEMPT_MS;

@@ -96,6 +96,7 @@ final class Acquisition {
 
     private Grant await() {
         boolean seated = false;
+        cluster.warmer().enter();
         try {
             for (int places = 1;; places++) {
                 seated = seated || Threads.acquire(SEATS, Math.min(leftMs(), Math.max(POLL_MS, SEATS.getQueueLength() * POLL_SPACING_MS)));
@@ -106,6 +107,7 @@ final class Acquisition {
                 Threads.sleep(Time.backoffMs(places, MAX_PAUSE_MS));
             }
         } finally {
+            cluster.warmer().leave();
             if (seated) {
                 SEATS.release();
             }

@@ -39,6 +39,7 @@ final class Batch {
     /** The latest renewal sets this back when it ends. Only that renewal uses the fields below. */
     private final AtomicBoolean renewing = new AtomicBoolean();
     private int failures;
+    private long firstAttemptAt;
     private volatile long pausedUntil;
 
     Batch(Cluster cluster, Renewer renewer, Renewer.Group group) {
@@ -124,6 +125,9 @@ final class Batch {
     private void renew() {
         List<Keeper> asked = List.copyOf(keepers.values());
         boolean succeeded = false;
+        if (failures == 0) {
+            firstAttemptAt = Time.now();
+        }
         try {
             // The answer may be to an earlier attempt, which had the other form.
             Reply reply = oneAttempt(cluster.read("renew", renewalOf(asked), "results", "expires_in_ms")).sender(hedge).run();
@@ -131,6 +135,7 @@ final class Batch {
         } catch (FencepostException e) {
             fail(asked, e);
         } finally {
+            cluster.members().noteRenewal(Time.now() - firstAttemptAt);
             failures = succeeded ? 0 : failures + 1;
             pausedUntil = succeeded ? 0 : Time.now() + Time.backoffMs(failures - 1, Math.min(shortestTtlMs / 12, MAX_PAUSE_MS));
             keepers.values().forEach(keeper -> renewer.regroup(keeper, group.denied()));

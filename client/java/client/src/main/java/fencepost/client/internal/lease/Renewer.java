@@ -59,6 +59,7 @@ public final class Renewer {
 
     void add(Keeper keeper) {
         cluster.members().follow();
+        cluster.warmer().enter();
         lock.lock();
         try {
             place(keeper, false);
@@ -78,6 +79,7 @@ public final class Renewer {
         try {
             if (displace(keeper)) {
                 cluster.members().unfollow();
+                cluster.warmer().leave();
             }
         } finally {
             lock.unlock();

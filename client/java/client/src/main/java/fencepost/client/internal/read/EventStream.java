@@ -38,7 +38,7 @@ final class EventStream {
         this.tls = credentials.tls();
         this.parser = new EventParser(position);
         this.allowance = new Allowance(limitMs, STEP_MS);
-        this.exchange = node.send(position.resume(request).bearer(token));
+        this.exchange = node.send(position.resume(request).bearer(token), limitMs);
     }
 
     long messages() {

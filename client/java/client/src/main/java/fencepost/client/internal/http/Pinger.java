@@ -1,0 +1,69 @@
+package fencepost.client.internal.http;
+
+import fencepost.client.internal.runtime.Time;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicBoolean;
+
+/** Pings one node in the background, one ping at a time. A ping that fails closes only its own connection. */
+public final class Pinger {
+    private static final long LIMIT_MS = 8000;
+    /** The pauses are random, so clients return to a restarted node one by one. An idle connection outlives the longest. */
+    private static final long MIN_PAUSE_MS = 15_000;
+    private static final long MAX_PAUSE_MS = 45_000;
+    private static final Request PING = Request.of("GET", "/livez").purpose(Purpose.CHECK);
+
+    private final Node node;
+    private final AtomicBoolean running = new AtomicBoolean();
+    private volatile long dueAt;
+
+    Pinger(Node node) {
+        this.node = node;
+    }
+
+    /** Returns when a warm connection needs its next ping. The first is due at once. */
+    public long dueAt() {
+        return dueAt;
+    }
+
+    void postpone() {
+        dueAt = Time.now() + ThreadLocalRandom.current().nextLong(MIN_PAUSE_MS, MAX_PAUSE_MS);
+    }
+
+    /** Pings on an idle connection, or else on a new one. */
+    public void ping() {
+        if (!running.compareAndSet(false, true)) {
+            return;
+        }
+        postpone();
+        try {
+            finish(node.send(PING, Time.FOREVER));
+        } catch (NetworkException noDescriptor) {
+            running.set(false);
+        }
+    }
+
+    /** Pings on an idle connection, if there is one. */
+    void pingIfConnected() {
+        if (!running.compareAndSet(false, true)) {
+            return;
+        }
+        Connection idle = node.takeIdle();
+        if (idle == null) {
+            running.set(false);
+            return;
+        }
+        finish(Exchange.beginOn(idle, node, PING));
+    }
+
+    private void finish(Exchange ping) {
+        node.background().start(() -> awaitAnswer(ping), ping::close).whenComplete((done, failure) -> running.set(false));
+    }
+
+    private static void awaitAnswer(Exchange ping) {
+        try (ping) {
+            ping.await(LIMIT_MS);
+        } catch (NetworkException e) {
+            // Only this connection is lost.
+        }
+    }
+}

@@ -1,0 +1,178 @@
+package fencepost.client.internal.cluster;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.client.internal.credentials.Credentials;
+import fencepost.client.internal.credentials.Tls;
+import fencepost.client.internal.credentials.Token;
+import fencepost.client.internal.http.Exchange;
+import fencepost.client.internal.http.NetworkException;
+import fencepost.client.internal.http.Node;
+import fencepost.client.internal.http.Purpose;
+import fencepost.client.internal.http.Request;
+import fencepost.client.internal.runtime.Log;
+import fencepost.client.internal.runtime.Threads;
+import fencepost.client.internal.runtime.Time;
+import java.io.IOException;
+import java.nio.file.Path;
+import java.security.KeyStore;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.BooleanSupplier;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManagerFactory;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+/** The parts of C25 that the conformance suite doesn't reach. */
+class ConnectionsTest {
+    private static final long LIMIT_MS = 60_000;
+    private static final Request GET = Request.of("GET", "/get");
+    private static final Request HANG = Request.of("GET", "/hang");
+    private static SSLContext tls;
+
+    private final List<FakeNode> servers = new ArrayList<>();
+    private Cluster cluster;
+    private Pool pool;
+    private Node first;
+    private Node second;
+    private Node third;
+
+    @BeforeAll
+    static void makeCertificate(@TempDir Path dir) throws Exception {
+        String password = "password";
+        Path file = dir.resolve("node.p12");
+        String keytool = Path.of(System.getProperty("java.home"), "bin", "keytool").toString();
+        ProcessBuilder command = new ProcessBuilder(keytool, "-genkeypair", "-keyalg", "EC", "-dname", "CN=node",
+                "-ext", "san=ip:127.0.0.1", "-keystore", file.toString(), "-storepass", password);
+        assertEquals(0, command.start().waitFor());
+        KeyStore store = KeyStore.getInstance(file.toFile(), password.toCharArray());
+        KeyManagerFactory keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+        keys.init(store, password.toCharArray());
+        TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+        trust.init(store);
+        tls = SSLContext.getInstance("TLS");
+        tls.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
+    }
+
+    @BeforeEach
+    void start() throws IOException {
+        for (int i = 0; i < 3; i++) {
+            servers.add(new FakeNode(tls));
+        }
+        Credentials credentials = new Credentials(new Token("", null), Tls.fixed(tls), new Log());
+        cluster = new Cluster(servers.stream().map(FakeNode::url).toList(), credentials, LIMIT_MS, new Log());
+        pool = cluster.pool();
+        first = pool.nodes().get(0);
+        second = pool.nodes().get(1);
+        third = pool.nodes().get(2);
+    }
+
+    @AfterEach
+    void stop() throws IOException {
+        cluster.close();
+        for (FakeNode server : servers) {
+            server.close();
+        }
+    }
+
+    private static void await(String what, BooleanSupplier condition) {
+        long deadline = Time.now() + LIMIT_MS;
+        while (!condition.getAsBoolean()) {
+            assertTrue(Time.now() < deadline, "timed out until " + what);
+            Threads.sleep(5);
+        }
+    }
+
+    @Test
+    void aSlowHandshakeGoesOnWithoutItsRequest() throws NetworkException {
+        second.exchange(GET, LIMIT_MS); // a process's first handshake is slow
+        FakeNode server = servers.get(0);
+        server.gate = new CompletableFuture<>();
+        Exchange overdue = first.send(HANG, LIMIT_MS);
+        await("the handshake begins", () -> server.handshakes.get() == 1);
+
+        assertFalse(overdue.giveUp("overdue").sent());
+        server.gate.complete(null);
+        await("the connection is idle", first::hasIdle);
+        first.exchange(GET, LIMIT_MS);
+
+        assertEquals(1, server.handshakes.get());
+        assertEquals(List.of("/get"), List.copyOf(server.paths));
+    }
+
+    @Test
+    void onlySilenceOnAReusedConnectionClosesOthers() throws NetworkException {
+        second.exchange(GET, LIMIT_MS);
+        first.send(HANG, LIMIT_MS).giveUp("overdue");
+        pool.failed(second, true);
+        assertTrue(second.hasIdle());
+
+        third.exchange(GET, LIMIT_MS);
+        third.send(HANG, LIMIT_MS).giveUp("overdue");
+        assertFalse(second.hasIdle());
+    }
+
+    @Test
+    void itLeavesARestartedNodeForAConnectedOneUntilAHintNamesIt() throws Exception {
+        third.exchange(GET, LIMIT_MS);
+        pool.pick().exchange(GET, LIMIT_MS);
+        pool.answered(first, "");
+        assertSame(first, pool.pick());
+
+        servers.get(0).closeConnections();
+        await("the client sees the end of its connection", () -> !first.connected());
+        assertSame(third, pool.pick());
+
+        pool.answered(third, first.url().toString());
+        assertSame(first, pool.pick());
+    }
+
+    @Test
+    void onlyAPromptPollWarmsAConnectionAndOnlyOne() {
+        Warmer warmer = cluster.warmer();
+        warmer.enter();
+        await("a spare node is pinged", () -> {
+            warmer.afterPoll(first, 10);
+            return second.pinger().dueAt() > 0;
+        });
+        warmer.afterPoll(first, 60);
+        assertEquals(0, third.pinger().dueAt());
+
+        warmer.afterPoll(first, 59);
+        await("the connection is warm", third::hasIdle);
+    }
+
+    @Test
+    void aPollWaitsForACallButNotForAWaiter() throws NetworkException {
+        first.send(HANG.purpose(Purpose.WAIT), Time.FOREVER);
+        assertFalse(first.allBusy());
+
+        Exchange call = first.send(HANG, LIMIT_MS);
+        assertTrue(first.allBusy());
+
+        call.close();
+        assertFalse(first.allBusy());
+    }
+
+    @Test
+    void pollsGiveWayToSlowRenewals() {
+        Members members = cluster.members();
+        members.follow();
+        await("the client polls", () -> servers.stream().anyMatch(server -> !server.paths.isEmpty()));
+
+        members.noteRenewal(250);
+        assertTrue(members.givesWay());
+
+        members.noteRenewal(249);
+        assertFalse(members.givesWay());
+    }
+}
