@@ -82,7 +82,7 @@ func (f *findings) memberProblem(m Member, err error) string {
 	}
 	switch {
 	case errors.Is(err, ErrStaleCopy):
-		return fmt.Sprintf("%s does not answer at its recorded Raft address %s, and %v. Start the real %s, or enough other members", m.Name, m.RaftAddr, err, m.Name)
+		return fmt.Sprintf("%s does not answer at its recorded Raft address %s, and %v. Bring back the real %s, or enough other members", m.Name, m.RaftAddr, err, m.Name)
 	case len(urls) > 0:
 		return fmt.Sprintf("%s answers at %s, but not at its Raft address %s (%v). Check its --advertise-raft, its Raft certificate and the firewall", m.Name, urls[0], f.at(urls[0]).status.RaftAddr, err)
 	}
