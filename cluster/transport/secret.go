@@ -6,7 +6,9 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
+	"os"
 	"slices"
 )
 
@@ -25,6 +27,15 @@ const (
 )
 
 var errSecret = errors.New("the other side does not know the secret of this cluster's nodes")
+
+// unproved explains a failed read of the other side's part. One with another secret hangs up, but so does one
+// that has given up waiting. And silence says nothing about secrets.
+func unproved(err error) error {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return fmt.Errorf("the other side did not answer the greeting in time: %w", err)
+	}
+	return fmt.Errorf("%w, or has hung up for another reason: %w", errSecret, err)
+}
 
 // proof answers both challenges. who tells the two sides apart, or one could send back the
 // other's own proof.
@@ -72,7 +83,7 @@ func proveAsDialer(c io.ReadWriter, secrets []string, greeting string) (secret s
 	}
 	got := make([]byte, challengeBytes+sha256.Size)
 	if _, err := io.ReadFull(c, got); err != nil {
-		return "", errors.Join(errSecret, err)
+		return "", unproved(err)
 	}
 	theirs := got[:challengeBytes]
 	for _, secret := range secrets {
@@ -87,7 +98,7 @@ func proveAsDialer(c io.ReadWriter, secrets []string, greeting string) (secret s
 func proveAsListener(c io.ReadWriter, secrets []string, greeting string) (secret string, err error) {
 	theirs := make([]byte, challengeBytes)
 	if _, err := io.ReadFull(c, theirs); err != nil {
-		return "", errors.Join(errSecret, err)
+		return "", unproved(err)
 	}
 	own, secret := challenge(), hinted(secrets, theirs)
 	if _, err := c.Write(append(own, proof(secret, greeting, "listener", theirs, own)...)); err != nil {
@@ -95,7 +106,7 @@ func proveAsListener(c io.ReadWriter, secrets []string, greeting string) (secret
 	}
 	got := make([]byte, sha256.Size)
 	if _, err := io.ReadFull(c, got); err != nil {
-		return "", errors.Join(errSecret, err)
+		return "", unproved(err)
 	}
 	if !hmac.Equal(got, proof(secret, greeting, "dialer", theirs, own)) {
 		return "", errSecret

@@ -92,3 +92,12 @@ func TestAProofIsForOneNode(t *testing.T) {
 		(<-n2.greeted).Close()
 	}
 }
+
+func TestSilenceIsNotBlamedOnTheSecret(t *testing.T) {
+	here, there := net.Pipe()
+	defer there.Close()
+	here.SetDeadline(time.Now())
+	if _, err := proveAsListener(here, []string{"s"}, "c1"); err == nil || errors.Is(err, errSecret) {
+		t.Errorf("got %v, want a timeout", err)
+	}
+}
