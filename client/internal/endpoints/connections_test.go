@@ -169,3 +169,15 @@ func TestAHintCostsNoHandshakeWhileRenewalsAreSlow(t *testing.T) {
 		t.Errorf("got %s, want the connected %s", got.URL, follower.URL)
 	}
 }
+
+func TestAGatewayThatClosesAConnectionStaysInUse(t *testing.T) {
+	s, _ := newTLSSet(t)
+	s.configured = 1
+	gateway, member := s.all[0], s.all[1]
+	connect(t, member)
+	s.MarkAnswered(member, "")
+	s.MarkAnswered(gateway, "")
+	if got := s.Pick(); got != gateway {
+		t.Errorf("got %s, want the gateway %s", got.URL, gateway.URL)
+	}
+}

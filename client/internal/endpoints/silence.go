@@ -3,13 +3,16 @@ package endpoints
 import (
 	"slices"
 	"time"
+
+	"fencepost/client/internal/transport"
 )
 
 // Silence on a connection that has worked before has two causes. If the node is slow or hangs, the
 // connections to the other nodes are worth keeping. If a NAT or a firewall has forgotten the connection, it
 // has probably forgotten them all, and the next attempt needs a new one. A ping tells the two apart.
 
-// checkLasts is for how many timeouts an answered ping counts. So a cluster that stays slow gets few pings.
+// checkLasts is for how many timeouts an answered ping counts, unless a call is answered first.
+// So the retries of one renewal need only one ping.
 const checkLasts = 4
 
 // CheckNetwork is for a request that has had no answer from e for half its timeout. It pings the next node
@@ -22,7 +25,7 @@ func (s *Set) CheckNetwork(e *Endpoint, timeout time.Duration) {
 	}
 	for _, other := range after(e, s.all) {
 		if other.HTTP.HasIdle() {
-			s.ping(other, checkLasts*timeout)
+			s.ping(transport.WithoutDial(s.tasks.Context()), other, checkLasts*timeout)
 			return
 		}
 	}

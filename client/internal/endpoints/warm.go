@@ -1,10 +1,14 @@
 package endpoints
 
 import (
+	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
+
+	"fencepost/client/internal/transport"
 )
 
 // A TLS handshake costs a node several times as much as a renewal, and after a failover all clients would
@@ -64,7 +68,7 @@ func (s *Set) pingDueSpare(now time.Time) {
 		}
 	}
 	if next != nil {
-		s.ping(next, 0)
+		s.ping(s.tasks.Context(), next, 0)
 	}
 }
 
@@ -84,14 +88,14 @@ func (s *Set) spares() (list []*Endpoint) {
 
 // ping asks a node for /livez in the background. Any response shows for so long that the network works.
 // The caller holds the mutex.
-func (s *Set) ping(e *Endpoint, countsFor time.Duration) {
+func (s *Set) ping(ctx context.Context, e *Endpoint, countsFor time.Duration) {
 	e.postponePing()
 	e.pinging = s.tasks.Start(func() {
-		_, err := e.Ping(s.tasks.Context(), "/livez", pingTimeout)
+		_, err := e.Ping(ctx, "/livez", pingTimeout)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		e.pinging = false
-		e.pingFailed = err != nil
+		e.pingFailed = err != nil && !errors.Is(err, transport.ErrNoIdleConnection)
 		if err == nil {
 			e.heardAt = time.Now()
 			s.checkedUntil = e.heardAt.Add(countsFor)
@@ -108,7 +112,8 @@ func (s *Set) connectedSpare() *Endpoint {
 		return nil
 	}
 	for _, e := range s.spares() {
-		if e.HTTP.HasIdle() && e.heardAt.After(e.failedAt) {
+		allowed := s.isConfigured(e) || !s.isConfigured(s.current) // a configured one may be a gateway that must be used
+		if allowed && e.HTTP.HasIdle() && e.heardAt.After(e.failedAt) {
 			return e
 		}
 	}

@@ -14,14 +14,20 @@ const (
 )
 
 // CloseSurplus frees file descriptors for waiters, at most once a second. It closes the idle connections
-// of Waiting, and those of this pool if it has more than a few. A stream's connection is never idle.
-func (p *Pool) CloseSurplus() {
-	if !p.usage.takeTurn() {
-		return
+// of each Waiting, and those of the pools if they have more than a few together. A stream's connection is never idle.
+func CloseSurplus(pools []*Pool) {
+	var open int64
+	for _, p := range pools {
+		open += p.usage.open.Load()
 	}
-	p.Waiting.CloseIdle()
-	if p.usage.open.Load() > fewConnections {
-		p.client.CloseIdleConnections()
+	for _, p := range pools {
+		if !p.usage.takeTurn() {
+			continue
+		}
+		p.Waiting.CloseIdle()
+		if open > fewConnections {
+			p.client.CloseIdleConnections()
+		}
 	}
 }
 

@@ -94,11 +94,15 @@ func slowClusterKeepsItsConnections(s *scene) {
 }
 
 // 'fencepost lock' stops its job soon after the third attempt begins, so the second has to get through.
+// The renewal before is slow enough for a ping, whose answer must not vouch for the connections any more.
 func natForgetsAllConnections(s *scene) {
 	a, _ := s.connectOverTLS()
 	name := s.name("job")
-	lease := a.hold(name, longTTL)
+	lease := a.hold(name, 18*time.Second)
 	s.visitAllNodes(a)
+	slow := s.proxy.Inject(faultproxy.First(renewals), faultproxy.Delay(1300*time.Millisecond))
+	slow.Applied(s.timed())
+	s.renewedSince(lease, slow.Hits()[0].Arrived.Add(-time.Nanosecond))
 	known := map[string]bool{}
 	for _, x := range s.proxy.Seen(faultproxy.Everything) {
 		known[x.RemoteAddr] = true

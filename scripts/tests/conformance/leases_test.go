@@ -100,8 +100,9 @@ func waitIsNotCounted(s *scene) {
 }
 
 // renewed waits until the client has sent a renewal that succeeds, and shows that it still holds the lease.
-func (s *scene) renewed(lease *call) {
-	since := time.Now()
+func (s *scene) renewed(lease *call) { s.renewedSince(lease, time.Now()) }
+
+func (s *scene) renewedSince(lease *call, since time.Time) {
 	poll.Eventually(s.TB, "the lease is renewed", func() bool {
 		lease.running()
 		return len(s.proxy.Seen(func(x *exchange) bool {
