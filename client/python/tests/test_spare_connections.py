@@ -13,6 +13,7 @@ import threading
 import time
 import unittest
 import unittest.mock
+from collections.abc import Callable
 
 import fencepost
 from fencepost import AsyncClient, Client, Lease, Unavailable
@@ -50,33 +51,18 @@ class Case(unittest.TestCase):
     def connect_to_all(self, client: Client) -> None:
         nodes = client._nodes
         for address in nodes.all():
-            Chore(nodes.driver, address, nodes.credentials.tls, nodes._pool.get()).ping(may_dial=True)
+            Chore(nodes.driver, address, nodes.credentials.tls, nodes._pool.get()).warm(lambda address: None)
         eventually("it is connected to all", lambda: nodes._pool.get().addresses() == set(nodes.all()))
 
 
 class Failures(Case):
-    def test_an_error_answer_closes_no_connection(self) -> None:
-        relay = Relay(self, lambda seen: (503, b'{"code":"no_leader"}') if len(relay.seen) < 3 else None)
-        Client(relay.url).get("absent")
-        self.assertEqual((len(relay.seen), len(relay.sockets)), (3, 1))
+    def test_an_error_answer_closes_no_connection_while_another_node_is_usable(self) -> None:
+        def answer(seen: Seen) -> tuple[int, bytes] | None:
+            return (503, b'{"code":"no_leader"}') if sum(len(relay.asked("/absent")) for relay in relays) < 5 else None
 
-    def test_silence_closes_only_the_connections_to_nodes_that_miss_a_ping(self) -> None:
-        relays = silent, working, unused = [Relay(self) for _ in range(3)]
-        client = Client([relay.url for relay in relays])
-        self.connect_to_all(client)
-        nodes = client._nodes
-        connection = nodes.connection(nodes.all()[0], 120)
-        run(connection.open())
-        self.addCleanup(connection.close)
-        (ping_others, _), (close_unproven, _) = connection.timeout(120)._stages
-
-        with unittest.mock.patch.object(nodes._pool.get(), "unproven", return_value={nodes.all()[1]}):
-            ping_others()
-        eventually("the ping is answered", lambda: len(working.seen) == 2 and nodes.all()[1] in nodes._pool.get().addresses())
-        close_unproven()
-
-        eventually("the unproven connection is closed", lambda: unused.closed)
-        self.assertEqual((len(silent.sockets), len(working.sockets), working.closed), (1, 1, set()))
+        relays = [Relay(self, answer) for _ in range(2)]
+        Client([relay.url for relay in relays]).get("absent")
+        self.assertEqual([len(relay.sockets) for relay in relays], [1, 1])
 
     def test_a_connected_spare_takes_over_from_a_node_that_has_restarted(self) -> None:
         server, tls = self.certificate()
@@ -151,6 +137,68 @@ class Failures(Case):
                 eventually("it is closed", lambda: not is_open())
 
 
+class Silence(Case):
+    """The second of four nodes is silent."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.may_answer = threading.Event()
+        self.may_answer.set()
+        self.addCleanup(self.may_answer.set)
+
+        def answer(seen: Seen) -> None:
+            self.may_answer.wait()
+
+        self.relays = [Relay(self, answer) for _ in range(4)]
+        client = Client([relay.url for relay in self.relays])
+        self.connect_to_all(client)
+        self.nodes = client._nodes
+        self.pool = self.nodes._pool.get()
+        self.addresses = self.nodes.all()
+        self.connection = self.nodes.connection(self.addresses[1], 120)
+        run(self.connection.open())
+        self.addCleanup(self.connection.close)
+
+    def attempt(self) -> list[Callable[[], None]]:
+        """Returns what an attempt does at half its time, and when it is overdue."""
+        return [notify for notify, _ in self.connection.timeout(120)._stages]
+
+    def checks(self) -> list[int]:
+        eventually("the pings have ended", lambda: not any(chore.running() for chore in self.pool._chores.values()))
+        return [len(relay.seen) - 1 for relay in self.relays]
+
+    def test_an_answered_check_of_the_next_node_counts_for_four_timeouts(self) -> None:
+        for age, checks in (0, 1), (3 * 120, 1), (120, 1), (0, 2):
+            halfway, overdue = self.attempt()
+            halfway()
+            self.assertEqual(self.checks(), [0, 0, checks, 0])
+            overdue()
+            self.assertEqual(len(self.pool.addresses()), 3)
+            self.pool.checked_at -= age
+
+    def test_an_unanswered_check_is_the_only_one_and_all_connections_are_closed(self) -> None:
+        self.may_answer.clear()
+        halfway, overdue = self.attempt()
+        halfway()
+        eventually("the ping arrives", lambda: len(self.relays[2].seen) == 2)
+        self.attempt()[0]()
+        overdue()
+        self.assertEqual(self.pool.addresses(), set())
+        self.may_answer.set()
+        self.assertEqual(self.checks(), [0, 0, 1, 0])
+
+    def test_an_answer_of_another_node_counts_only_for_attempts_under_way(self) -> None:
+        halfway, overdue = self.attempt()
+        Chore(self.nodes.driver, self.addresses[0], None, self.pool).warm(lambda address: None)
+        self.checks()
+        halfway()
+        overdue()
+        self.assertEqual(self.checks(), [1, 0, 0, 0])
+        self.assertEqual(len(self.pool.addresses()), 3)
+        self.attempt()[1]()
+        self.assertEqual(self.pool.addresses(), set())
+
+
 class Sharing(Case):
     def test_others_get_a_holders_connection_only_while_it_can_be_replaced(self) -> None:
         relay = Relay(self)
@@ -196,6 +244,8 @@ class Pace(unittest.TestCase):
         clock.start()
         self.addCleanup(clock.stop)
         self.pacing = Pacing()
+        self.connected: set[str] = set()
+        self.down = ""
 
     def pings(self, seconds: int, took: float = 0.01, holding: bool = True) -> str:
         """Polls node a once a second, and returns the nodes that were pinged."""
@@ -203,7 +253,11 @@ class Pace(unittest.TestCase):
         for _ in range(seconds):
             if holding:
                 self.pacing.keep_warm()
-            pinged += self.pacing.next_to_warm("a", took, "bcdefg") or ""
+            spare = self.pacing.next_to_warm("a", took, "bcdefg", self.connected.__contains__) or ""
+            if spare and spare not in self.down:
+                self.connected.add(spare)
+                self.pacing.ping_answered(spare)
+            pinged += spare
             self.now += 1
         return pinged
 
@@ -213,7 +267,17 @@ class Pace(unittest.TestCase):
         self.assertEqual(set(self.pings(40)), set("bcde"))
 
     def test_nothing_is_warmed_without_a_lease_or_while_polls_are_slow(self) -> None:
-        self.assertEqual(self.pings(60, holding=False) + self.pings(60, took=0.07), "")
+        self.assertEqual(self.pings(60, holding=False) + self.pings(60, took=0.12), "")
+        self.assertEqual(self.pings(1, took=0.1), "b")
+
+    def test_without_any_warm_connection_a_spare_is_due_at_once_unless_its_ping_has_failed(self) -> None:
+        self.down = "bc"
+        self.assertEqual(self.pings(5), "bcde")
+        self.connected.clear()
+        self.assertIn(self.pings(3), ("d", "e"))
+        self.connected.clear()
+        self.down = "bcde"
+        self.assertEqual(sorted(self.pings(4)), ["d", "e"])
 
     def test_polls_give_way_to_slow_renewals(self) -> None:
         self.assertEqual(self.pacing.min_poll_pause(), 0)

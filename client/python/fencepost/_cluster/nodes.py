@@ -50,7 +50,7 @@ class Nodes:
         self.pacing = PerProcess(Pacing)
 
     def connection(self, address: Address, seconds: float, priority: Priority = Priority.NORMAL) -> Connection:
-        return PooledConnection(self.driver, address, self.credentials.tls, seconds, self._pool.get(), priority)
+        return PooledConnection(self.driver, address, self.credentials.tls, seconds, self._pool.get(), priority, self.all)
 
     def close_idle(self) -> None:
         self._pool.get().close()
@@ -133,6 +133,16 @@ class Nodes:
             self._at = None
         address.endpoint.refresh(soon=True)
 
+    def refused(self, address: Address) -> None:
+        """Leaves an address after an error answer. If no other is usable, it also closes the connections:
+        the address may be a load balancer's, where only a new connection reaches another node."""
+        self.failed(address)
+        pool = self._pool.get()
+        usable = pool.addresses().intersection(self.all())
+        usable.update(other for other in self.configured() if other not in self._failures)
+        if not usable - {address}:
+            pool.close(address)
+
     def broke(self, address: Address, error: NetworkError) -> None:
         """Leaves an address after a network error, unless the error says nothing about the node."""
         if isinstance(error, KeptConnectionClosed):
@@ -198,11 +208,16 @@ class Nodes:
                 return
             if 200 < response.status < 500:
                 return  # we may not ask
-            self.failed(address)  # its list may be outdated
+            self.refused(address)  # its list may be outdated
 
     def _warm(self, polled: Address, took: float) -> None:
-        if spare := self.pacing.get().next_to_warm(polled, took, self._spares(polled)):
-            Chore(self.driver, spare, self.credentials.tls, self._pool.get()).ping(may_dial=True)
+        pool, pacing = self._pool.get(), self.pacing.get()
+
+        def connected(address: Address) -> bool:
+            return address in pool.busy or pool.is_connected(address)
+
+        if spare := pacing.next_to_warm(polled, took, self._spares(polled), connected):
+            Chore(self.driver, spare, self.credentials.tls, pool).warm(pacing.ping_answered)
 
     async def _learn(self, scheme: str, cluster: Mapping[str, Any]) -> None:
         configured = self.configured()

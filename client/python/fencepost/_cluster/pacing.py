@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import math
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from .._http.endpoints import Address
 from .._runtime.clock import monotonic
 
 _WARM_AFTER_SECONDS = 1.0  # a shorter job needs no spare connection
 _WARM_FOR_SECONDS = 2.0  # after each call of keep_warm
-_MAX_QUEUEING_SECONDS = 0.05  # a poll that takes this much longer than the fastest shows a busy cluster
+_MAX_QUEUEING_SECONDS = 0.1  # a poll that takes this much longer than the fastest shows a busy cluster
 _PING_PAUSE_SECONDS = 15.0, 45.0  # random, so that clients return to a restarted node one by one
 _MAX_WARM = 4  # nodes, beside the one in use
 _SLOW_RENEWAL_SECONDS = 0.25
@@ -29,6 +29,7 @@ class Pacing:
         self._warm_from = self._warm_until = -math.inf
         self._fastest_poll = math.inf
         self._ping_due: dict[Address, float] = {}
+        self._unanswered: set[Address] = set()  # the spares whose last ping has failed, or is under way
 
     def min_poll_pause(self) -> float:
         return _YIELDING_POLL_SECONDS if self.renewal_seconds >= _SLOW_RENEWAL_SECONDS else 0.0
@@ -40,19 +41,28 @@ class Pacing:
             self._warm_from = now + _WARM_AFTER_SECONDS
         self._warm_until = now + _WARM_FOR_SECONDS
 
-    def next_to_warm(self, polled: Address, took: float, spares: Sequence[Address]) -> Address | None:
+    def next_to_warm(self, polled: Address, took: float, spares: Sequence[Address], connected: Callable[[Address], bool]) -> Address | None:
         """Follows a poll. Returns the spare node to ping now, if any."""
         now = monotonic()
         self._fastest_poll = min(self._fastest_poll, took)
         due = {address: self._ping_due.get(address, -math.inf) for address in spares[:_MAX_WARM]}
-        chosen = min(due, key=due.__getitem__, default=None)
         self._ping_due = {**due, polled: _next_ping(now)}
+        self._unanswered = self._unanswered.intersection(due)
         wanted = self._warm_from <= now < self._warm_until
         prompt = took - self._fastest_poll < _MAX_QUEUEING_SECONDS
-        if chosen is None or now < due[chosen] or not wanted or not prompt:
+        if not wanted or not prompt:
             return None
+        urgent = not any(connected(address) for address in due)  # in a rolling restart, the node in use is the next to go
+        ready = [address for address in due if now >= due[address] or urgent and address not in self._unanswered]
+        if not ready:
+            return None
+        chosen = min(ready, key=due.__getitem__)
         self._ping_due[chosen] = _next_ping(now)
+        self._unanswered.add(chosen)
         return chosen
+
+    def ping_answered(self, address: Address) -> None:
+        self._unanswered.discard(address)
 
 
 def _next_ping(now: float) -> float:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import contextlib
+import math
 import ssl
 import weakref
 from typing import NamedTuple
@@ -38,8 +39,9 @@ class Pool:
 
     def __init__(self) -> None:
         self.busy: set[Address] = set()  # a connection to each is in use, and is expected back soon
+        self.checked_at = -math.inf  # when a check of the network was last answered
         self._idle: dict[Socket, _Idle] = {}  # the oldest first
-        self._chores: dict[Address, Background] = {}
+        self._chores: dict[Address | None, Background] = {}
         self._listed = False  # in _in_use
 
     def take(self, address: Address, tls: ssl.SSLContext | None, priority: Priority) -> Socket | None:
@@ -78,9 +80,9 @@ class Pool:
         """Those with an idle connection."""
         return {idle.address for idle in self._all()}
 
-    def unproven(self, since: float) -> set[Address]:
-        """The addresses with idle connections, of which none has carried an answer since then."""
-        return self.addresses() - {idle.address for idle in self._all() if idle.since[0] > since}
+    def answered_since(self, since: float) -> set[Address]:
+        """Those with an idle connection that has carried an answer since then."""
+        return {idle.address for idle in self._all() if idle.since[0] > since}
 
     def is_connected(self, address: Address) -> bool:
         """Whether there is an idle connection that the peer has not closed."""
@@ -90,8 +92,9 @@ class Pool:
                 return True
         return False
 
-    def start_chore(self, driver: Driver, address: Address, work: Work[None]) -> bool:
-        """Starts a ping or a handshake in the background. False: the address has one under way, or nothing can be started."""
+    def start_chore(self, driver: Driver, address: Address | None, work: Work[None]) -> bool:
+        """Starts a ping or a handshake in the background, one at a time for each address, and one for None.
+        False: one is under way, or nothing can be started."""
         if address not in self._chores and len(self._chores) >= 2 * limits.MAX_ADDRESSES:
             self._chores = {}
         return self._chores.setdefault(address, Background(driver)).start(work, 0.0)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import ssl
+from collections.abc import Callable
 
 from .._errors import NetworkError, TimedOut
 from .._runtime.clock import monotonic
@@ -16,6 +17,7 @@ from .pool import Pool
 from .socket import Socket, StagedTimeout, Timeout
 
 _CHORE_SECONDS = 8.0  # for a ping, or the rest of a slow handshake
+_CHECK_LASTS = 4  # timeouts for which an answered check counts, so that a cluster that stays slow gets few pings
 
 
 class PooledConnection(Connection):
@@ -25,19 +27,37 @@ class PooledConnection(Connection):
 
     _pool: Pool
 
+    def __init__(
+        self, driver: Driver, address: Address, tls: ssl.SSLContext | None, seconds: float, pool: Pool, priority: Priority, known: Callable[[], list[Address]]
+    ) -> None:
+        super().__init__(driver, address, tls, seconds, pool, priority)
+        self._known = known  # returns the addresses of all nodes
+
     def timeout(self, seconds: float) -> Timeout:
         if not self.kept:
             return super().timeout(seconds)
         began = monotonic()
-        return StagedTimeout(self.driver, seconds, functools.partial(self._ping_others, began), functools.partial(self._close_unproven, began))
+        halfway = functools.partial(self._check_network, began, seconds)
+        expired = functools.partial(self._close_suspects, began, seconds)
+        return StagedTimeout(self.driver, seconds, halfway, expired)
 
-    def _ping_others(self, since: float) -> None:
-        for address in self._pool.unproven(since) - {self.address}:
-            Chore(self.driver, address, self.tls, self._pool).ping(may_dial=False)
+    def _check_network(self, began: float, seconds: float) -> None:
+        """Pings the next node with an idle connection, unless the network is known to work."""
+        if self._network_works(began, seconds):
+            return
+        for other in _after(self.address, self._known()):
+            if self._pool.is_connected(other):
+                Chore(self.driver, other, self.tls, self._pool).check()
+                return
 
-    def _close_unproven(self, since: float) -> None:
-        for address in self._pool.unproven(since) | {self.address}:
-            self._pool.close(address)
+    def _close_suspects(self, began: float, seconds: float) -> None:
+        self._pool.close(self.address if self._network_works(began, seconds) else None)
+
+    def _network_works(self, began: float, seconds: float) -> bool:
+        """Whether a recent check still counts, or another node has answered meanwhile."""
+        if monotonic() < self._pool.checked_at + _CHECK_LASTS * seconds:
+            return True
+        return any(other != self.address for other in self._pool.answered_since(began))
 
     async def _shake_hands(self, seconds: float) -> None:
         """A slow handshake goes on in the background, so that a later attempt needs no new one."""
@@ -59,16 +79,27 @@ class Chore(Connection):
     def __init__(self, driver: Driver, address: Address, tls: ssl.SSLContext | None, pool: Pool) -> None:
         super().__init__(driver, address, tls, _CHORE_SECONDS, pool, Priority.NORMAL)
 
-    def ping(self, may_dial: bool) -> None:
+    def warm(self, answered: Callable[[Address], None]) -> None:
+        """Pings a spare node, on a new connection if necessary."""
+
         async def work() -> None:
             with contextlib.suppress(NetworkError), contextlib.closing(self):
-                if may_dial:
-                    await self.open()
-                elif not self.reuse():
-                    return
+                await self.open()
                 await self.get("/livez")
+                answered(self.address)
 
         self._pool.start_chore(self.driver, self.address, work)
+
+    def check(self) -> None:
+        """Pings on an idle connection, unless a check of any node is under way."""
+
+        async def work() -> None:
+            with contextlib.suppress(NetworkError), contextlib.closing(self):
+                if self.reuse():
+                    await self.get("/livez")
+                    self._pool.checked_at = monotonic()
+
+        self._pool.start_chore(self.driver, None, work)
 
     def adopt(self, sock: Socket) -> bool:
         """Takes over a socket in the middle of its handshake. False: it is still the caller's."""
@@ -83,3 +114,11 @@ class Chore(Connection):
 
     async def _shake_hands(self, seconds: float) -> None:
         await super()._shake_hands(self.seconds)  # no request waits for it
+
+
+def _after(address: Address, addresses: list[Address]) -> list[Address]:
+    """The other addresses, beginning with the one that follows it."""
+    if address not in addresses:
+        return addresses
+    i = addresses.index(address)
+    return addresses[i + 1 :] + addresses[:i]

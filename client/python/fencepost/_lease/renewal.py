@@ -71,7 +71,7 @@ class Renewal:
             nodes.answered(address, response)
             self.grants[0].end(str(refused))
             return
-        nodes.failed(address)
+        nodes.refused(address)
         raise refused
 
     async def _receive(self, connection: Connection, sent: clock.Instant, overdue: Callable[[Error], None] | None) -> bool:
