@@ -2,6 +2,7 @@ package fencepost.client.internal.cluster;
 
 import fencepost.client.internal.credentials.Credentials;
 import fencepost.client.internal.http.BaseUrl;
+import fencepost.client.internal.http.Network;
 import fencepost.client.internal.http.Node;
 import fencepost.client.internal.runtime.Log;
 import fencepost.client.internal.runtime.Threads;
@@ -13,7 +14,6 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.function.Supplier;
 
 /** A URL, with a node for each of its addresses. It keeps the last good ones while DNS fails. */
 final class Endpoint {
@@ -21,7 +21,7 @@ final class Endpoint {
 
     private final BaseUrl url;
     private final Credentials credentials;
-    private final Supplier<List<Node>> allNodes;
+    private final Network network;
     private final boolean literal;
     private volatile List<Node> nodes = List.of();
     private volatile String failure;
@@ -29,10 +29,10 @@ final class Endpoint {
     private final AtomicBoolean lookingUp = new AtomicBoolean();
     private volatile Future<?> lookup = CompletableFuture.completedFuture(null);
 
-    Endpoint(BaseUrl url, Credentials credentials, Supplier<List<Node>> allNodes) {
+    Endpoint(BaseUrl url, Credentials credentials, Network network) {
         this.url = url;
         this.credentials = credentials;
-        this.allNodes = allNodes;
+        this.network = network;
         this.literal = url.hostIsAddress();
         this.failure = "no name server has answered for " + url.host();
         if (literal) {
@@ -82,6 +82,6 @@ final class Endpoint {
                 return node;
             }
         }
-        return new Node(url, address, credentials::tls, allNodes);
+        return new Node(url, address, credentials::tls, network);
     }
 }

@@ -201,7 +201,7 @@ public final class Members {
                 return Optional.of(known);
             }
         }
-        Endpoint endpoint = new Endpoint(url, credentials, pool::nodes);
+        Endpoint endpoint = new Endpoint(url, credentials, pool.network());
         Threads.await(endpoint.refresh(0), REQUEST_MS);
         for (Node node : endpoint.nodes()) {
             Answer answer = ask(node, Request.of("GET", "/livez").purpose(Purpose.CHECK));

@@ -2,6 +2,7 @@ package fencepost.client.internal.cluster;
 
 import fencepost.client.internal.credentials.Credentials;
 import fencepost.client.internal.http.BaseUrl;
+import fencepost.client.internal.http.Network;
 import fencepost.client.internal.http.NetworkException;
 import fencepost.client.internal.http.Node;
 import fencepost.client.internal.runtime.Allowance;
@@ -37,6 +38,7 @@ public final class Pool {
         }
     }
 
+    private final Network network = new Network(this::nodes);
     private final List<Endpoint> configured;
     /** The configured endpoints, and then those that were learned from the cluster. */
     private volatile List<Endpoint> endpoints;
@@ -45,8 +47,12 @@ public final class Pool {
     private volatile Node lastAnswered;
 
     Pool(List<BaseUrl> urls, Credentials credentials) {
-        configured = urls.stream().map(url -> new Endpoint(url, credentials, this::nodes)).toList();
+        configured = urls.stream().map(url -> new Endpoint(url, credentials, network)).toList();
         endpoints = configured;
+    }
+
+    Network network() {
+        return network;
     }
 
     List<Endpoint> configured() {

@@ -4,6 +4,7 @@ import fencepost.client.internal.http.Node;
 import fencepost.client.internal.http.Pinger;
 import fencepost.client.internal.runtime.Time;
 import java.util.Comparator;
+import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /**
@@ -14,7 +15,7 @@ public final class Warmer {
     /** A short job needs no spare connection. */
     private static final long SHORT_JOB_MS = 1000;
     /** A poll that takes this much longer than the fastest shows a cluster that has enough to do. */
-    private static final long MAX_QUEUEING_MS = 50;
+    private static final long MAX_QUEUEING_MS = 100;
 
     private final Pool pool;
     private final AtomicInteger leases = new AtomicInteger();
@@ -44,9 +45,12 @@ public final class Warmer {
         if (!needed || tookMs - fastestPollMs >= MAX_QUEUEING_MS) {
             return;
         }
-        pool.spares(inUse).stream()
+        List<Node> spares = pool.spares(inUse);
+        // In a rolling restart, the node in use is the next to go.
+        boolean urgent = spares.stream().noneMatch(Node::connected);
+        spares.stream()
                 .map(Node::pinger)
-                .filter(pinger -> pinger.dueAt() <= Time.now())
+                .filter(pinger -> pinger.dueAt() <= Time.now() || urgent && !pinger.failed())
                 .min(Comparator.comparingLong(Pinger::dueAt))
                 .ifPresent(Pinger::ping);
     }

@@ -183,7 +183,7 @@ public final class Exchange implements AutoCloseable {
         if (arrived) {
             silence = null;
         } else if (silence != null) {
-            silence.pingOthersIfDue();
+            silence.checkIfDue();
         }
         return arrived;
     }

@@ -22,7 +22,7 @@ public final class Node {
     private final BaseUrl url;
     private final InetAddress address;
     private final Supplier<SSLContext> tls;
-    private final Supplier<List<Node>> allNodes;
+    private final Network network;
     /** How the cluster would write the URL of this node: with its name, or with its address. */
     private final List<String> spellings;
     /** The most recently used first. */
@@ -37,11 +37,11 @@ public final class Node {
     private volatile long heardAt;
     private volatile boolean retired;
 
-    public Node(BaseUrl url, InetAddress address, Supplier<SSLContext> tls, Supplier<List<Node>> allNodes) {
+    public Node(BaseUrl url, InetAddress address, Supplier<SSLContext> tls, Network network) {
         this.url = url;
         this.address = address;
         this.tls = tls;
-        this.allNodes = allNodes;
+        this.network = network;
         this.spellings = List.of(spelling(url, url.tlsName()), spelling(url, address.getHostAddress()));
     }
 
@@ -74,9 +74,8 @@ public final class Node {
         return background;
     }
 
-    /** Returns the nodes that the client knows. */
-    List<Node> allNodes() {
-        return allNodes.get();
+    Network network() {
+        return network;
     }
 
     /** Returns the open requests. */

@@ -15,6 +15,7 @@ public final class Pinger {
     private final Node node;
     private final AtomicBoolean running = new AtomicBoolean();
     private volatile long dueAt;
+    private volatile boolean failed;
 
     Pinger(Node node) {
         this.node = node;
@@ -23,6 +24,15 @@ public final class Pinger {
     /** Returns when a warm connection needs its next ping. The first is due at once. */
     public long dueAt() {
         return dueAt;
+    }
+
+    /** Returns whether the last ping got no answer. */
+    public boolean failed() {
+        return failed;
+    }
+
+    public boolean running() {
+        return running.get();
     }
 
     void postpone() {
@@ -36,14 +46,14 @@ public final class Pinger {
         }
         postpone();
         try {
-            finish(node.send(PING, Time.FOREVER));
+            finish(node.send(PING, Time.FOREVER), () -> { });
         } catch (NetworkException noDescriptor) {
             running.set(false);
         }
     }
 
     /** Pings on an idle connection, if there is one. */
-    void pingIfConnected() {
+    void pingIfConnected(Runnable onAnswer) {
         if (!running.compareAndSet(false, true)) {
             return;
         }
@@ -52,18 +62,21 @@ public final class Pinger {
             running.set(false);
             return;
         }
-        finish(Exchange.beginOn(idle, node, PING));
+        finish(Exchange.beginOn(idle, node, PING), onAnswer);
     }
 
-    private void finish(Exchange ping) {
-        node.background().start(() -> awaitAnswer(ping), ping::close).whenComplete((done, failure) -> running.set(false));
+    private void finish(Exchange ping, Runnable onAnswer) {
+        node.background().start(() -> awaitAnswer(ping, onAnswer), ping::close).whenComplete((done, failure) -> running.set(false));
     }
 
-    private static void awaitAnswer(Exchange ping) {
+    private void awaitAnswer(Exchange ping, Runnable onAnswer) {
         try (ping) {
-            ping.await(LIMIT_MS);
+            failed = ping.await(LIMIT_MS) == null;
         } catch (NetworkException e) {
-            // Only this connection is lost.
+            failed = true;
+        }
+        if (!failed) {
+            onAnswer.run();
         }
     }
 }

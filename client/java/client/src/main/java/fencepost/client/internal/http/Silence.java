@@ -1,7 +1,6 @@
 package fencepost.client.internal.http;
 
 import fencepost.client.internal.runtime.Time;
-import java.util.List;
 
 /**
  * The time in which a request on a reused connection has had no answer (C25). If the node is slow or hangs, the connections to the
@@ -9,31 +8,42 @@ import java.util.List;
  * needs a new one. A ping tells the two apart.
  */
 final class Silence {
+    /** For how many timeouts an answered check counts, so that a cluster that stays slow gets few pings. */
+    private static final int CHECK_TIMEOUTS = 4;
+
     private final Node node;
     private final long limitMs;
     private final long began = Time.now();
-    private boolean pinged;
+    private boolean checked;
 
     Silence(Node node, long limitMs) {
         this.node = node;
         this.limitMs = limitMs;
     }
 
-    /** Pings the other nodes once, when the request has used half its time. */
-    void pingOthersIfDue() {
-        if (!pinged && Time.now() - began >= limitMs / 2) {
-            pinged = true;
-            unheardOthers().forEach(other -> other.pinger().pingIfConnected());
+    /** Checks the network once, when the request has used half its time, unless it is known to work. */
+    void checkIfDue() {
+        if (checked || Time.now() - began < limitMs / 2) {
+            return;
+        }
+        checked = true;
+        if (!networkWorks()) {
+            node.network().check(node);
         }
     }
 
-    /** Closes the idle connections of the silent node, and of each node that has not answered meanwhile. */
+    /** Closes the idle connections of the silent node, and all others unless the network is known to work. */
     void closeUnproven() {
         node.closeIdleConnections();
-        unheardOthers().forEach(Node::closeIdleConnections);
+        if (!networkWorks()) {
+            node.network().after(node).forEach(Node::closeIdleConnections);
+        }
     }
 
-    private List<Node> unheardOthers() {
-        return node.allNodes().stream().filter(other -> other != node && other.heardAt() <= began).toList();
+    /** Returns whether a recent check still counts, or another node has answered meanwhile. */
+    private boolean networkWorks() {
+        Network network = node.network();
+        boolean checkCounts = Time.now() - network.checkedAt() < CHECK_TIMEOUTS * limitMs;
+        return checkCounts || network.after(node).stream().anyMatch(other -> other.heardAt() > began);
     }
 }

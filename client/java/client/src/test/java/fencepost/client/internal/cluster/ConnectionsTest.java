@@ -121,6 +121,101 @@ class ConnectionsTest {
         assertFalse(second.hasIdle());
     }
 
+    private void connectToAll() throws NetworkException {
+        for (Node node : pool.nodes()) {
+            node.exchange(GET, LIMIT_MS);
+        }
+    }
+
+    /** Sends a request that is never answered, and polls it once after half its time. */
+    private static Exchange halfOverdue(Node node, long limitMs) throws NetworkException {
+        Exchange exchange = node.send(HANG, limitMs);
+        long halfTime = Time.now() + limitMs / 2;
+        await("half the time is used", () -> Time.now() > halfTime);
+        exchange.poll(1);
+        return exchange;
+    }
+
+    private List<Long> pings() {
+        await("the pings end", () -> pool.nodes().stream().noneMatch(node -> node.pinger().running()));
+        return servers.stream().map(server -> server.paths.stream().filter("/livez"::equals).count()).toList();
+    }
+
+    @Test
+    void anAnswerOfTheNextNodeKeepsTheConnectionsToAllOthers() throws NetworkException {
+        connectToAll();
+        Exchange silent = halfOverdue(second, 2);
+        assertEquals(List.of(0L, 0L, 1L), pings());
+
+        silent.giveUp("overdue");
+        assertTrue(first.hasIdle());
+        assertTrue(third.hasIdle());
+    }
+
+    @Test
+    void aClientChecksWithOnePingAtATime() throws Exception {
+        connectToAll();
+        servers.get(1).hangingPath = "/livez";
+        halfOverdue(first, 2);
+        await("the ping arrives", () -> servers.get(1).paths.contains("/livez"));
+
+        first.exchange(GET, LIMIT_MS);
+        halfOverdue(first, 2);
+        servers.get(1).closeConnections();
+        assertEquals(List.of(0L, 1L, 0L), pings());
+    }
+
+    @Test
+    void anAnsweredCheckCountsForFourTimeouts() throws NetworkException {
+        connectToAll();
+        halfOverdue(first, 2);
+        assertEquals(List.of(0L, 1L, 0L), pings());
+        long checked = Time.now();
+
+        first.exchange(GET, LIMIT_MS);
+        first.send(HANG, LIMIT_MS).giveUp("overdue");
+        assertTrue(third.hasIdle());
+
+        first.exchange(GET, LIMIT_MS);
+        await("four short timeouts pass", () -> Time.now() > checked + 4 * 2);
+        first.send(HANG, 2).giveUp("overdue");
+        assertFalse(third.hasIdle());
+    }
+
+    @Test
+    void aWarmUpPingIsNoCheck() throws NetworkException {
+        first.exchange(GET, LIMIT_MS);
+        second.pinger().ping();
+        assertEquals(List.of(0L, 1L, 0L), pings());
+
+        first.send(HANG, LIMIT_MS).giveUp("overdue");
+        assertFalse(second.hasIdle());
+    }
+
+    @Test
+    void withoutAWarmConnectionASpareIsDueAtOnceUnlessItsPingFailed() throws Exception {
+        servers.get(1).hangingPath = "/livez";
+        second.pinger().ping();
+        await("the ping arrives", () -> servers.get(1).paths.contains("/livez"));
+        servers.get(1).closeConnections();
+        assertEquals(List.of(0L, 1L, 0L), pings());
+        Warmer warmer = cluster.warmer();
+        warmer.enter();
+        await("a spare node is warm", () -> {
+            warmer.afterPoll(first, 10);
+            return third.hasIdle();
+        });
+        assertEquals(List.of(0L, 1L, 1L), pings());
+
+        for (long round = 1; round <= 5; round++) { // the random pauses decide which spare is tried first
+            warmer.afterPoll(first, 10);
+            assertEquals(List.of(0L, 1L, round), pings());
+            third.closeIdleConnections();
+            warmer.afterPoll(first, 10);
+            assertEquals(List.of(0L, 1L, round + 1), pings());
+        }
+    }
+
     @Test
     void itLeavesARestartedNodeForAConnectedOneUntilAHintNamesIt() throws Exception {
         third.exchange(GET, LIMIT_MS);
@@ -144,10 +239,10 @@ class ConnectionsTest {
             warmer.afterPoll(first, 10);
             return second.pinger().dueAt() > 0;
         });
-        warmer.afterPoll(first, 60);
+        warmer.afterPoll(first, 110);
         assertEquals(0, third.pinger().dueAt());
 
-        warmer.afterPoll(first, 59);
+        warmer.afterPoll(first, 109);
         await("the connection is warm", third::hasIdle);
     }
 

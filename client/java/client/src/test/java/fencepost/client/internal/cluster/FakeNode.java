@@ -17,10 +17,11 @@ import java.util.concurrent.atomic.AtomicInteger;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLSocket;
 
-/** A TLS server that answers every GET, except that of /hang. */
+/** A TLS server that answers every GET, except that of one path. */
 final class FakeNode implements AutoCloseable {
     final AtomicInteger handshakes = new AtomicInteger();
     final Queue<String> paths = new ConcurrentLinkedQueue<>();
+    volatile String hangingPath = "/hang";
     /** Handshakes wait for this. */
     volatile CompletableFuture<Void> gate = CompletableFuture.completedFuture(null);
 
@@ -55,7 +56,7 @@ final class FakeNode implements AutoCloseable {
             if (line.startsWith("GET ")) {
                 path = line.split(" ")[1];
                 paths.add(path);
-            } else if (line.isEmpty() && !path.equals("/hang")) {
+            } else if (line.isEmpty() && !path.equals(hangingPath)) {
                 secure.getOutputStream().write("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n".getBytes(StandardCharsets.UTF_8));
             }
         }

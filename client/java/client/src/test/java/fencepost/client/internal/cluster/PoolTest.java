@@ -38,7 +38,7 @@ class PoolTest {
     @Test
     void itStaysWithAProxyThoughItKnowsTheLeader() throws NetworkException {
         String member = "http://127.0.0.1:3";
-        pool.setMembers(List.of(new Endpoint(BaseUrl.parse(member), credentials, pool::nodes)));
+        pool.setMembers(List.of(new Endpoint(BaseUrl.parse(member), credentials, pool.network())));
         pool.answered(pool.pick(), member);
         assertSame(follower, pool.pick());
     }
