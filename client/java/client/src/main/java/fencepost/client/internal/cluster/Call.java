@@ -229,7 +229,7 @@ public final class Call {
         if (failure.verdict() == Failure.Verdict.REFUSED) {
             cluster.pool().answered(attempt.node(), leader);
         } else {
-            cluster.pool().failed(attempt.node(), false);
+            cluster.pool().answeredBadly(attempt.node(), answer.status());
         }
         cluster.failing().set(failure.error() instanceof Refusal ? null : failure.error());
         return failure;

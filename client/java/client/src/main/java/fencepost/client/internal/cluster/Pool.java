@@ -44,6 +44,7 @@ public final class Pool {
     private volatile List<Endpoint> endpoints;
     private final Map<Node, Penalty> penalties = new ConcurrentHashMap<>();
     private final AtomicReference<Node> current = new AtomicReference<>();
+    private final Reconnector reconnector = new Reconnector();
     private volatile Node lastAnswered;
 
     Pool(List<BaseUrl> urls, Credentials credentials) {
@@ -107,13 +108,18 @@ public final class Pool {
     /** A node that has closed all its connections has probably restarted. It then rarely leads, so a handshake would be wasted. */
     private Node moveToConnectedSpare(Node restarted) {
         for (Node spare : spares(restarted)) {
-            if (spare.heardAt() > penaltyOf(spare).began() && spare.hasIdle()) {
+            boolean allowed = isConfigured(spare) || !isConfigured(restarted); // a configured node may be a gateway
+            if (allowed && spare.heardAt() > penaltyOf(spare).began() && spare.hasIdle()) {
                 penalties.put(restarted, new Penalty(0, Time.now(), 0));
                 current.compareAndSet(restarted, spare);
                 return spare;
             }
         }
         return restarted;
+    }
+
+    private boolean isConfigured(Node node) {
+        return configured.stream().anyMatch(endpoint -> endpoint.nodes().contains(node));
     }
 
     private void awaitFirstAddress() {
@@ -131,6 +137,8 @@ public final class Pool {
     void answered(Node node, String leader) {
         penalties.remove(node);
         lastAnswered = node;
+        network.forgetCheck();
+        reconnector.answered();
         if (node.isAt(leader)) {
             return;
         }
@@ -156,6 +164,14 @@ public final class Pool {
         current.compareAndSet(node, null);
         for (Endpoint endpoint : endpoints) {
             endpoint.refresh(LOOKUP_AFTER_FAILURE_MS);
+        }
+    }
+
+    /** Takes an answer that is neither a result nor a refusal. */
+    void answeredBadly(Node node, int status) {
+        failed(node, false);
+        if (status >= 500) {
+            reconnector.serverError(node);
         }
     }
 

@@ -31,6 +31,11 @@ public final class Network {
         return checkedAt;
     }
 
+    /** Ends what the last check has shown, since the next silence may have another cause. */
+    public void forgetCheck() {
+        checkedAt = -Time.FOREVER;
+    }
+
     /** Pings the next node that has an idle connection, unless a ping is under way. */
     void check(Node silent) {
         starting.lock();

@@ -8,7 +8,7 @@ import fencepost.client.internal.runtime.Time;
  * needs a new one. A ping tells the two apart.
  */
 final class Silence {
-    /** For how many timeouts an answered check counts, so that a cluster that stays slow gets few pings. */
+    /** For how many timeouts an answered check counts, unless a call is answered first. So retries need no further ping. */
     private static final int CHECK_TIMEOUTS = 4;
 
     private final Node node;

@@ -183,6 +183,47 @@ class ConnectionsTest {
     }
 
     @Test
+    void anAnsweredCallEndsACheck() throws NetworkException {
+        connectToAll();
+        halfOverdue(first, 2);
+        assertEquals(List.of(0L, 1L, 0L), pings());
+
+        first.exchange(GET, LIMIT_MS);
+        pool.answered(first, "");
+        first.send(HANG, LIMIT_MS).giveUp("overdue");
+        assertFalse(third.hasIdle());
+    }
+
+    @Test
+    void lastingServerErrorsCloseConnectionsOnlyIfNoOtherNodeAnswers() throws NetworkException {
+        connectToAll();
+        pool.answeredBadly(first, 503);
+        pool.answeredBadly(second, 503);
+        long began = Time.now();
+        await("the errors have lasted", () -> Time.now() > began + 1000);
+        pool.answeredBadly(first, 503);
+        assertTrue(first.hasIdle());
+
+        await("the connection is closed", () -> {
+            pool.answeredBadly(first, 503);
+            return !first.hasIdle();
+        });
+        assertTrue(second.hasIdle());
+    }
+
+    @Test
+    void itStaysWithAGatewayThatHasClosedItsConnections() throws NetworkException {
+        Credentials credentials = cluster.credentials();
+        Pool behindGateway = new Pool(List.of(first.url()), credentials);
+        behindGateway.setMembers(List.of(new Endpoint(second.url(), credentials, behindGateway.network())));
+        Node gateway = behindGateway.pick();
+        behindGateway.nodes().get(1).exchange(GET, LIMIT_MS);
+        behindGateway.answered(gateway, "");
+
+        assertSame(gateway, behindGateway.pick());
+    }
+
+    @Test
     void aWarmUpPingIsNoCheck() throws NetworkException {
         first.exchange(GET, LIMIT_MS);
         second.pinger().ping();
