@@ -65,10 +65,11 @@ interface Agents {
 export class Node {
   /** When the latest answer began, whatever its status. */
   heardAt = -Infinity;
+  pinging = false;
+  lastPingFailed = false;
   readonly #credentials: Credentials;
   #agents: Agents | undefined;
   readonly #secure: boolean;
-  #pinging = false;
   /** How many exchanges are under way, apart from waits. */
   #shortExchanges = 0;
 
@@ -123,13 +124,14 @@ export class Node {
     return hostOf(this.url) === this.address ? this.url.host : `${this.url.host} (${this.address})`;
   }
 
-  /** Asks for /livez in the background, unless a ping is under way. Only `heardAt` shows the result. */
-  ping(signal: Signal): void {
-    if (this.#pinging) return;
-    this.#pinging = true;
-    void this.exchange({ method: "GET", path: "/livez", purpose: "ping" }, LINGER_MS, signal)
-      .catch(() => undefined)
-      .finally(() => (this.#pinging = false));
+  /** Asks for /livez, and returns whether there was any answer. It never throws. */
+  async ping(signal: Signal): Promise<boolean> {
+    const message: Message = { method: "GET", path: "/livez", purpose: "ping" };
+    this.pinging = true;
+    const answer = await this.exchange(message, LINGER_MS, signal).catch(() => undefined);
+    this.pinging = false;
+    this.lastPingFailed = !answer;
+    return !this.lastPingFailed;
   }
 
   /** Sends a request, and reads the whole answer within the time. */

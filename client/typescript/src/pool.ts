@@ -16,6 +16,8 @@ export class Pool {
   readonly configured: Endpoint[];
   /** Learned from the cluster. They come after configured nodes that have not failed. */
   members: Endpoint[] = [];
+  /** Until then, an answered check shows that the network works. */
+  checkedUntil = -Infinity;
   readonly #failures = new WeakMap<Node, { until: number; penaltyMs: number }>();
   #current: Node | undefined;
   #lastAnswered: Node | undefined;
@@ -39,6 +41,10 @@ export class Pool {
     const candidates = configured.length > 1 && usesConfigured ? configured : this.nodes;
     const others = candidates.filter((node) => node !== this.#current && node.url.protocol === "https:");
     return this.#inTurn(others).slice(0, MAX_SPARES);
+  }
+
+  othersInTurn(node: Node): Node[] {
+    return this.#inTurn(this.nodes.filter((other) => other !== node));
   }
 
   #inTurn(nodes: Node[]): Node[] {

@@ -61,7 +61,7 @@ class Prober {
       if (missed && firstMiss) break;
       firstMiss = missed ? silence : undefined;
       firstMiss?.suspect();
-      firstMiss?.checkOthers();
+      firstMiss?.checkNetwork(2 * this.#limitMs); // the first miss is half of the time
     }
     firstMiss.closeUnproven();
     this.#end();

@@ -2,6 +2,9 @@ import type { Cluster } from "./cluster.js";
 import type { Node } from "./node.js";
 import { type Cancel, now, startTimer } from "./time.js";
 
+/** For how many timeouts an answered check counts. So a cluster that stays slow gets few pings. */
+const CHECK_LASTS = 4;
+
 /**
  * Decides which connections to close when a request gets no answer. If the node is slow or hangs, those to the other
  * nodes are worth keeping. If a NAT has forgotten the connection, it has probably forgotten them all, and the next
@@ -13,7 +16,7 @@ export class Silence {
   readonly #began = now();
   /** A slow dial, or silence on a new connection, says nothing about other connections. */
   #suspect = false;
-  #others: Node[] = [];
+  #checked = false;
   #cancelCheck: Cancel | undefined;
 
   constructor(cluster: Cluster, node: Node) {
@@ -21,25 +24,29 @@ export class Silence {
     this.#node = node;
   }
 
-  /** Notes that the connection has worked before. After half of the request's time, the other nodes are checked. */
+  /** Notes that the connection has worked before. After half of the request's time, the network is checked. */
   suspect(limitMs = Infinity): void {
     this.#suspect = true;
-    if (limitMs < Infinity) this.#cancelCheck = startTimer(limitMs / 2, () => this.checkOthers());
+    if (limitMs < Infinity) this.#cancelCheck = startTimer(limitMs / 2, () => this.checkNetwork(limitMs));
   }
 
-  /** Pings the other nodes that have not answered meanwhile. It opens no connection. */
-  checkOthers(): void {
+  /** Pings the next node that has an idle connection, unless the network is known to work or a ping is under way. */
+  checkNetwork(limitMs: number): void {
     const { pool, members } = this.#cluster;
-    this.#others = pool.nodes.filter((node) => node !== this.#node);
-    for (const node of this.#unproven) {
-      if (node.hasIdleConnection) node.ping(members.inUse);
-    }
+    this.#checked = true;
+    if (this.#networkWorks || pool.nodes.some((node) => node.pinging)) return;
+    const next = this.#others.find((node) => node.hasIdleConnection);
+    void next?.ping(members.inUse).then((answered) => {
+      if (answered) pool.checkedUntil = now() + CHECK_LASTS * limitMs;
+    });
   }
 
-  /** Is for an overdue request. It closes the idle connections of its node, and of those that have failed the check. */
+  /** Is for an overdue request. It closes the idle connections of its node, and all others if the check has failed. */
   closeUnproven(): void {
     if (!this.#suspect) return;
-    for (const node of [this.#node, ...this.#unproven]) node.closeIdleConnections();
+    this.#node.closeIdleConnections();
+    if (!this.#checked || this.#networkWorks) return;
+    for (const node of this.#others) node.closeIdleConnections();
   }
 
   /** Cancels the check, if it has not begun. */
@@ -47,7 +54,11 @@ export class Silence {
     this.#cancelCheck?.();
   }
 
-  get #unproven(): Node[] {
-    return this.#others.filter((node) => node.heardAt < this.#began);
+  get #others(): Node[] {
+    return this.#cluster.pool.othersInTurn(this.#node);
+  }
+
+  get #networkWorks(): boolean {
+    return now() < this.#cluster.pool.checkedUntil || this.#others.some((node) => node.heardAt >= this.#began);
   }
 }

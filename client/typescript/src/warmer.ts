@@ -5,7 +5,7 @@ import { now, type Signal } from "./time.js";
 /** A shorter job needs no spare connection. */
 const SHORT_JOB_MS = 1000;
 /** A poll that takes this much longer than the fastest shows a cluster that has enough to do. */
-const MAX_QUEUEING_MS = 50;
+const MAX_QUEUEING_MS = 100;
 // Pauses end well before an idle connection is closed. They are random, so that clients return to a restarted node one by one.
 const MIN_PAUSE_MS = 15_000;
 const MAX_PAUSE_MS = 45_000;
@@ -40,10 +40,15 @@ export class Warmer {
     const prompt = tookMs - this.#fastestPollMs < MAX_QUEUEING_MS;
     const wanted = this.#users > 0 && now() - this.#usedSince >= SHORT_JOB_MS;
     if (!prompt || !wanted) return;
-    const [next] = this.#pool.spares.sort((a, b) => this.#dueAt(a) - this.#dueAt(b));
-    if (!next || now() < this.#dueAt(next)) return;
+    const { spares } = this.#pool;
+    // In a rolling restart, the node in use is the next to go.
+    const urgent = !spares.some((node) => node.connected);
+    const isDue = (node: Node) => now() >= this.#dueAt(node) || (urgent && !node.lastPingFailed);
+    const due = spares.filter((node) => isDue(node) && !node.pinging);
+    const [next] = due.sort((a, b) => this.#dueAt(a) - this.#dueAt(b));
+    if (!next) return;
     this.#pings.set(next, { at: now(), pauseMs: randomPauseMs() });
-    next.ping(signal);
+    void next.ping(signal);
   }
 
   /** The pause counts from the last ping or answer. Without either, a ping is due at once. */

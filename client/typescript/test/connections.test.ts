@@ -12,7 +12,7 @@ import { whenHung } from "../src/prober.js";
 import { Scope } from "../src/scope.js";
 import { settings } from "../src/settings.js";
 import { Silence } from "../src/silence.js";
-import { sleep, Stopwatch } from "../src/time.js";
+import { now, type Signal, sleep, Stopwatch } from "../src/time.js";
 import { needsAllTools } from "./environment.js";
 import { FakeNode, HOUR_MS, until } from "./fakenode.js";
 
@@ -49,6 +49,27 @@ function attemptAt(node: Node) {
   return { node, sent: new Stopwatch(), token: "" };
 }
 
+/** The silence of an attempt that has used half its time on a reused connection. */
+function checkedSilence(cluster: Cluster, node: Node): Silence {
+  const silence = new Silence(cluster, node);
+  silence.suspect();
+  silence.checkNetwork(HOUR_MS);
+  return silence;
+}
+
+/** The indexes of the nodes with a ping under way. */
+function pinging(nodes: Node[]): number[] {
+  return nodes.flatMap((node, i) => (node.pinging ? [i] : []));
+}
+
+async function pingedAfterPoll(cluster: Cluster, tookMs: number, signal: Signal): Promise<number[]> {
+  const { nodes } = cluster.pool;
+  cluster.warmer.polled(tookMs, signal);
+  const pinged = pinging(nodes);
+  await until("the pings have ended", () => pinging(nodes).length === 0);
+  return pinged;
+}
+
 void describe("connections", { skip, concurrency: true }, () => {
   test("no TLS session is resumed", async (t) => {
     const { fakes, nodes } = await start(t, 1);
@@ -67,18 +88,56 @@ void describe("connections", { skip, concurrency: true }, () => {
     assert.ok(nodes[0].hasIdleConnection);
   });
 
-  test("a waiter at a hung node keeps the connections that answer a ping, and closes the others", async (t) => {
+  test("a waiter at a hung node pings one other node, whose answer keeps the connections to all others", async (t) => {
     const { cluster, signal, fakes, nodes } = await start(t, 3);
-    const [hung, working, forgotten] = nodes;
-    await visit(working, forgotten);
-    await forgotten.exchange({ ...check, purpose: "call" }, HOUR_MS); // the ping can use only one of its connections
+    await visit(nodes[1], nodes[2]);
     fakes[0].override = ({ verb }) => verb === "livez";
-    fakes[2].override = () => true;
     t.after(cluster.members.follow());
-    await new Promise<void>((resolve) => whenHung(cluster, hung, 1, signal, resolve));
-    await until("the ping is answered", () => fakes[1].seen("livez").length > 0 && working.hasIdleConnection);
+    await new Promise<void>((resolve) => whenHung(cluster, nodes[0], 1, signal, resolve));
+    await until("the ping is answered", () => fakes[1].seen("livez").length > 0 && nodes[1].hasIdleConnection);
     assert.equal(new Set(fakes[1].requests.map(({ message }) => message.socket)).size, 1);
-    assert.equal(forgotten.hasIdleConnection, false);
+    assert.equal(fakes[2].seen("livez").length, 0);
+    assert.ok(nodes[2].hasIdleConnection);
+  });
+
+  test("one check is under way at a time, and without an answer all idle connections are closed", async (t) => {
+    const { cluster, fakes, nodes } = await start(t, 3);
+    await visit(...nodes);
+    fakes[1].override = () => true;
+    t.after(cluster.members.follow());
+    checkedSilence(cluster, nodes[0]);
+    const second = checkedSilence(cluster, nodes[0]);
+    assert.deepEqual(pinging(nodes), [1]);
+    second.closeUnproven();
+    assert.ok(!nodes.some((node) => node.hasIdleConnection));
+  });
+
+  test("another node's answer replaces the check, but only an answered check counts for later attempts", async (t) => {
+    const { cluster, signal, nodes } = await start(t, 3);
+    await visit(...nodes);
+    t.after(cluster.members.follow());
+    const meanwhile = new Silence(cluster, nodes[0]);
+    await nodes[2].ping(signal);
+    meanwhile.checkNetwork(HOUR_MS);
+    assert.deepEqual(pinging(nodes), []);
+
+    checkedSilence(cluster, nodes[0]);
+    assert.deepEqual(pinging(nodes), [1]);
+    await until("the check is answered", () => !nodes[1].pinging && nodes[1].hasIdleConnection);
+    assert.equal(Math.round((cluster.pool.checkedUntil - now()) / HOUR_MS), 4);
+    const later = checkedSilence(cluster, nodes[0]);
+    assert.deepEqual(pinging(nodes), []);
+    later.closeUnproven();
+    assert.deepEqual(nodes.map((node) => node.hasIdleConnection), [false, true, true]);
+  });
+
+  test("silence that ends before its check closes only its node's connections", async (t) => {
+    const { cluster, nodes } = await start(t, 2);
+    await visit(...nodes);
+    const silence = new Silence(cluster, nodes[0]);
+    silence.suspect();
+    silence.closeUnproven();
+    assert.deepEqual(nodes.map((node) => node.hasIdleConnection), [false, true]);
   });
 
   test("an overtaken renewal goes on until the next one is answered", async (t) => {
@@ -126,18 +185,32 @@ void describe("connections", { skip, concurrency: true }, () => {
 
   test("each prompt poll warms one spare, and only for a lease that is not new", async (t) => {
     const { cluster, signal, nodes } = await start(t, 3);
-    const pinged: number[] = [];
-    for (const [i, node] of nodes.entries()) node.ping = () => void pinged.push(i);
-    const poll = (tookMs: number) => {
-      cluster.warmer.polled(tookMs, signal);
-      return pinged.splice(0);
-    };
+    const poll = (tookMs: number) => pingedAfterPoll(cluster, tookMs, signal);
     await cluster.pool.pick(signal);
-    assert.deepEqual(poll(10), []);
+    assert.deepEqual(await poll(10), []);
     t.after(cluster.warmer.keep());
-    assert.deepEqual(poll(10), []);
+    assert.deepEqual(await poll(10), []);
     await sleep(1100, signal);
-    assert.deepEqual([poll(60), poll(59), poll(10), poll(10)], [[], [1], [2], []]);
+    assert.deepEqual([await poll(110), await poll(109), await poll(10), await poll(10)], [[], [1], [2], []]);
+    assert.ok(nodes[1].connected && nodes[2].connected);
+  });
+
+  test("without a warm connection, a spare is due at once, unless its last ping has failed", async (t) => {
+    const { cluster, signal, fakes, nodes } = await start(t, 3);
+    const poll = () => pingedAfterPoll(cluster, 10, signal);
+    await cluster.pool.pick(signal);
+    t.after(cluster.warmer.keep());
+    await sleep(1100, signal);
+    assert.deepEqual([await poll(), await poll()], [[1], [2]]);
+    fakes[1].closeConnections();
+    await until("one spare is left", () => !nodes[1].connected);
+    assert.deepEqual(await poll(), []);
+
+    for (const fake of fakes) fake.override = ({ message }) => Boolean(message.socket.destroy());
+    fakes[2].closeConnections();
+    await until("no spare is left", () => !nodes[2].connected);
+    assert.deepEqual([...(await poll()), ...(await poll())].sort(), [1, 2]);
+    assert.deepEqual(await poll(), []);
   });
 
   test("a ping ends when the client falls idle, so that the process can exit", async (t) => {
@@ -145,7 +218,7 @@ void describe("connections", { skip, concurrency: true }, () => {
     fakes[1].override = () => true;
     const unfollow = cluster.members.follow();
     const { inUse } = cluster.members;
-    nodes[1].ping(inUse);
+    void nodes[1].ping(inUse);
     unfollow();
     await until("the client is idle", () => inUse.aborted);
     assert.ok(!nodes[1].connected);
