@@ -97,7 +97,7 @@ func TestP7_ABurstOfForwardedRenewalsNeedsFewConnections(t *testing.T) {
 
 func TestP7_AForwardedRenewalDoesNotWaitBehindWaiters(t *testing.T) {
 	withBurstFollower(t, func(t *testing.T, f *burstFollower) {
-		const waiters = 100
+		const waiters = 30
 		f.renew(t)
 		ctx, leave := context.WithCancel(t.Context())
 		var waiting sync.WaitGroup
@@ -109,9 +109,9 @@ func TestP7_AForwardedRenewalDoesNotWaitBehindWaiters(t *testing.T) {
 		if got := f.renew(t); got != 2*time.Millisecond {
 			t.Errorf("the renewal took %s, want the leader's 2ms", got)
 		}
-		time.Sleep(time.Second)
+		time.Sleep(5 * time.Millisecond) // a wait that was held up would lose its place to later ones (P12)
 		if got := f.waits.Load(); got != waiters {
-			t.Errorf("%d waits have reached the leader after a second, want %d", got, waiters)
+			t.Errorf("%d waits have reached the leader after one dial's time, want %d", got, waiters)
 		}
 		leave()
 		waiting.Wait()

@@ -28,8 +28,8 @@ var errDialNotNeeded = errors.New("the request needs no new connection any more"
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
 // A dialPacer lets a few dials start in each round, and two more for each that has ended in the round before.
-// So a node that hangs or is slow gets few, and a dead dial delays no other. But requests that each do need
-// a connection, like a thousand waits, have theirs within ten handshakes' time, or half a second.
+// So a node that hangs or is slow gets few, and a dead dial delays no other. But if many requests do need
+// a connection, as to a distant leader, the number doubles with each handshake's time.
 // The zero value is ready for use.
 type dialPacer struct {
 	mu       sync.Mutex // guards what follows
