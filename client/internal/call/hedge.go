@@ -83,7 +83,7 @@ func (c *call) sendHedged(ctx context.Context, a *attempt) result {
 				continue
 			}
 			c.markSilent(a)
-			overdue = Overdue(a.node, overdueAfter)
+			overdue = a.explainTimeout(Overdue(a.node, overdueAfter))
 			if c.wasSent(a) {
 				return failed(retry.Unknown, true, overdue)
 			}
