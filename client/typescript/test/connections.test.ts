@@ -110,6 +110,9 @@ void describe("connections", { skip, concurrency: true }, () => {
     assert.deepEqual(pinging(nodes), [1]);
     second.closeUnproven();
     assert.ok(!nodes.some((node) => node.hasIdleConnection));
+    fakes[1].closeConnections();
+    await until("the ping has failed", () => !nodes[1].pinging);
+    assert.equal(cluster.pool.checkedUntil, -Infinity);
   });
 
   test("another node's answer replaces the check, but only an answered check counts for later attempts", async (t) => {
@@ -211,6 +214,17 @@ void describe("connections", { skip, concurrency: true }, () => {
     await until("no spare is left", () => !nodes[2].connected);
     assert.deepEqual([...(await poll()), ...(await poll())].sort(), [1, 2]);
     assert.deepEqual(await poll(), []);
+  });
+
+  test("a spare whose ping is under way gets no second one", async (t) => {
+    const { cluster, signal, nodes } = await start(t, 2);
+    await cluster.pool.pick(signal);
+    t.after(cluster.warmer.keep());
+    await sleep(1100, signal);
+    const ping = t.mock.method(nodes[1], "ping");
+    nodes[1].pinging = true;
+    cluster.warmer.polled(10, signal);
+    assert.equal(ping.mock.callCount(), 0);
   });
 
   test("a ping ends when the client falls idle, so that the process can exit", async (t) => {
