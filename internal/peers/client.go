@@ -87,7 +87,7 @@ func (c *Client) Send(ctx context.Context, method, base, path string, header htt
 	if c.sign != nil {
 		c.sign(req)
 	}
-	return (&http.Client{Transport: c.pool}).Do(req)
+	return (&http.Client{Transport: c.ForLongRequests()}).Do(req) // it must not queue behind forwarded requests
 }
 
 // get returns an answer, and its body.
@@ -131,6 +131,9 @@ func (c *Client) Status(ctx context.Context, base string) (Status, error) {
 		return s, err
 	default:
 		c.noteLatency(host, 0)
+		if c.answeredSince(host, began) { // the node is only slow, and new connections would slow it further
+			return s, err
+		}
 	}
 	if err != nil || s.HTTPAddr != host {
 		c.redial(host)

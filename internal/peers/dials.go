@@ -19,6 +19,8 @@ const (
 	dialRound = 50 * time.Millisecond
 	// firstDials is how many dials may start in every round.
 	firstDials = 2
+	// maxHandshakes is the most for TLS. A handshake takes milliseconds of work, which must not delay heartbeats.
+	maxHandshakes = 4
 	// quietAfter is when ended dials no longer count. It is longer than a round, because a busy node wakes late.
 	quietAfter = 4 * dialRound
 )
@@ -29,20 +31,22 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 
 // A dialPacer lets a few dials start in each round, and two more for each that has ended in the round before.
 // So a node that hangs or is slow gets few, and a dead dial delays no other. But if many requests do need
-// a connection, as to a distant leader, the number doubles with each handshake's time.
-// The zero value is ready for use.
+// a connection, as to a distant leader, the number grows.
 type dialPacer struct {
+	most int // in one round
+
 	mu       sync.Mutex // guards what follows
 	roundEnd time.Time
 	allowed  int // more in this round
 	ended    int // in this round
 }
 
-// pace returns nil for nil.
-func (p *dialPacer) pace(dial dialFunc) dialFunc {
+// pace lets at most so many dials start in a round. It returns nil for nil.
+func pace(dial dialFunc, most int) dialFunc {
 	if dial == nil {
 		return nil
 	}
+	p := &dialPacer{most: most}
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		waiting, known := ctx.Value(waitingKey{}).(*atomic.Bool)
 		for !known || waiting.Load() {
@@ -69,7 +73,7 @@ func (p *dialPacer) start() time.Duration {
 	if !now.Before(p.roundEnd) {
 		p.allowed = firstDials
 		if now.Sub(p.roundEnd) < quietAfter {
-			p.allowed += 2 * p.ended
+			p.allowed = min(firstDials+2*p.ended, p.most)
 		}
 		p.ended = 0
 		p.roundEnd = now.Add(dialRound)
