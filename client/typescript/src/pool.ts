@@ -59,7 +59,10 @@ export class Pool {
   /** A node that restarts closes all its connections. A spare that has a working one then saves a handshake. */
   #connectedSpare(): Node | undefined {
     if (!this.#current || this.#current !== this.#lastAnswered || this.#current.connected) return undefined;
-    return this.spares.find((node) => node.hasIdleConnection && node.heardAt > this.#rank(node));
+    const configured = this.configured.flatMap((endpoint) => endpoint.nodes);
+    // A configured endpoint may be a gateway that must be used.
+    const allowed = configured.includes(this.#current) ? this.spares.filter((node) => configured.includes(node)) : this.spares;
+    return allowed.find((node) => node.hasIdleConnection && node.heardAt > this.#rank(node));
   }
 
   /** It waits for DNS only while no name has ever had an address. */
@@ -81,6 +84,7 @@ export class Pool {
   answered(node: Node): void {
     this.#failures.delete(node);
     this.#lastAnswered = node;
+    this.checkedUntil = -Infinity; // the next silence may have another cause
   }
 
   /** A silent node costs a timeout at each try, so it goes further back each time. */

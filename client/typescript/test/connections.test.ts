@@ -186,6 +186,16 @@ void describe("connections", { skip, concurrency: true }, () => {
     assert.equal(await cluster.pool.pick(signal), nodes[2]);
   });
 
+  test("a gateway that closes its connections is not left for a member", async (t) => {
+    const { cluster, signal, fakes, nodes } = await start(t, 2);
+    cluster.pool.members = cluster.pool.configured.splice(1);
+    await visit(...nodes);
+    cluster.pool.answered(await cluster.pool.pick(signal));
+    fakes[0].closeConnections();
+    await until("the client has noticed", () => !nodes[0].connected);
+    assert.equal(await cluster.pool.pick(signal), nodes[0]);
+  });
+
   test("each prompt poll warms one spare, and only for a lease that is not new", async (t) => {
     const { cluster, signal, nodes } = await start(t, 3);
     const poll = (tookMs: number) => pingedAfterPoll(cluster, tookMs, signal);

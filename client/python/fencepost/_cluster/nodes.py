@@ -100,6 +100,7 @@ class Nodes:
     def answered(self, address: Address, response: Response) -> None:
         """Keeps using an address, or goes on to the leader that it names, which saves a hop."""
         self._failures.pop(address, None)
+        self._pool.get().forget_check()
         best = self._leader_instead(address, response.headers.get("fencepost-leader", ""))
         if self._at != best:
             self._at, self._discovery_pause = best, limits.MEMBERS_SECONDS / 5

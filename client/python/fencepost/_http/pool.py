@@ -80,6 +80,10 @@ class Pool:
         """Those with an idle connection."""
         return {idle.address for idle in self._all()}
 
+    def forget_check(self) -> None:
+        """Is for an answered call, after which the next silence may have another cause."""
+        self.checked_at = -math.inf
+
     def answered_since(self, since: float) -> set[Address]:
         """Those with an idle connection that has carried an answer since then."""
         return {idle.address for idle in self._all() if idle.since[0] > since}
