@@ -13,6 +13,7 @@ import (
 	"fencepost/client/internal/background"
 	"fencepost/client/internal/credentials"
 	"fencepost/client/internal/transport"
+	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/poll"
 )
 
@@ -22,13 +23,16 @@ type tlsNode struct {
 	connections, requests atomic.Int32
 }
 
-// newTLSSet returns a set of three nodes, none of which is connected.
+// newTLSSet returns a set of three nodes, none of which is connected. The third leads.
 func newTLSSet(t *testing.T) (*Set, []*tlsNode) {
 	var nodes []*tlsNode
-	var urls []string
-	for range 3 {
+	urls := make([]string, 3)
+	for i := range urls {
 		n := new(tlsNode)
-		n.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { n.requests.Add(1) }))
+		n.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			n.requests.Add(1)
+			w.Header().Set(wire.HeaderLeader, urls[2])
+		}))
 		n.Config.ConnState = func(_ net.Conn, state http.ConnState) {
 			if state == http.StateNew {
 				n.connections.Add(1)
@@ -37,7 +41,7 @@ func newTLSSet(t *testing.T) (*Set, []*tlsNode) {
 		n.StartTLS()
 		t.Cleanup(n.Close)
 		nodes = append(nodes, n)
-		urls = append(urls, n.URL)
+		urls[i] = n.URL
 	}
 	source, err := credentials.Open(credentials.Config{}, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -179,5 +183,33 @@ func TestAGatewayThatClosesAConnectionStaysInUse(t *testing.T) {
 	s.MarkAnswered(gateway, "")
 	if got := s.Pick(); got != gateway {
 		t.Errorf("got %s, want the gateway %s", got.URL, gateway.URL)
+	}
+}
+
+func TestAnOverdueAttemptIsFollowedByOneAtTheLeaderThatThePingHasNamed(t *testing.T) {
+	s, _ := newTLSSet(t)
+	connect(t, s.all...)
+	s.CheckNetwork(s.all[0], time.Hour)
+	awaitPings(t, s)
+	s.MarkSilent(s.all[0])
+	if got := s.Pick(); got != s.all[2] {
+		t.Errorf("got %s, want the leader %s", got.URL, s.all[2].URL)
+	}
+}
+
+func TestClientsThatLoseTheirNodeSpreadOverTheConnectedOnes(t *testing.T) {
+	s, _ := newTLSSet(t)
+	connect(t, s.all...)
+	chosen := map[*Endpoint]bool{}
+	for range 100 {
+		for _, e := range s.all {
+			s.MarkAnswered(e, "")
+		}
+		s.current = s.all[0]
+		s.MarkFailed(s.all[0], "")
+		chosen[s.Pick()] = true
+	}
+	if len(chosen) != 2 || chosen[s.all[0]] {
+		t.Errorf("%d nodes were chosen, want the other two", len(chosen))
 	}
 }

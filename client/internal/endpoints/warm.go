@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"fencepost/client/internal/transport"
+	"fencepost/httpapi/wire"
 )
 
 // A TLS handshake costs a node several times as much as a renewal, and after a failover all clients would
@@ -91,33 +92,40 @@ func (s *Set) spares() (list []*Endpoint) {
 func (s *Set) ping(ctx context.Context, e *Endpoint, countsFor time.Duration) {
 	e.postponePing()
 	e.pinging = s.tasks.Start(func() {
-		_, err := e.Ping(ctx, "/livez", pingTimeout)
+		resp, err := e.Ping(ctx, "/livez", pingTimeout)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		e.pinging = false
 		e.pingFailed = err != nil && !errors.Is(err, transport.ErrNoIdleConnection)
 		if err == nil {
 			e.heardAt = time.Now()
-			s.checkedUntil = e.heardAt.Add(countsFor)
+			if countsFor > 0 {
+				s.checkedUntil = e.heardAt.Add(countsFor)
+				s.checkedLeader = resp.Header.Get(wire.HeaderLeader)
+			}
 		}
 	})
 }
 
-// connectedSpare returns a node to use in place of a current one that has no connection, or nil.
+// avoidsHandshake reports whether to leave a current node that has no connection for a connected one.
 // A node that has closed its connections has restarted, and then rarely leads. And while renewals are slow,
 // even the leader is not worth a handshake. The caller holds the mutex.
-func (s *Set) connectedSpare() *Endpoint {
+func (s *Set) avoidsHandshake() bool {
 	slow := s.renewal.slow && s.renewal.isRecent()
-	if s.current != s.answered && !slow || s.current.HTTP.Connected() {
+	return (s.current == s.answered || slow) && !s.current.HTTP.Connected()
+}
+
+// connectedSpare returns a spare with an idle connection that has worked, or nil. It chooses at random, since a
+// follower would have to forward for all clients that came to it together. The caller holds the mutex.
+func (s *Set) connectedSpare() *Endpoint {
+	usable := slices.DeleteFunc(s.spares(), func(e *Endpoint) bool {
+		bypasses := s.isConfigured(s.current) && !s.isConfigured(e) // a configured one may be a gateway that must be used
+		return bypasses || !e.HTTP.HasIdle() || !e.heardAt.After(e.failedAt)
+	})
+	if len(usable) == 0 {
 		return nil
 	}
-	for _, e := range s.spares() {
-		allowed := s.isConfigured(e) || !s.isConfigured(s.current) // a configured one may be a gateway that must be used
-		if allowed && e.HTTP.HasIdle() && e.heardAt.After(e.failedAt) {
-			return e
-		}
-	}
-	return nil
+	return usable[rand.N(len(usable))]
 }
 
 // postponePing needs the mutex of the Set.
