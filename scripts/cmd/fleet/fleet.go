@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -17,7 +16,7 @@ import (
 )
 
 const (
-	holdersPerWorker = 1000
+	holdersPerWorker = 2500
 	// startTimeout bounds the start of the fleet, and each event.
 	startTimeout = 3 * time.Minute
 )
@@ -36,7 +35,7 @@ type fleet struct {
 // A worker is a process with the clients of one service, which has a principal of its own.
 type worker struct {
 	prefix                     string
-	tokenFile                  string
+	token                      string
 	holders, waiters, watchers int
 
 	cmd    *exec.Cmd
@@ -89,7 +88,7 @@ func (f *fleet) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	f.throttle = startThrottle(f.cluster.Nodes, f.quota)
+	f.throttle = startThrottle(f.cluster.Nodes, f.quota, f.quotaByClock)
 	for _, w := range f.workers {
 		if err := f.launch(w); err != nil {
 			return err
@@ -109,22 +108,23 @@ func (f *fleet) start(ctx context.Context) (err error) {
 
 func (f *fleet) addWorker(holders int) error {
 	name := fmt.Sprint("service", len(f.workers)+1)
-	w := &worker{prefix: name + "/", tokenFile: filepath.Join(f.cluster.Dir, name+".token"), holders: holders, waiters: holders / 20, watchers: holders / 20}
+	w := &worker{prefix: name + "/", holders: holders, waiters: holders / 20, watchers: holders / 20}
 	token, err := f.cluster.AddPrincipal(name, "--acquire="+w.prefix, "--watch="+w.prefix)
 	if err != nil {
 		return err
 	}
+	w.token = token
 	f.workers = append(f.workers, w)
-	return os.WriteFile(w.tokenFile, []byte(token), 0o600)
+	return nil
 }
 
 func (f *fleet) launch(w *worker) (err error) {
 	// Holders start over whole periods of renewal, so that their renewals are spread as in a real fleet.
 	ramp := 10 * time.Second * time.Duration(1+f.holders/1000)
-	cmd := exec.Command(f.worker, "-endpoints", f.cluster.Endpoints(), "-ca", f.cluster.CAFile, "-token", w.tokenFile, "-prefix", w.prefix,
+	cmd := exec.Command(f.worker, "-endpoints", f.cluster.Endpoints(), "-ca", f.cluster.CAFile, "-prefix", w.prefix,
 		"-holders", fmt.Sprint(w.holders), "-waiters", fmt.Sprint(w.waiters), "-watchers", fmt.Sprint(w.watchers),
 		"-ttl", f.ttl.String(), "-ramp", ramp.String())
-	cmd.Env = append(os.Environ(), "GOGC=400") // real clients collect their garbage on other machines
+	cmd.Env = append(os.Environ(), "FENCEPOST_AUTH_TOKEN="+w.token, "GOGC=400") // real clients collect their garbage on other machines
 	cmd.Stderr = os.Stderr
 	w.stdin, err = cmd.StdinPipe()
 	if err != nil {

@@ -26,6 +26,7 @@ type settings struct {
 	holders        int
 	ttl            time.Duration
 	quota          float64
+	quotaByClock   bool
 	maxConnections float64
 	dir            string
 }
@@ -37,7 +38,8 @@ func main() {
 	flag.StringVar(&s.events, "events", usualEvents, "what happens to the cluster, in order: any of "+strings.Join(eventNames(), ", "))
 	flag.IntVar(&s.holders, "holders", 2000, "clients that hold a lease each")
 	flag.DurationVar(&s.ttl, "ttl", 0, "of their leases; 0: the default")
-	flag.Float64Var(&s.quota, "quota", 1, "the part of each 100 ms in which a node may run")
+	flag.Float64Var(&s.quota, "quota", 1, "the part of a core that a node may use in each 100 ms")
+	flag.BoolVar(&s.quotaByClock, "quota-by-clock", false, "stop all nodes after that part of each 100 ms, however little they have used")
 	flag.Float64Var(&s.maxConnections, "max-connections", 2, "that a failover may cost each client, on average; 0: any number")
 	flag.StringVar(&s.dir, "dir", "", "keep the nodes' data and logs in this empty folder")
 	flag.Parse()

@@ -9,11 +9,14 @@ import (
 	"fencepost/scripts/testkit/nodes"
 )
 
-const quotaPeriod = 100 * time.Millisecond
+const (
+	quotaPeriod = 100 * time.Millisecond
+	quotaTick   = 2 * time.Millisecond
+)
 
-// A throttle imitates a processor quota: it stops the nodes for a part of each period. It also pauses a node.
+// A throttle imitates a container's processor quota: it stops a node that has used its part of a period,
+// until the next begins. It also pauses a node.
 type throttle struct {
-	nodes   []*nodes.Node
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
@@ -21,33 +24,59 @@ type throttle struct {
 	paused *nodes.Node
 }
 
-// startThrottle lets the nodes run for this part of the time.
-func startThrottle(all []*nodes.Node, quota float64) *throttle {
+// startThrottle gives each node this part of a core. With byClock, the time counts whether a node runs or not.
+func startThrottle(all []*nodes.Node, part float64, byClock bool) *throttle {
 	ctx, cancel := context.WithCancel(context.Background())
-	t := &throttle{nodes: all, cancel: cancel}
-	if quota < 1 {
-		t.running.Go(func() { t.limit(ctx, time.Duration(quota*float64(quotaPeriod))) })
+	t := &throttle{cancel: cancel}
+	if part == 1 {
+		return t
+	}
+	quota := time.Duration(part * float64(quotaPeriod))
+	for _, n := range all {
+		t.running.Go(func() {
+			defer t.signal(n, syscall.SIGCONT)
+			if byClock {
+				t.limitByClock(ctx, n, quota)
+			} else {
+				t.limitByUse(ctx, n, quota)
+			}
+		})
 	}
 	return t
 }
 
-func (t *throttle) limit(ctx context.Context, runFor time.Duration) {
-	defer t.signal(syscall.SIGCONT)
+func (t *throttle) limitByUse(ctx context.Context, n *nodes.Node, quota time.Duration) {
+	allowed := processorTime(n.PID())
 	for ctx.Err() == nil {
-		t.signal(syscall.SIGCONT)
-		time.Sleep(runFor)
-		t.signal(syscall.SIGSTOP)
-		time.Sleep(quotaPeriod - runFor)
+		end := time.Now().Add(quotaPeriod)
+		used := processorTime(n.PID())
+		allowed = min(allowed, used) + quota // an overrun is paid back, and nothing is saved up
+		if used < allowed {
+			t.signal(n, syscall.SIGCONT)
+		}
+		for time.Now().Before(end) && processorTime(n.PID()) < allowed {
+			time.Sleep(quotaTick)
+		}
+		if left := time.Until(end); left > 0 {
+			t.signal(n, syscall.SIGSTOP)
+			time.Sleep(left)
+		}
 	}
 }
 
-func (t *throttle) signal(s syscall.Signal) {
+func (t *throttle) limitByClock(ctx context.Context, n *nodes.Node, quota time.Duration) {
+	for next := time.Now(); sleep(ctx, time.Until(next)) == nil; next = next.Add(quotaPeriod) {
+		t.signal(n, syscall.SIGCONT)
+		time.Sleep(quota)
+		t.signal(n, syscall.SIGSTOP)
+	}
+}
+
+func (t *throttle) signal(n *nodes.Node, s syscall.Signal) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, n := range t.nodes {
-		if n != t.paused {
-			_ = n.Signal(s) // it may be down for a restart
-		}
+	if n != t.paused {
+		_ = n.Signal(s) // it may be down for a restart
 	}
 }
 

@@ -20,10 +20,10 @@ import (
 )
 
 type worker struct {
-	endpoints, caFile, tokenFile string
-	prefix                       string
-	holders, waiters, watchers   int
-	ttl, ramp                    time.Duration
+	endpoints, caFile          string
+	prefix                     string
+	holders, waiters, watchers int
+	ttl, ramp                  time.Duration
 
 	begun sync.WaitGroup
 }
@@ -32,7 +32,6 @@ func main() {
 	var w worker
 	flag.StringVar(&w.endpoints, "endpoints", "", "the nodes' URLs")
 	flag.StringVar(&w.caFile, "ca", "", "the file of the CAs")
-	flag.StringVar(&w.tokenFile, "token", "", "the file of the bearer token")
 	flag.StringVar(&w.prefix, "prefix", "", "of the leases, which are numbered from 0")
 	flag.IntVar(&w.holders, "holders", 0, "clients that hold a lease each")
 	flag.IntVar(&w.waiters, "waiters", 0, "clients that wait for one of the first leases each")
@@ -55,7 +54,7 @@ func (w *worker) start() {
 }
 
 func (w *worker) newClient(opts ...client.Option) *client.Client {
-	opts = append(opts, client.WithTLSFiles(w.caFile, "", ""), client.WithBearerTokenFile(w.tokenFile), client.WithLogger(slog.New(slog.DiscardHandler)))
+	opts = append(opts, client.WithTLSFiles(w.caFile, "", ""), client.WithBearerToken(os.Getenv("FENCEPOST_AUTH_TOKEN")), client.WithLogger(slog.New(slog.DiscardHandler)))
 	c, err := client.New([]string{w.endpoints}, opts...)
 	if err != nil {
 		exit(err)

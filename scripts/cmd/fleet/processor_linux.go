@@ -1,0 +1,17 @@
+package main
+
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// processorTime is that of all threads of a process, or 0 if it has ended.
+func processorTime(pid int) time.Duration {
+	clock := ^int32(pid)<<3 | 2 // as clock_getcpuclockid(3) makes it
+	var used unix.Timespec
+	if pid == 0 || unix.ClockGettime(clock, &used) != nil {
+		return 0
+	}
+	return time.Duration(used.Nano())
+}
