@@ -213,3 +213,14 @@ func TestClientsThatLoseTheirNodeSpreadOverTheConnectedOnes(t *testing.T) {
 		t.Errorf("%d nodes were chosen, want the other two", len(chosen))
 	}
 }
+
+func TestSilenceWithoutAnyAnswerClosesAllIdleConnections(t *testing.T) {
+	s, _ := newTLSSet(t)
+	connect(t, s.all...)
+	s.CloseSuspects(s.all[0], time.Hour)
+	for _, e := range s.all {
+		if e.HTTP.Connected() {
+			t.Errorf("%s is still connected", e.URL)
+		}
+	}
+}
