@@ -114,7 +114,7 @@ chaos: build ## kill, stop, cut off and confuse nodes under load, and check ever
 overload: build ## flood three nodes that share a processor: no holder may lose its lease (three minutes; needs two idle processors; SECURE=1 as for chaos)
 	scripts/overload.sh
 
-fleet: build ## 2,000 holders with TLS and a client each, through restarts and failovers (four minutes; needs an idle Linux; FLEETFLAGS=-help)
+fleet: build ## 2,000 holders with TLS and a client each, through restarts and failovers (three minutes; needs Linux and an idle machine; FLEETFLAGS=-help)
 	$(GO) build -o bin/fleet-worker ./scripts/cmd/fleet/worker
 	$(GO) run ./scripts/cmd/fleet $(FLEETFLAGS)
 

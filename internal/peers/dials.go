@@ -19,7 +19,7 @@ const (
 	dialRound = 50 * time.Millisecond
 	// firstDials is how many dials may start in every round.
 	firstDials = 2
-	// maxHandshakes is the most for TLS. A handshake takes milliseconds of work, which must not delay heartbeats.
+	// maxHandshakes limits the TLS dials of a round. Each takes milliseconds of work, which must not delay heartbeats.
 	maxHandshakes = 4
 	// quietAfter is when ended dials no longer count. It is longer than a round, because a busy node wakes late.
 	quietAfter = 4 * dialRound
