@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,6 +22,7 @@ import (
 type tlsNode struct {
 	*httptest.Server
 	connections, requests atomic.Int32
+	delay                 sync.Mutex // no request is answered while a test holds it
 }
 
 // newTLSSet returns a set of three nodes, none of which is connected. The third leads.
@@ -30,6 +32,8 @@ func newTLSSet(t *testing.T) (*Set, []*tlsNode) {
 	for i := range urls {
 		n := new(tlsNode)
 		n.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			n.delay.Lock()
+			defer n.delay.Unlock()
 			n.requests.Add(1)
 			w.Header().Set(wire.HeaderLeader, urls[2])
 		}))
@@ -222,5 +226,31 @@ func TestSilenceWithoutAnyAnswerClosesAllIdleConnections(t *testing.T) {
 		if e.HTTP.Connected() {
 			t.Errorf("%s is still connected", e.URL)
 		}
+	}
+}
+
+func TestAnAnswerFromBeforeTheCheckKeepsNoConnection(t *testing.T) {
+	s, _ := newTLSSet(t)
+	connect(t, s.all...)
+	s.all[2].heardAt = time.Now().Add(-45 * time.Minute)
+	s.CloseSuspects(s.all[0], time.Hour)
+	if s.all[1].HTTP.Connected() {
+		t.Error("a connection that the NAT may have forgotten is kept")
+	}
+}
+
+func TestACheckThatIsAnsweredAfterItsCallDoesNotCountForTheNext(t *testing.T) {
+	s, nodes := newTLSSet(t)
+	connect(t, s.all...)
+	nodes[1].delay.Lock()
+	s.CheckNetwork(s.all[0], time.Hour)
+	s.MarkAnswered(s.all[0], "")
+	nodes[1].delay.Unlock()
+	awaitPings(t, s)
+
+	s.CheckNetwork(s.all[0], time.Hour)
+	awaitPings(t, s)
+	if got := nodes[1].requests.Load() - 1; got != 2 {
+		t.Errorf("%d pings were sent, want 2", got)
 	}
 }

@@ -16,11 +16,11 @@ import (
 const checkLasts = 4
 
 // CheckNetwork is for a request that has had no answer from e for half its timeout. It pings the next node
-// to which there is an idle connection, unless the network is known to work.
+// to which there is an idle connection, unless a recent check still counts.
 func (s *Set) CheckNetwork(e *Endpoint, timeout time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.networkWorks(e, timeout/2) || s.isPinging() {
+	if time.Now().Before(s.checkedUntil) || s.isPinging() {
 		return
 	}
 	for _, other := range after(e, s.all) {
@@ -46,11 +46,11 @@ func (s *Set) CloseSuspects(e *Endpoint, timeout time.Duration) {
 	}
 }
 
-// networkWorks reports whether another node has answered while e was silent, or a recent check still counts.
-// The caller holds the mutex.
-func (s *Set) networkWorks(e *Endpoint, silentFor time.Duration) bool {
+// networkWorks reports whether a recent check still counts, or another node has answered in the second half of
+// the timeout. An earlier answer may have passed the NAT just before it forgot. The caller holds the mutex.
+func (s *Set) networkWorks(e *Endpoint, timeout time.Duration) bool {
 	now := time.Now()
-	heard := func(other *Endpoint) bool { return other != e && now.Sub(other.heardAt) < silentFor }
+	heard := func(other *Endpoint) bool { return other != e && now.Sub(other.heardAt) < timeout/2 }
 	return now.Before(s.checkedUntil) || slices.ContainsFunc(s.all, heard)
 }
 

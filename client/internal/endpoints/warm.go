@@ -91,6 +91,7 @@ func (s *Set) spares() (list []*Endpoint) {
 // The caller holds the mutex.
 func (s *Set) ping(ctx context.Context, e *Endpoint, countsFor time.Duration) {
 	e.postponePing()
+	answersBefore := s.answers
 	e.pinging = s.tasks.Start(func() {
 		resp, err := e.Ping(ctx, "/livez", pingTimeout)
 		s.mu.Lock()
@@ -99,7 +100,7 @@ func (s *Set) ping(ctx context.Context, e *Endpoint, countsFor time.Duration) {
 		e.pingFailed = err != nil && !errors.Is(err, transport.ErrNoIdleConnection)
 		if err == nil {
 			e.heardAt = time.Now()
-			if countsFor > 0 {
+			if countsFor > 0 && s.answers == answersBefore { // else its silence is over
 				s.checkedUntil = e.heardAt.Add(countsFor)
 				s.checkedLeader = resp.Header.Get(wire.HeaderLeader)
 			}

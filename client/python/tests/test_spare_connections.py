@@ -187,14 +187,19 @@ class Silence(Case):
         self.may_answer.set()
         self.assertEqual(self.checks(), [0, 0, 1, 0])
 
-    def test_an_answer_of_another_node_counts_only_for_attempts_under_way(self) -> None:
-        halfway, overdue = self.attempt()
+    def test_an_answer_from_before_the_check_keeps_no_connection(self) -> None:
+        _, overdue = self.attempt()
         Chore(self.nodes.driver, self.addresses[0], None, self.pool).warm(lambda address: None)
         self.checks()
-        halfway()
         overdue()
-        self.assertEqual(self.checks(), [1, 0, 0, 0])
-        self.assertEqual(len(self.pool.addresses()), 3)
+        self.assertEqual(self.pool.addresses(), set())
+
+    def test_a_check_that_is_answered_after_its_call_does_not_count_for_the_next(self) -> None:
+        self.may_answer.clear()
+        self.attempt()[0]()
+        self.pool.forget_check()
+        self.may_answer.set()
+        self.assertEqual(self.checks(), [0, 0, 1, 0])
         self.attempt()[1]()
         self.assertEqual(self.pool.addresses(), set())
 

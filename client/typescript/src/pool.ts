@@ -18,6 +18,8 @@ export class Pool {
   members: Endpoint[] = [];
   /** Until then, an answered check shows that the network works. */
   checkedUntil = -Infinity;
+  /** How many calls have been answered. */
+  answers = 0;
   readonly #failures = new WeakMap<Node, { until: number; penaltyMs: number }>();
   #current: Node | undefined;
   #lastAnswered: Node | undefined;
@@ -84,6 +86,7 @@ export class Pool {
   answered(node: Node): void {
     this.#failures.delete(node);
     this.#lastAnswered = node;
+    this.answers++;
     this.checkedUntil = -Infinity; // the next silence may have another cause
   }
 

@@ -13,10 +13,10 @@ const CHECK_LASTS = 4;
 export class Silence {
   readonly #cluster: Cluster;
   readonly #node: Node;
-  readonly #began = now();
   /** A slow dial, or silence on a new connection, says nothing about other connections. */
   #suspect = false;
-  #checked = false;
+  /** Only later answers count. An earlier one may have passed the NAT just before it forgot. */
+  #checkedAt = Infinity;
   #cancelCheck: Cancel | undefined;
 
   constructor(cluster: Cluster, node: Node) {
@@ -33,11 +33,13 @@ export class Silence {
   /** Pings the next node that has an idle connection, unless the network is known to work or a ping is under way. */
   checkNetwork(limitMs: number): void {
     const { pool, members } = this.#cluster;
-    this.#checked = true;
+    this.#checkedAt = now();
     if (this.#networkWorks || pool.nodes.some((node) => node.pinging)) return;
     const next = this.#others.find((node) => node.hasIdleConnection);
+    const answersBefore = pool.answers;
     void next?.ping(members.inUse).then((answered) => {
-      if (answered) pool.checkedUntil = now() + CHECK_LASTS * limitMs;
+      const stillSilent = pool.answers === answersBefore;
+      if (answered && stillSilent) pool.checkedUntil = now() + CHECK_LASTS * limitMs;
     });
   }
 
@@ -45,7 +47,7 @@ export class Silence {
   closeUnproven(): void {
     if (!this.#suspect) return;
     this.#node.closeIdleConnections();
-    if (!this.#checked || this.#networkWorks) return;
+    if (this.#checkedAt === Infinity || this.#networkWorks) return;
     for (const node of this.#others) node.closeIdleConnections();
   }
 
@@ -59,6 +61,6 @@ export class Silence {
   }
 
   get #networkWorks(): boolean {
-    return now() < this.#cluster.pool.checkedUntil || this.#others.some((node) => node.heardAt >= this.#began);
+    return now() < this.#cluster.pool.checkedUntil || this.#others.some((node) => node.heardAt > this.#checkedAt);
   }
 }

@@ -115,15 +115,33 @@ void describe("connections", { skip, concurrency: true }, () => {
     assert.equal(cluster.pool.checkedUntil, -Infinity);
   });
 
-  test("another node's answer replaces the check, but only an answered check counts for later attempts", async (t) => {
-    const { cluster, signal, nodes } = await start(t, 3);
+  test("an answer from before the check keeps no connection", async (t) => {
+    const { cluster, fakes, nodes } = await start(t, 3);
+    t.after(cluster.members.follow());
+    const silence = new Silence(cluster, nodes[0]);
+    silence.suspect();
+    await visit(...nodes);
+    fakes[1].override = () => true;
+    silence.checkNetwork(HOUR_MS);
+    assert.deepEqual(pinging(nodes), [1]);
+    silence.closeUnproven();
+    assert.ok(!nodes[2].hasIdleConnection);
+  });
+
+  test("a check that is answered after its call does not count for the next one", async (t) => {
+    const { cluster, nodes } = await start(t, 2);
     await visit(...nodes);
     t.after(cluster.members.follow());
-    const meanwhile = new Silence(cluster, nodes[0]);
-    await nodes[2].ping(signal);
-    meanwhile.checkNetwork(HOUR_MS);
-    assert.deepEqual(pinging(nodes), []);
+    checkedSilence(cluster, nodes[0]);
+    cluster.pool.answered(nodes[0]);
+    await until("the check is answered", () => !nodes[1].pinging && nodes[1].hasIdleConnection);
+    assert.equal(cluster.pool.checkedUntil, -Infinity);
+  });
 
+  test("an answered check counts for later attempts", async (t) => {
+    const { cluster, nodes } = await start(t, 3);
+    await visit(...nodes);
+    t.after(cluster.members.follow());
     checkedSilence(cluster, nodes[0]);
     assert.deepEqual(pinging(nodes), [1]);
     await until("the check is answered", () => !nodes[1].pinging && nodes[1].hasIdleConnection);

@@ -40,6 +40,7 @@ class Pool:
     def __init__(self) -> None:
         self.busy: set[Address] = set()  # a connection to each is in use, and is expected back soon
         self.checked_at = -math.inf  # when a check of the network was last answered
+        self.answers = 0  # to calls, so far
         self._idle: dict[Socket, _Idle] = {}  # the oldest first
         self._chores: dict[Address | None, Background] = {}
         self._listed = False  # in _in_use
@@ -82,6 +83,7 @@ class Pool:
 
     def forget_check(self) -> None:
         """Is for an answered call, after which the next silence may have another cause."""
+        self.answers += 1
         self.checked_at = -math.inf
 
     def answered_since(self, since: float) -> set[Address]:

@@ -54,10 +54,11 @@ class PooledConnection(Connection):
         self._pool.close(self.address if self._network_works(began, seconds) else None)
 
     def _network_works(self, began: float, seconds: float) -> bool:
-        """Whether a recent check still counts, or another node has answered meanwhile."""
+        """Whether a recent check still counts, or another node has answered in the second half of the time.
+        An earlier answer may have passed the NAT just before it forgot."""
         if monotonic() < self._pool.checked_at + _CHECK_LASTS * seconds:
             return True
-        return any(other != self.address for other in self._pool.answered_since(began))
+        return any(other != self.address for other in self._pool.answered_since(began + seconds / 2))
 
     async def _shake_hands(self, seconds: float) -> None:
         """A slow handshake goes on in the background, so that a later attempt needs no new one."""
@@ -92,12 +93,14 @@ class Chore(Connection):
 
     def check(self) -> None:
         """Pings on an idle connection, unless a check of any node is under way."""
+        answers_before = self._pool.answers
 
         async def work() -> None:
             with contextlib.suppress(NetworkError), contextlib.closing(self):
                 if self.reuse():
                     await self.get("/livez")
-                    self._pool.checked_at = monotonic()
+                    if self._pool.answers == answers_before:  # else its silence is over
+                        self._pool.checked_at = monotonic()
 
         self._pool.start_chore(self.driver, None, work)
 

@@ -4,6 +4,7 @@ import fencepost.client.internal.runtime.Time;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 
@@ -12,7 +13,8 @@ public final class Network {
     private final Supplier<List<Node>> nodes;
     /** Keeps two threads from each starting a check. Starting one doesn't block. */
     private final ReentrantLock starting = new ReentrantLock();
-    private volatile long checkedAt = -Time.FOREVER;
+    /** Is replaced when a call is answered, so that a late answer to its check counts for no other call. */
+    private volatile AtomicLong checkedAt = new AtomicLong(-Time.FOREVER);
 
     public Network(Supplier<List<Node>> nodes) {
         this.nodes = nodes;
@@ -28,12 +30,12 @@ public final class Network {
 
     /** Returns when a check was last answered. */
     long checkedAt() {
-        return checkedAt;
+        return checkedAt.get();
     }
 
     /** Ends what the last check has shown, since the next silence may have another cause. */
     public void forgetCheck() {
-        checkedAt = -Time.FOREVER;
+        checkedAt = new AtomicLong(-Time.FOREVER);
     }
 
     /** Pings the next node that has an idle connection, unless a ping is under way. */
@@ -49,6 +51,7 @@ public final class Network {
     }
 
     private void ping(Node node) {
-        node.pinger().pingIfConnected(() -> checkedAt = Time.now());
+        AtomicLong current = checkedAt;
+        node.pinger().pingIfConnected(() -> current.set(Time.now()));
     }
 }

@@ -40,10 +40,13 @@ final class Silence {
         }
     }
 
-    /** Returns whether a recent check still counts, or another node has answered meanwhile. */
+    /**
+     * Returns whether a recent check still counts, or another node has answered in the second half of the time.
+     * An earlier answer may have passed the NAT just before it forgot.
+     */
     private boolean networkWorks() {
         Network network = node.network();
         boolean checkCounts = Time.now() - network.checkedAt() < CHECK_TIMEOUTS * limitMs;
-        return checkCounts || network.after(node).stream().anyMatch(other -> other.heardAt() > began);
+        return checkCounts || network.after(node).stream().anyMatch(other -> other.heardAt() >= began + limitMs / 2);
     }
 }

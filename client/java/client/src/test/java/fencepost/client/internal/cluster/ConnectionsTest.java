@@ -195,6 +195,32 @@ class ConnectionsTest {
     }
 
     @Test
+    void aCheckThatIsAnsweredAfterItsCallDoesNotCountForTheNext() throws NetworkException {
+        connectToAll();
+        servers.get(1).gate = new CompletableFuture<>();
+        halfOverdue(first, 2);
+        pool.answered(first, "");
+        servers.get(1).gate.complete(null);
+        assertEquals(List.of(0L, 1L, 0L), pings());
+
+        first.exchange(GET, LIMIT_MS);
+        first.send(HANG, LIMIT_MS).giveUp("overdue");
+        assertFalse(third.hasIdle());
+    }
+
+    @Test
+    void anAnswerFromBeforeTheCheckKeepsNoConnection() throws NetworkException {
+        connectToAll();
+        Exchange silent = first.send(HANG, LIMIT_MS);
+        long began = Time.now();
+        await("the clock moves", () -> Time.now() > began);
+        third.exchange(GET, LIMIT_MS);
+
+        silent.giveUp("overdue");
+        assertFalse(second.hasIdle());
+    }
+
+    @Test
     void lastingServerErrorsCloseConnectionsOnlyIfNoOtherNodeAnswers() throws NetworkException {
         connectToAll();
         pool.answeredBadly(first, 503);

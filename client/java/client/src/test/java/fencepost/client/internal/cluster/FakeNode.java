@@ -22,7 +22,7 @@ final class FakeNode implements AutoCloseable {
     final AtomicInteger handshakes = new AtomicInteger();
     final Queue<String> paths = new ConcurrentLinkedQueue<>();
     volatile String hangingPath = "/hang";
-    /** Handshakes wait for this. */
+    /** Handshakes and answers wait for this. */
     volatile CompletableFuture<Void> gate = CompletableFuture.completedFuture(null);
 
     private final SSLContext tls;
@@ -57,6 +57,7 @@ final class FakeNode implements AutoCloseable {
                 path = line.split(" ")[1];
                 paths.add(path);
             } else if (line.isEmpty() && !path.equals(hangingPath)) {
+                gate.join();
                 secure.getOutputStream().write("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n".getBytes(StandardCharsets.UTF_8));
             }
         }
