@@ -52,20 +52,26 @@ func limitNamed(name string) Limit {
 		requests = "Wait (a request is remembered for up to ten minutes, or while its lease is held), or raise --max-requests on all nodes"
 		half     = ". One principal gets half of it"
 	)
-	waiters := "Cancel waiters, release the lease that they wait for, or raise --" + name + " on all nodes"
-	l := map[string]Limit{
-		limitMemory: {Unit: "bytes", Remedy: "Delete keys (their leases can still be acquired), release leases, or raise --memory-limit " +
-			"(or GOMEMLIMIT, if set) on all nodes. Values are refused at 60% of it, other leases at 75%"},
-		limitData:              {Unit: "bytes", Remedy: "Delete keys, or raise --max-data-bytes on all nodes"},
-		limitLeases:            {Unit: "leases", Remedy: leases},
-		limitPrincipalLeases:   {Unit: "leases", Remedy: leases + half},
-		limitRequests:          {Unit: "requests", Remedy: requests},
-		limitPrincipalRequests: {Unit: "requests", Remedy: requests + half},
-		limitQueue:             {Unit: "waiters", Remedy: waiters},
-		limitWaiters:           {Unit: "waiters", Remedy: waiters},
-		limitWatchers:          {Unit: "watches", Remedy: "Close watches, use another node, or raise --max-watchers"},
-	}[name]
-	return Limit{name, l.Unit, l.Remedy}
+	switch name {
+	case limitMemory:
+		return Limit{name, "bytes", "Delete keys (their leases can still be acquired), release leases, or raise --memory-limit " +
+			"(or GOMEMLIMIT, if set) on all nodes. Values are refused at 60% of it, other leases at 75%"}
+	case limitData:
+		return Limit{name, "bytes", "Delete keys, or raise --max-data-bytes on all nodes"}
+	case limitLeases:
+		return Limit{name, "leases", leases}
+	case limitPrincipalLeases:
+		return Limit{name, "leases", leases + half}
+	case limitRequests:
+		return Limit{name, "requests", requests}
+	case limitPrincipalRequests:
+		return Limit{name, "requests", requests + half}
+	case limitQueue, limitWaiters:
+		return Limit{name, "waiters", "Cancel waiters, release the lease that they wait for, or raise --" + name + " on all nodes"}
+	case limitWatchers:
+		return Limit{name, "watches", "Close watches, use another node, or raise --max-watchers"}
+	}
+	return Limit{Name: name}
 }
 
 // QuotaError says that something new was refused before the log, because the

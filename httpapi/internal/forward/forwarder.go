@@ -39,6 +39,7 @@ type Forwarder struct {
 	access    *access.Source    // nil: no permissions
 	log       hclog.Logger
 	underway  *underway
+	backlog   backlog
 	monitor   *peers.Monitor
 	monitored bool   // the monitor runs
 	stop      func() // ends it, if it is the Forwarder's own

@@ -1,0 +1,43 @@
+package forward
+
+import (
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"fencepost/httpapi/internal/problem"
+	"fencepost/httpapi/wire"
+	"fencepost/internal/peers"
+)
+
+// A former leader has the renewals of all clients, and hardly a connection to its successor. If they queued
+// for TLS handshakes, all would be overdue before they are answered. So it refuses the excess at once.
+// The refusal names the leader, to which the clients keep a connection of their own.
+
+const (
+	// maxBacklog is how many renewals may wait for a connection to a new leader.
+	maxBacklog = 16
+	// newLeaderFor is how long a leader counts as new. By then the connections to it have caught up with the demand.
+	newLeaderFor = 5 * time.Second
+)
+
+// A backlog counts the renewals that wait for a connection to a new leader. The zero value is empty.
+type backlog struct{ waiting atomic.Int32 }
+
+// join counts a renewal until leave is called, which may happen more than once.
+func (b *backlog) join() (leave func(), err error) {
+	if b.waiting.Add(1) > maxBacklog {
+		b.waiting.Add(-1)
+		return nil, problem.New(wire.CodeNoLeader, "this node is still connecting to the new leader: try again, or ask the leader itself")
+	}
+	return sync.OnceFunc(func() { b.waiting.Add(-1) }), nil
+}
+
+// joinBacklog admits any request but a renewal that finds the backlog full.
+func (f *Forwarder) joinBacklog(q *Request, to peers.Route) (leave func(), err error) {
+	if !q.Renews || !strings.HasPrefix(to.URL, "https:") || !f.monitor.LeaderIsNew(to.Leader, newLeaderFor) {
+		return func() {}, nil
+	}
+	return f.backlog.join()
+}
