@@ -63,6 +63,13 @@ func (m *Monitor) Route(leaderURL string) Route {
 	return Direct(leaderURL)
 }
 
+// LeaderIsNew reports whether this node has known the leader at a URL for less than some time.
+func (m *Monitor) LeaderIsNew(url string, within time.Duration) bool {
+	f := m.latest.Load()
+	unnoticed := f.Leader.URL != "" && f.Leader.URL != url && f.detour.Leader != url
+	return unnoticed || time.Since(f.since) < within
+}
+
 // LeaderURL returns where the leader of a term answers if its recorded URL doesn't; "": nowhere else.
 func (m *Monitor) LeaderURL(id string, term uint64) string {
 	f := m.latest.Load()

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"fencepost/client/internal/background"
@@ -136,9 +137,37 @@ func TestConnectionsAreWarmedOneAtATimeAndOnlyAfterAPromptPoll(t *testing.T) {
 	afterPoll("after a prompt poll", time.Second, 1)
 	afterPoll("after another", time.Second, 2)
 	s.all[1].closeIdle()
-	afterPoll("with one spare connection left", time.Second, 2)
-	s.all[2].closeIdle()
-	afterPoll("with none left", time.Second, 3)
+	afterPoll("after a spare has restarted", time.Second, 3)
+	afterPoll("with all connected", time.Second, 3)
+}
+
+func TestASpareThatStaysDownGetsFewPings(t *testing.T) {
+	s, nodes := newTLSSet(t)
+	nodes[1].Close()
+	now := time.Now()
+	for range 3 * quickPings {
+		s.pingDueSpare(now)
+		awaitPings(t, s)
+	}
+	if got := s.all[1].failedPings; got != quickPings {
+		t.Errorf("%d pings have failed, want %d", got, quickPings)
+	}
+}
+
+func TestAHoldersPollFollowsARenewal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := new(Set)
+		d := NewDiscovery(s, nil)
+		s.NoteRenewal(0)
+		time.Sleep(time.Second)
+		if d.claimPoll(time.Now()) {
+			t.Fatal("a poll begins between two renewals")
+		}
+		s.NoteRenewal(0)
+		if !d.claimPoll(time.Now()) {
+			t.Fatal("no poll follows the renewal")
+		}
+	})
 }
 
 func TestPollsGiveWayToRenewals(t *testing.T) {
@@ -167,14 +196,18 @@ func TestPollsGiveWayToRenewals(t *testing.T) {
 	polls("after the longest pause", true)
 }
 
-func TestAHintCostsNoHandshakeWhileRenewalsAreSlow(t *testing.T) {
+func TestAHintCostsARenewalNoHandshake(t *testing.T) {
 	s, _ := newTLSSet(t)
 	follower, leader := s.all[0], s.all[1]
 	connect(t, follower)
 	s.MarkAnswered(follower, leader.URL)
-	s.renewal = renewal{at: time.Now().Add(time.Hour), slow: true}
-	if got := s.Pick(); got != follower {
+	if got := s.PickConnected(); got != follower {
 		t.Errorf("got %s, want the connected %s", got.URL, follower.URL)
+	}
+	connect(t, leader)
+	s.MarkAnswered(follower, leader.URL)
+	if got := s.PickConnected(); got != leader {
+		t.Errorf("got %s, want the leader %s", got.URL, leader.URL)
 	}
 }
 

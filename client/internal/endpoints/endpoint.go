@@ -32,15 +32,15 @@ type Endpoint struct {
 	name string // the host, if the client resolves it; then HTTP connects only to addr
 
 	// Guarded by the mutex of the Set.
-	addr       string        // of name; "": not known yet
-	failedAt   time.Time     // zero if it has not failed since it last answered
-	penalty    retry.Backoff // begun if it was silent since it last answered
-	avoidUntil time.Time
-	gone       bool // it is no member, and does not serve
-	pinging    bool
-	pingFailed bool      // the last one
-	pingDue    time.Time // while it is a spare
-	heardAt    time.Time // when a ping or a call was last answered
+	addr        string        // of name; "": not known yet
+	failedAt    time.Time     // zero if it has not failed since it last answered
+	penalty     retry.Backoff // begun if it was silent since it last answered
+	avoidUntil  time.Time
+	gone        bool // it is no member, and does not serve
+	pinging     bool
+	failedPings int       // in a row
+	pingDue     time.Time // while it is a spare
+	heardAt     time.Time // when a ping or a call was last answered
 }
 
 func newEndpoint(base string, pool *transport.Pool) *Endpoint {
@@ -64,7 +64,7 @@ type statusError int
 
 func (s statusError) Error() string { return fmt.Sprintf("HTTP status %d", int(s)) }
 
-// Cluster returns what the node knows of its cluster. The node asks nobody else.
+// Cluster returns the cluster's id, its clock and its members' addresses. The node asks nobody else.
 func (e *Endpoint) Cluster(ctx context.Context) (*wire.Cluster, error) {
 	req, err := e.HTTP.NewRequest(ctx, http.MethodGet, e.URL+"/v1/cluster?consistency=stale", nil)
 	if err != nil {
@@ -78,9 +78,26 @@ func (e *Endpoint) Cluster(ctx context.Context) (*wire.Cluster, error) {
 	if resp.StatusCode != http.StatusOK {
 		return nil, statusError(resp.StatusCode)
 	}
-	cluster := new(wire.Cluster)
-	if err := json.Unmarshal(body, cluster); err != nil {
+	return decodeMembers(body)
+}
+
+// decodeMembers skips what only operators need, which would cost a poll more than a whole renewal.
+func decodeMembers(body []byte) (*wire.Cluster, error) {
+	var list struct {
+		ClusterID string `json:"cluster_id"`
+		Index     uint64 `json:"index"`
+		ClockMS   uint64 `json:"clock_ms"`
+		Removed   bool   `json:"removed"`
+		Nodes     []struct {
+			HTTPAddr string `json:"http_addr"`
+		} `json:"nodes"`
+	}
+	if err := json.Unmarshal(body, &list); err != nil {
 		return nil, err
+	}
+	cluster := &wire.Cluster{ClusterID: list.ClusterID, Index: list.Index, ClockMS: list.ClockMS, Removed: list.Removed}
+	for _, node := range list.Nodes {
+		cluster.Nodes = append(cluster.Nodes, wire.Node{HTTPAddr: node.HTTPAddr})
 	}
 	return cluster, nil
 }

@@ -14,6 +14,8 @@ import (
 const (
 	// slowRenewal shows a cluster that has enough to do.
 	slowRenewal = 250 * time.Millisecond
+	// pollWindow is how soon after a renewal a poll may begin.
+	pollWindow = 100 * time.Millisecond
 	// maxPollPause is how long polls give way at most.
 	maxPollPause = 20 * time.Second
 )
@@ -41,6 +43,17 @@ func (s *Set) latestRenewal() renewal {
 
 // isRecent reports whether the next renewal is likely to come before the next poll.
 func (r renewal) isRecent() bool { return time.Since(r.at) < pollEvery }
+
+// delaysPoll reports whether a poll waits for the next renewal. Right after one, the node has just answered,
+// and the poll can't have the only connection when a renewal needs it.
+func (r renewal) delaysPoll() bool { return r.isRecent() && time.Since(r.at) > pollWindow }
+
+// pickForPoll goes where the renewals go, if there are any.
+func (s *Set) pickForPoll() *Endpoint {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pick(s.renewal.isRecent())
+}
 
 // askBesideRenewals asks a node for the members, or returns errPollSkipped. While leases are renewed often,
 // it asks only if that is quick, and leaves it to them to connect.

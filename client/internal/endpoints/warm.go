@@ -21,11 +21,14 @@ const (
 	// A poll that takes maxQueueing longer than the fastest shows a cluster that has enough to do.
 	maxQueueing = 100 * time.Millisecond
 	// A spare node is pinged at random intervals, well within the 90 seconds after which an idle connection
-	// is closed. So clients also return to a restarted node one by one.
+	// is closed.
 	minWarmPause = 15 * time.Second
 	maxWarmPause = 45 * time.Second
 	maxWarm      = 4 // nodes, beside the one in use
 	pingTimeout  = 8 * time.Second
+	// A spare without a connection is pinged after each poll, until quickPings in a row have failed.
+	// In a rolling restart, it is needed again within seconds.
+	quickPings = 3
 )
 
 // KeepWarm is Refresh for a client that holds or awaits a lease.
@@ -58,12 +61,9 @@ func (d *Discovery) warm(pollTook time.Duration) {
 func (s *Set) pingDueSpare(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	spares := s.spares()
-	// In a rolling restart, the node in use is the next to go.
-	urgent := !slices.ContainsFunc(spares, func(e *Endpoint) bool { return e.HTTP.Connected() })
 	var next *Endpoint
-	for _, e := range spares {
-		due := now.After(e.pingDue) || urgent && !e.pingFailed
+	for _, e := range s.spares() {
+		due := now.After(e.pingDue) || !e.HTTP.Connected() && e.failedPings < quickPings
 		if due && !e.pinging && (next == nil || e.pingDue.Before(next.pingDue)) {
 			next = e
 		}
@@ -97,8 +97,11 @@ func (s *Set) ping(ctx context.Context, e *Endpoint, countsFor time.Duration) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		e.pinging = false
-		e.pingFailed = err != nil && !errors.Is(err, transport.ErrNoIdleConnection)
+		if !errors.Is(err, transport.ErrNoIdleConnection) {
+			e.failedPings++
+		}
 		if err == nil {
+			e.failedPings = 0
 			e.heardAt = time.Now()
 			if countsFor > 0 && s.answers == answersBefore { // else its silence is over
 				s.checkedUntil = e.heardAt.Add(countsFor)
@@ -106,14 +109,6 @@ func (s *Set) ping(ctx context.Context, e *Endpoint, countsFor time.Duration) {
 			}
 		}
 	})
-}
-
-// avoidsHandshake reports whether to leave a current node that has no connection for a connected one.
-// A node that has closed its connections has restarted, and then rarely leads. And while renewals are slow,
-// even the leader is not worth a handshake. The caller holds the mutex.
-func (s *Set) avoidsHandshake() bool {
-	slow := s.renewal.slow && s.renewal.isRecent()
-	return (s.current == s.answered || slow) && !s.current.HTTP.Connected()
 }
 
 // connectedSpare returns a spare with an idle connection that has worked, or nil. It chooses at random, since a

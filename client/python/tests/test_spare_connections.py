@@ -75,6 +75,18 @@ class Failures(Case):
         client.get("absent")
         self.assertEqual((len(first.sockets), len(second.sockets), len(second.asked("/absent"))), (1, 1, 1))
 
+    def test_a_hint_costs_a_renewal_no_handshake(self) -> None:
+        server, tls = self.certificate()
+        urls = [Relay(self, tls=server).url for _ in range(2)]
+        client = Client(urls, tls=tls)
+        follower, leader = client._nodes.all()
+        hint = unittest.mock.Mock(headers={"fencepost-leader": urls[1]})
+        client._nodes.answered(follower, hint, background=True)
+        self.assertEqual(client._nodes.pick(), follower)
+        self.connect_to_all(client)
+        client._nodes.answered(follower, hint, background=True)
+        self.assertEqual(client._nodes.pick(), leader)
+
     def test_a_slow_handshake_serves_the_next_attempt(self) -> None:
         server, tls = self.certificate()
         go_on = threading.Event()
@@ -275,14 +287,13 @@ class Pace(unittest.TestCase):
         self.assertEqual(self.pings(60, holding=False) + self.pings(60, took=0.12), "")
         self.assertEqual(self.pings(1, took=0.1), "b")
 
-    def test_without_any_warm_connection_a_spare_is_due_at_once_unless_its_ping_has_failed(self) -> None:
-        self.down = "bc"
+    def test_a_spare_without_a_connection_is_due_at_once_until_three_pings_have_failed(self) -> None:
         self.assertEqual(self.pings(5), "bcde")
-        self.connected.clear()
-        self.assertIn(self.pings(3), ("d", "e"))
-        self.connected.clear()
-        self.down = "bcde"
-        self.assertEqual(sorted(self.pings(4)), ["d", "e"])
+        self.connected.remove("c")
+        self.assertEqual(self.pings(2), "c")
+        self.connected.remove("c")
+        self.down = "c"
+        self.assertEqual(self.pings(5), "ccc")
 
     def test_polls_give_way_to_slow_renewals(self) -> None:
         self.assertEqual(self.pacing.min_poll_pause(), 0)

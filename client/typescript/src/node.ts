@@ -66,7 +66,8 @@ export class Node {
   /** When the latest answer began, whatever its status. */
   heardAt = -Infinity;
   pinging = false;
-  lastPingFailed = false;
+  /** In a row. */
+  failedPings = 0;
   readonly #credentials: Credentials;
   #agents: Agents | undefined;
   readonly #secure: boolean;
@@ -130,8 +131,8 @@ export class Node {
     this.pinging = true;
     const answer = await this.exchange(message, LINGER_MS, signal).catch(() => undefined);
     this.pinging = false;
-    this.lastPingFailed = !answer;
-    return !this.lastPingFailed;
+    this.failedPings = answer ? 0 : this.failedPings + 1;
+    return answer !== undefined;
   }
 
   /** Sends a request, and reads the whole answer within the time. */

@@ -6,9 +6,11 @@ import { now, type Signal } from "./time.js";
 const SHORT_JOB_MS = 1000;
 /** A poll that takes this much longer than the fastest shows a cluster that has enough to do. */
 const MAX_QUEUEING_MS = 100;
-// Pauses end well before an idle connection is closed. They are random, so that clients return to a restarted node one by one.
+// Pauses end well before an idle connection is closed.
 const MIN_PAUSE_MS = 15_000;
 const MAX_PAUSE_MS = 45_000;
+/** A spare without a connection needs no pause until so many pings have failed. In a rolling restart, it is soon needed again. */
+const QUICK_PINGS = 3;
 
 /**
  * Connects to the spare nodes ahead of time, while a lease is held or awaited. A TLS handshake costs a node
@@ -41,9 +43,7 @@ export class Warmer {
     const wanted = this.#users > 0 && now() - this.#usedSince >= SHORT_JOB_MS;
     if (!prompt || !wanted) return;
     const { spares } = this.#pool;
-    // In a rolling restart, the node in use is the next to go.
-    const urgent = !spares.some((node) => node.connected);
-    const isDue = (node: Node) => now() >= this.#dueAt(node) || (urgent && !node.lastPingFailed);
+    const isDue = (node: Node) => now() >= this.#dueAt(node) || (!node.connected && node.failedPings < QUICK_PINGS);
     const due = spares.filter((node) => isDue(node) && !node.pinging);
     const [next] = due.sort((a, b) => this.#dueAt(a) - this.#dueAt(b));
     if (!next) return;

@@ -226,7 +226,7 @@ void describe("connections", { skip, concurrency: true }, () => {
     assert.ok(nodes[1].connected && nodes[2].connected);
   });
 
-  test("without a warm connection, a spare is due at once, unless its last ping has failed", async (t) => {
+  test("a spare without a connection is due at once, until three pings have failed", async (t) => {
     const { cluster, signal, fakes, nodes } = await start(t, 3);
     const poll = () => pingedAfterPoll(cluster, 10, signal);
     await cluster.pool.pick(signal);
@@ -235,12 +235,12 @@ void describe("connections", { skip, concurrency: true }, () => {
     assert.deepEqual([await poll(), await poll()], [[1], [2]]);
     fakes[1].closeConnections();
     await until("one spare is left", () => !nodes[1].connected);
-    assert.deepEqual(await poll(), []);
+    assert.deepEqual(await poll(), [1]);
 
-    for (const fake of fakes) fake.override = ({ message }) => Boolean(message.socket.destroy());
+    fakes[2].override = ({ message }) => Boolean(message.socket.destroy());
     fakes[2].closeConnections();
-    await until("no spare is left", () => !nodes[2].connected);
-    assert.deepEqual([...(await poll()), ...(await poll())].sort(), [1, 2]);
+    await until("the other spare is down", () => !nodes[2].connected);
+    assert.deepEqual([await poll(), await poll(), await poll()], [[2], [2], [2]]);
     assert.deepEqual(await poll(), []);
   });
 

@@ -97,11 +97,15 @@ class Nodes:
         spares = [other for other in candidates if other != at and other.endpoint.scheme == "https" and other.target not in self._roster.former]
         return sorted(spares, key=lambda spare: self._failures.get(spare, Failure()).until)
 
-    def answered(self, address: Address, response: Response) -> None:
-        """Keeps using an address, or goes on to the leader that it names, which saves a hop."""
+    def answered(self, address: Address, response: Response, *, background: bool = False) -> None:
+        """Keeps using an address, or goes on to the leader that it names, which saves a hop.
+
+        After a renewal or a poll, that is not worth a handshake, which all holders would make at once."""
         self._failures.pop(address, None)
         self._pool.get().forget_check()
         best = self._leader_instead(address, response.headers.get("fencepost-leader", ""))
+        if background and best != address and best.endpoint.scheme == "https" and not self._pool.get().is_connected(best):
+            best = address
         if self._at != best:
             self._at, self._discovery_pause = best, limits.MEMBERS_SECONDS / 5
         self.heard(response)
@@ -204,7 +208,7 @@ class Nodes:
             self._discovery_pause = min(2 * self._discovery_pause, limits.MEMBERS_SECONDS)
             cluster = response.document
             if response.status == 200 and cluster.get("cluster_id") and cluster.get("leader") and not cluster.get("removed"):
-                self.answered(address, response)
+                self.answered(address, response, background=True)
                 await self._learn(address.endpoint.scheme, cluster)
                 return
             if 200 < response.status < 500:

@@ -15,7 +15,8 @@ from .._runtime.clock import monotonic
 _WARM_AFTER_SECONDS = 1.0  # a shorter job needs no spare connection
 _WARM_FOR_SECONDS = 2.0  # after each call of keep_warm
 _MAX_QUEUEING_SECONDS = 0.1  # a poll that takes this much longer than the fastest shows a busy cluster
-_PING_PAUSE_SECONDS = 15.0, 45.0  # random, so that clients return to a restarted node one by one
+_PING_PAUSE_SECONDS = 15.0, 45.0
+_QUICK_PINGS = 3  # in a row without that pause, to a spare without a connection: a rolling restart soon needs it again
 _MAX_WARM = 4  # nodes, beside the one in use
 _SLOW_RENEWAL_SECONDS = 0.25
 _YIELDING_POLL_SECONDS = 20.0  # between polls, while renewals are slow
@@ -29,7 +30,7 @@ class Pacing:
         self._warm_from = self._warm_until = -math.inf
         self._fastest_poll = math.inf
         self._ping_due: dict[Address, float] = {}
-        self._unanswered: set[Address] = set()  # the spares whose last ping has failed, or is under way
+        self._unanswered: dict[Address, int] = {}  # pings in a row
 
     def min_poll_pause(self) -> float:
         return _YIELDING_POLL_SECONDS if self.renewal_seconds >= _SLOW_RENEWAL_SECONDS else 0.0
@@ -47,22 +48,22 @@ class Pacing:
         self._fastest_poll = min(self._fastest_poll, took)
         due = {address: self._ping_due.get(address, -math.inf) for address in spares[:_MAX_WARM]}
         self._ping_due = {**due, polled: _next_ping(now)}
-        self._unanswered = self._unanswered.intersection(due)
+        unanswered = {address: self._unanswered.get(address, 0) for address in due}
+        self._unanswered = unanswered
         wanted = self._warm_from <= now < self._warm_until
         prompt = took - self._fastest_poll < _MAX_QUEUEING_SECONDS
         if not wanted or not prompt:
             return None
-        urgent = not any(connected(address) for address in due)  # in a rolling restart, the node in use is the next to go
-        ready = [address for address in due if now >= due[address] or urgent and address not in self._unanswered]
+        ready = [address for address in due if now >= due[address] or unanswered[address] < _QUICK_PINGS and not connected(address)]
         if not ready:
             return None
         chosen = min(ready, key=due.__getitem__)
         self._ping_due[chosen] = _next_ping(now)
-        self._unanswered.add(chosen)
+        unanswered[chosen] += 1
         return chosen
 
     def ping_answered(self, address: Address) -> None:
-        self._unanswered.discard(address)
+        self._unanswered[address] = 0
 
 
 def _next_ping(now: float) -> float:

@@ -64,7 +64,7 @@ class Renewal:
         response = connection.response
         await nodes.credentials.note(token, response.status)
         if response.status == 200 and self._settle(response.document, sent):
-            nodes.answered(address, response)
+            nodes.answered(address, response, background=True)
             return
         refused, of_proxy = refusal(address, response, token)
         if refused.code == "lease_lost" and len(self.grants) == 1 and not of_proxy:

@@ -221,7 +221,11 @@ public final class Call {
         String leader = answer.header("fencepost-leader");
         Document document = answer.status() == 200 ? Document.parse(answer.body()) : Document.EMPTY;
         if (expected.stream().anyMatch(document::has)) {
-            cluster.pool().answered(attempt.node(), leader);
+            if (request.purpose() == Purpose.RENEWAL) {
+                cluster.pool().renewed(attempt.node(), leader);
+            } else {
+                cluster.pool().answered(attempt.node(), leader);
+            }
             cluster.failing().set(null);
             return new Reply(document, attempt.sent());
         }

@@ -152,6 +152,12 @@ public final class Pool {
         }
     }
 
+    /** Takes the answer to a renewal. For that, the leader is not worth a handshake, which all holders would make at once. */
+    void renewed(Node node, String leader) {
+        boolean needsHandshake = nodes().stream().noneMatch(other -> other.isAt(leader) && (!other.url().secure() || other.connected()));
+        answered(node, needsHandshake ? "" : leader);
+    }
+
     private boolean failedRecently(Node leader) {
         return Time.now() < penaltyOf(leader).ignoreHintsUntil();
     }

@@ -4,7 +4,6 @@ import fencepost.client.internal.http.Node;
 import fencepost.client.internal.http.Pinger;
 import fencepost.client.internal.runtime.Time;
 import java.util.Comparator;
-import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /**
@@ -45,12 +44,9 @@ public final class Warmer {
         if (!needed || tookMs - fastestPollMs >= MAX_QUEUEING_MS) {
             return;
         }
-        List<Node> spares = pool.spares(inUse);
-        // In a rolling restart, the node in use is the next to go.
-        boolean urgent = spares.stream().noneMatch(Node::connected);
-        spares.stream()
+        pool.spares(inUse).stream()
                 .map(Node::pinger)
-                .filter(pinger -> pinger.dueAt() <= Time.now() || urgent && !pinger.failed())
+                .filter(Pinger::due)
                 .min(Comparator.comparingLong(Pinger::dueAt))
                 .ifPresent(Pinger::ping);
     }

@@ -3,19 +3,22 @@ package fencepost.client.internal.http;
 import fencepost.client.internal.runtime.Time;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /** Pings one node in the background, one ping at a time. A ping that fails closes only its own connection. */
 public final class Pinger {
     private static final long LIMIT_MS = 8000;
-    /** The pauses are random, so clients return to a restarted node one by one. An idle connection outlives the longest. */
+    /** An idle connection outlives the longest pause. */
     private static final long MIN_PAUSE_MS = 15_000;
     private static final long MAX_PAUSE_MS = 45_000;
+    /** A node without a connection needs no pause until so many pings have failed. In a rolling restart, it is soon needed again. */
+    private static final int QUICK_PINGS = 3;
     private static final Request PING = Request.of("GET", "/livez").purpose(Purpose.CHECK);
 
     private final Node node;
     private final AtomicBoolean running = new AtomicBoolean();
     private volatile long dueAt;
-    private volatile boolean failed;
+    private final AtomicInteger failedInARow = new AtomicInteger();
 
     Pinger(Node node) {
         this.node = node;
@@ -26,9 +29,9 @@ public final class Pinger {
         return dueAt;
     }
 
-    /** Returns whether the last ping got no answer. */
-    public boolean failed() {
-        return failed;
+    /** Returns whether a spare node needs a ping now. */
+    public boolean due() {
+        return !running() && (dueAt <= Time.now() || !node.connected() && failedInARow.get() < QUICK_PINGS);
     }
 
     public boolean running() {
@@ -70,12 +73,16 @@ public final class Pinger {
     }
 
     private void awaitAnswer(Exchange ping, Runnable onAnswer) {
+        boolean failed;
         try (ping) {
             failed = ping.await(LIMIT_MS) == null;
         } catch (NetworkException e) {
             failed = true;
         }
-        if (!failed) {
+        if (failed) {
+            failedInARow.incrementAndGet();
+        } else {
+            failedInARow.set(0);
             onAnswer.run();
         }
     }

@@ -260,27 +260,27 @@ class ConnectionsTest {
     }
 
     @Test
-    void withoutAWarmConnectionASpareIsDueAtOnceUnlessItsPingFailed() throws Exception {
-        servers.get(1).hangingPath = "/livez";
-        second.pinger().ping();
-        await("the ping arrives", () -> servers.get(1).paths.contains("/livez"));
-        servers.get(1).closeConnections();
-        assertEquals(List.of(0L, 1L, 0L), pings());
-        Warmer warmer = cluster.warmer();
-        warmer.enter();
-        await("a spare node is warm", () -> {
-            warmer.afterPoll(first, 10);
-            return third.hasIdle();
-        });
-        assertEquals(List.of(0L, 1L, 1L), pings());
-
-        for (long round = 1; round <= 5; round++) { // the random pauses decide which spare is tried first
-            warmer.afterPoll(first, 10);
-            assertEquals(List.of(0L, 1L, round), pings());
-            third.closeIdleConnections();
-            warmer.afterPoll(first, 10);
-            assertEquals(List.of(0L, 1L, round + 1), pings());
+    void aSpareWithoutAConnectionIsDueAtOnceUntilThreePingsHaveFailed() throws Exception {
+        connectToAll();
+        servers.get(1).close();
+        second.closeIdleConnections();
+        for (int failed = 0; failed < 3; failed++) {
+            assertTrue(second.pinger().due());
+            second.pinger().ping();
+            pings();
         }
+        assertFalse(second.pinger().due());
+    }
+
+    @Test
+    void aHintCostsARenewalNoHandshake() throws NetworkException {
+        String leader = second.url().toString();
+        pool.renewed(pool.pick(), leader);
+        assertSame(first, pool.pick());
+
+        connectToAll();
+        pool.renewed(first, leader);
+        assertSame(second, pool.pick());
     }
 
     @Test
