@@ -43,9 +43,9 @@ func (t *Transport) ConfirmLeader(ctx context.Context, term uint64) error {
 // extraHeartbeats spare a confirmation the wait for Raft's next messages. Those count as well, so
 // an extra heartbeat that fails or is left out needs no retry.
 type extraHeartbeats struct {
-	router   *router
-	resigned func(term uint64) bool
-	wake     chan struct{} // buffer of one: a confirmation waits
+	router  *router
+	maySend func(term uint64) error
+	wake    chan struct{} // buffer of one: a confirmation waits
 
 	mu       sync.Mutex // guards inFlight
 	inFlight map[raft.ServerID]int
@@ -59,7 +59,7 @@ func (e *extraHeartbeats) run(ctx context.Context) {
 			await.Next(ctx, e.wake)
 			continue
 		}
-		if newest != served && !e.resigned(newest.term) {
+		if newest != served && e.maySend(newest.term) == nil {
 			served = newest
 			e.sendRound(ctx, newest.term)
 		}

@@ -14,6 +14,7 @@
 //	heartbeats.go  which heartbeats may overtake other messages
 //	transport.go   commits are announced only once the leader has them on its disk, and nodes that
 //	               come back are sent at once what they lack; followers.go how far each of them is
+//	deposed.go     a leader that has stepped down, or is about to, sends nothing
 //	pipeline.go    when appends to a follower overlap; overlaps.go how the follower takes them
 //	quorum.go      which answers confirm that this node still leads; confirm.go asks for them
 //	commits.go     how far this node is behind its leader

@@ -77,8 +77,8 @@ func (p pipelineTarget) isCurrent() bool {
 }
 
 func (p pipelineTarget) Append(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, overlaps bool) error {
-	if p.t.hasResigned(args.Term) {
-		return ErrResigned
+	if err := p.t.maySend(args.Term); err != nil {
+		return err
 	}
 	if !p.isCurrent() {
 		return errMoved

@@ -28,6 +28,7 @@ type quorum struct {
 	sequence uint64     // of the latest stamp
 	term     uint64     // the latest in which this node has led
 	accepted map[raft.ServerID]stamp
+	heard    time.Time       // when accepted last changed
 	waiting  []*confirmation // oldest first
 	latency  time.Duration   // of the latest confirmation
 }
@@ -79,9 +80,20 @@ func (q *quorum) noteAnswer(id raft.ServerID, term uint64, sent stamp, answer *r
 	}
 	if term == q.term && sent.sequence > q.accepted[id].sequence {
 		q.accepted[id] = sent
+		q.heard = time.Now()
 	}
 	q.settleLocked()
 	return true
+}
+
+// silentFor returns for how long no node has accepted an append of a term. It is 0 until the first has.
+func (q *quorum) silentFor(term uint64) time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if term != q.term {
+		return 0
+	}
+	return time.Since(q.heard)
 }
 
 // confirmed returns the latest stamp from which on a majority has accepted appends of a term.

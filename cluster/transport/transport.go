@@ -102,7 +102,7 @@ func New(ctx context.Context, network Network, n Node) *Transport {
 	t := &Transport{Network: voteRetrier{limited, ctx, n}, ctx: ctx, node: n, router: router, commits: checked.commits}
 	t.resigned.Store(new(resignation))
 	router.copies.pause = t.pause
-	t.extra = &extraHeartbeats{router: router, resigned: t.hasResigned, wake: make(chan struct{}, 1), inFlight: map[raft.ServerID]int{}}
+	t.extra = &extraHeartbeats{router: router, maySend: t.maySend, wake: make(chan struct{}, 1), inFlight: map[raft.ServerID]int{}}
 	go t.extra.run(ctx)
 	return t
 }
@@ -129,8 +129,8 @@ func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args
 }
 
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.hasResigned(args.Term) {
-		return ErrResigned
+	if err := t.maySend(args.Term); err != nil {
+		return err
 	}
 	if heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0; heartbeat {
 		return t.sendHeartbeat(id, to, args, resp)
@@ -221,8 +221,8 @@ func (t *Transport) appendPatiently(id raft.ServerID, to raft.ServerAddress, arg
 // InstallSnapshot first asks whether the node still needs the snapshot. A slow disk can take longer
 // than the network's timeout to store one, and Raft would then send it again for ever.
 func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if t.hasResigned(args.Term) {
-		return ErrResigned
+	if err := t.maySend(args.Term); err != nil {
+		return err
 	}
 	var has raft.AppendEntriesResponse
 	if err := t.replicate(id, to, appendAfter(args), &has); err != nil {

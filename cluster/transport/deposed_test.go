@@ -1,0 +1,103 @@
+package transport
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"fencepost/scripts/testkit/bubble"
+)
+
+// electLeader starts two nodes, and returns the leader's transport and the other node.
+func electLeader(t *testing.T, second raft.ServerSuffrage) (*Transport, raft.Server) {
+	var members raft.Configuration
+	var networks []*raft.InmemTransport
+	for i, suffrage := range []raft.ServerSuffrage{raft.Voter, second} {
+		address, network := raft.NewInmemTransport(raft.ServerAddress(fmt.Sprint("n", i)))
+		networks = append(networks, network)
+		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(address), Address: address, Suffrage: suffrage})
+	}
+	var transports []*Transport
+	for i, own := range members.Servers {
+		networks[i].Connect(networks[1-i].LocalAddr(), networks[1-i])
+		var running atomic.Pointer[raft.Raft]
+		transport := New(t.Context(), networks[i], Node{
+			ID: own.ID, Raft: running.Load, Now: time.Now, CommitLimit: func() uint64 { return math.MaxUint64 },
+			Leads: func(uint64, raft.ServerID) bool { return false },
+		})
+		config := raft.DefaultConfig()
+		config.LocalID = own.ID
+		config.Logger = hclog.NewNullLogger()
+		store := raft.NewInmemStore()
+		r, err := raft.NewRaft(config, nullFSM{}, store, store, raft.NewInmemSnapshotStore(), transport)
+		if err != nil {
+			t.Fatal(err)
+		}
+		running.Store(r)
+		t.Cleanup(func() { r.Shutdown().Error() })
+		transports = append(transports, transport)
+	}
+	if err := transports[0].node.Raft().BootstrapCluster(members).Error(); err != nil {
+		t.Fatal(err)
+	}
+	<-transports[0].node.Raft().LeaderCh()
+	time.Sleep(time.Second)
+	synctest.Wait()
+	return transports[0], members.Servers[1]
+}
+
+func TestALeaderThatWakesAfterItsFollowersTimeoutsSendsNothing(t *testing.T) {
+	timeout := raft.DefaultConfig().HeartbeatTimeout
+	for _, c := range []struct {
+		other raft.ServerSuffrage
+		pause time.Duration
+		want  error
+	}{
+		{raft.Voter, 3 * timeout, raft.ErrLeadershipLost},
+		{raft.Voter, timeout, nil},
+		{raft.Nonvoter, 3 * timeout, nil},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			leader, other := electLeader(t, c.other)
+			leader.router.quorum.mu.Lock()
+			leader.router.quorum.heard = time.Now().Add(-c.pause)
+			leader.router.quorum.mu.Unlock()
+
+			heartbeat := &raft.AppendEntriesRequest{RPCHeader: leader.router.headerWith(nil), Term: leader.node.Raft().CurrentTerm()}
+			got := leader.AppendEntries(other.ID, other.Address, heartbeat, new(raft.AppendEntriesResponse))
+			if !errors.Is(got, c.want) {
+				t.Errorf("to a %s after %s: got %v, want %v", c.other, c.pause, got, c.want)
+			}
+		})
+	}
+}
+
+func TestALeaderThatHasSteppedDownSendsNothing(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		leader, other := electLeader(t, raft.Voter)
+		r := leader.node.Raft()
+		term := r.CurrentTerm()
+		leader.router.Network.(*raft.InmemTransport).DisconnectAll()
+		<-r.LeaderCh()
+
+		entries := &raft.AppendEntriesRequest{Term: term, PrevLogEntry: 1}
+		snapshot := &raft.InstallSnapshotRequest{Term: term}
+		for kind, err := range map[string]error{
+			"append":           leader.AppendEntries(other.ID, other.Address, entries, new(raft.AppendEntriesResponse)),
+			"pipelined append": pipelineTarget{leader, other.ID, other.Address}.Append(entries, new(raft.AppendEntriesResponse), false),
+			"snapshot":         leader.InstallSnapshot(other.ID, other.Address, snapshot, new(raft.InstallSnapshotResponse), strings.NewReader("")),
+		} {
+			if !errors.Is(err, raft.ErrLeadershipLost) {
+				t.Errorf("%s: got %v, want it suppressed", kind, err)
+			}
+		}
+	})
+}
