@@ -108,7 +108,7 @@ race: ## the tests with the race detector (TESTFLAGS=-short=false: at full size)
 sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000; about ten minutes)
 	NODES=$(NODES) scripts/sim.sh
 
-chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (needs Linux; NODES=5 NEMESIS=N1,N6 HITS=20; SECURE=1: with TLS and permissions)
+chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (needs Linux; NODES=5 NEMESIS=kill-leader,power-cut HITS=20; SECURE=1: with TLS and permissions)
 	NODES=$(NODES) scripts/chaos.sh
 
 overload: build ## flood three nodes that share a processor: no holder may lose its lease (three minutes; needs two idle processors; SECURE=1 as for chaos)

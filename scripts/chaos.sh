@@ -7,11 +7,11 @@
 #   scripts/chaos.sh                                  every nemesis, about twenty minutes
 #   NODES=5 scripts/chaos.sh                          the same with five nodes; both may run at once
 #   SECURE=1 scripts/chaos.sh                         with TLS and permissions
-#   NEMESIS=N1,N6 HITS=100 SEED=42 scripts/chaos.sh   these
-#   KILLS=20 scripts/chaos.sh                         as NEMESIS=N1 HITS=20
+#   NEMESIS=kill-leader,power-cut scripts/chaos.sh    only these
+#   KILLS=20 scripts/chaos.sh                         as NEMESIS=kill-leader HITS=20
 #   scripts/chaos.sh -list                            the table of nemeses
 #
-# Environment: NODES (3 or 5), SECURE=1, NEMESIS, HITS, SEED, KILLS, MAX_OUTAGE (2s, of N1),
+# Environment: NODES (3 or 5), SECURE=1, NEMESIS, HITS, SEED, KILLS, MAX_OUTAGE (2s, of kill-leader),
 # MAX_STALL (4s: how long a connected, healthy majority may go without a commit),
 # ROUND_TRIP (0s; with 30ms between the nodes, faults land while appends overlap),
 # RELEASE=1 (the volumes of a release), KEEP=1 (keep the
@@ -45,7 +45,7 @@ nodes=${NODES:-3}
 arguments=(-nodes "$nodes")
 if [[ -n ${KILLS:-} ]]; then
   [[ $KILLS =~ ^[1-9][0-9]*$ ]] || fail "KILLS must be a number, not '$KILLS'"
-  NEMESIS=${NEMESIS:-N1} HITS=${HITS:-$KILLS}
+  NEMESIS=${NEMESIS:-kill-leader} HITS=${HITS:-$KILLS}
 fi
 [[ ${SECURE:-0} == [01] ]] || fail "SECURE must be 0 or 1, not '$SECURE'"
 [[ ${SECURE:-} != 1 ]] || arguments+=(-secure)

@@ -3,7 +3,7 @@
 // build and start it.
 //
 //	chaos                             every nemesis, at its volume for a short run
-//	chaos -nemesis N1,N6 -hits 100    these
+//	chaos -nemesis kill-leader,flood  only these
 //	chaos -nodes 5                    with five nodes, and the faults that need five
 //	chaos -secure                     with TLS and permissions
 //	chaos -release                    the volumes of a release

@@ -69,11 +69,11 @@ func chaos(args []string, outside string) (code int, err error) {
 	s := new(settings)
 	f := flag.NewFlagSet("chaos", flag.ContinueOnError)
 	f.StringVar(&s.bin, "bin", "bin/fencepost", "program under test")
-	ids := f.String("nemesis", "", "which, as N1,N6; all if empty")
+	names := f.String("nemesis", "", "faults to run, such as kill-leader,power-cut; all if empty")
 	hits := f.Int("hits", 0, "of each nemesis; 0: its volume in the table")
 	release := f.Bool("release", false, "volumes of a release, not of a short run")
 	f.Uint64Var(&s.seed, "seed", 0, "of all that is random here; 0: a new one")
-	f.DurationVar(&s.maxOutage, "max-outage", 2*time.Second, "longest time without service after a kill of the leader (N1)")
+	f.DurationVar(&s.maxOutage, "max-outage", 2*time.Second, "longest time without service under kill-leader")
 	f.DurationVar(&s.maxStall, "max-stall", 4*time.Second, "longest time without a commit while a connected, healthy majority exists")
 	f.DurationVar(&s.roundTrip, "round-trip", 0, "between the nodes; each fault then waits until appends overlap")
 	f.IntVar(&s.nodes, "nodes", 3, "size of the cluster: 3 or 5")
@@ -86,13 +86,13 @@ func chaos(args []string, outside string) (code int, err error) {
 	if s.maxStall <= 0 || s.maxStall > longestMaxStall {
 		return 2, fmt.Errorf("MAX_STALL (-max-stall) must be above 0 and at most %s, not %s", longestMaxStall, s.maxStall)
 	}
-	plan, err := faults.Chosen(faults.Table(), *ids, s.nodes)
+	plan, err := faults.Chosen(faults.Table(), *names, s.nodes)
 	if err != nil {
 		return 2, err
 	}
 	if *list {
 		for _, n := range plan {
-			fmt.Printf("%-4s %4d, release %4d: %s (a hit is one %s)\n", n.ID, n.CI, n.Release, n.What, n.Unit)
+			fmt.Printf("%-19s %-4s %4d, release %4d: %s (a hit is one %s)\n", n.Name, n.Number, n.CI, n.Release, n.What, n.Unit)
 		}
 		return 0, nil
 	}
@@ -142,7 +142,7 @@ func (s *settings) carryOut(ctx context.Context, plan []*faults.Nemesis, hits in
 	passed, failed := 0, 0
 	for _, n := range plan {
 		if n.Namespace && s.wall == nil {
-			s.say("%s needs root: left out", n.ID)
+			s.say("%s needs root: left out", n.Name)
 			continue
 		}
 		left := n.CI
@@ -155,8 +155,8 @@ func (s *settings) carryOut(ctx context.Context, plan []*faults.Nemesis, hits in
 		for number := 1; left > 0 && ctx.Err() == nil; number++ {
 			now := min(left, n.Batch)
 			left -= now
-			name := fmt.Sprintf("%s-%d", n.ID, number)
-			s.say("%s: %s", n.ID, n.What)
+			name := fmt.Sprintf("%s-%d", n.Name, number)
+			s.say("%s: %s", n.Name, n.What)
 			r, err := s.run(ctx, n, number, now)
 			if err != nil {
 				fmt.Printf("FAIL %s could not be carried through: %v\n", name, err)

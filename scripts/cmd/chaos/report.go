@@ -79,7 +79,7 @@ func (r *run) write() error {
 // printOutages writes a Markdown table with a row for each nemesis that has results.
 func printOutages(w io.Writer, nodes int, plan []*faults.Nemesis, results []*result) {
 	fmt.Fprintf(w, "\nOutages with %d nodes. The outage of a hit is its longest time without an acknowledged write.\n\n", nodes)
-	fmt.Fprintln(w, "| id | fault | hits | median | longest | longest with a healthy majority |")
+	fmt.Fprintln(w, "| fault | what happens | hits | median | longest | longest with a healthy majority |")
 	fmt.Fprintln(w, "| --- | --- | ---: | ---: | ---: | ---: |")
 	for _, n := range plan {
 		var all []time.Duration
@@ -94,7 +94,7 @@ func printOutages(w io.Writer, nodes int, plan []*faults.Nemesis, results []*res
 		}
 		slices.Sort(all)
 		s := judge.SpreadOf(all)
-		fmt.Fprintf(w, "| %s | %s | %d | %.2f s | %.2f s | %.2f s |\n", n.ID, n.What, len(all), s.Median.Seconds(), s.Max.Seconds(), stall.Seconds())
+		fmt.Fprintf(w, "| %s | %s | %d | %.2f s | %.2f s | %.2f s |\n", n.Name, n.What, len(all), s.Median.Seconds(), s.Max.Seconds(), stall.Seconds())
 	}
 	fmt.Fprintln(w)
 }

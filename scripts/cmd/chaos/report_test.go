@@ -12,13 +12,13 @@ import (
 )
 
 func TestTheOutageTableJoinsTheRunsOfANemesis(t *testing.T) {
-	n := &faults.Nemesis{ID: "N12", What: "a disk hangs"}
+	n := &faults.Nemesis{Name: "hung-disk", What: "a disk hangs"}
 	var out strings.Builder
-	printOutages(&out, 5, []*faults.Nemesis{{ID: "N1"}, n}, []*result{
+	printOutages(&out, 5, []*faults.Nemesis{{Name: "kill-leader"}, n}, []*result{
 		{nemesis: n, gaps: []time.Duration{7 * time.Second}, stall: 6 * time.Second},
 		{nemesis: n, gaps: []time.Duration{time.Second, 5 * time.Second}, stall: time.Second},
 	})
-	if want := "---: |\n| N12 | a disk hangs | 3 | 5.00 s | 7.00 s | 6.00 s |\n\n"; !strings.HasSuffix(out.String(), want) {
+	if want := "---: |\n| hung-disk | a disk hangs | 3 | 5.00 s | 7.00 s | 6.00 s |\n\n"; !strings.HasSuffix(out.String(), want) {
 		t.Errorf("got %q, want it to end with %q", out.String(), want)
 	}
 }

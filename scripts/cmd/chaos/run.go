@@ -57,8 +57,8 @@ type run struct {
 // carried through.
 func (s *settings) run(ctx context.Context, n *faults.Nemesis, number, hits int) (res *result, err error) {
 	id := fnv.New64a()
-	fmt.Fprint(id, n.ID, number)
-	r := &run{settings: s, n: n, dir: filepath.Join(s.work, fmt.Sprintf("%s-%d", n.ID, number)), r: rand.New(rand.NewPCG(s.seed, id.Sum64()))}
+	fmt.Fprint(id, n.Number, number)
+	r := &run{settings: s, n: n, dir: filepath.Join(s.work, fmt.Sprintf("%s-%d", n.Name, number)), r: rand.New(rand.NewPCG(s.seed, id.Sum64()))}
 	if err := os.Mkdir(r.dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func (r *run) hits(ctx context.Context, hits int) error {
 		if err != nil {
 			return fmt.Errorf("hit %d: %w", i+1, err)
 		}
-		r.say("%s %d of %d: %s: %s%s", r.n.ID, i+1, hits, h.What, h.Evidence, h.Missed)
+		r.say("%s %d of %d: %s: %s%s", r.n.Name, i+1, hits, h.What, h.Evidence, h.Missed)
 		if len(parts) == 0 {
 			parts = []judge.Hit{h}
 		}
@@ -245,7 +245,7 @@ func (r *run) judged(h *check.History) (*result, error) {
 	}
 	res := &result{nemesis: r.n, hits: r.e.Hits, operations: len(h.Exchanges), acked: r.load.Acked.Count.Load(), gaps: judge.Gaps(h, r.e.Hits)}
 	bound := time.Duration(0)
-	if r.n.ID == "N1" {
+	if r.n.Name == "kill-leader" {
 		bound = r.maxOutage
 	}
 	live, stall := r.liveness.Judge(h, r.e.Hits, r.e.Loaded)

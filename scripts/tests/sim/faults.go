@@ -19,50 +19,50 @@ type fault struct {
 
 // restores is a fault that only some worlds have: with it, the answers alone cannot be
 // judged.
-const restores = "N20 a backup is restored"
+const restores = "a backup is restored"
 
 // faults are all that a world may meet. The numbers are those of docs/internals/evidence.md.
 var faults = []fault{
-	{"N1 leader crashes", 10, crashLeader},
-	{"N2 a node crashes", 3, crashAny},
-	{"N2 all crash", 2, crashAll},
-	{"N3 leader stands still", 5, holdLeader},
-	{"N6 leader is cut off", 10, cutLeader},
-	{"N7 leader is not heard", 4, muteLeader},
-	{"N7 leader hears nothing", 4, deafenLeader},
-	{"N7 two nodes cannot reach each other", 3, cutPair},
-	{"N8 links are slow", 3, slowLinks},
-	{"N5 a client is cut off", 4, cutClient},
-	{"N47 answered acquires are repeated during a stall, and given up", 4, repeatAnswered},
-	{"N11 the leader's disk is slow", 3, slowDisk},
-	{"N11L some disks, or all, are slow for long", 2, lastingSlowDisks},
-	{"N11U disks are uneven, and the leader crashes", 2, crashOnUnevenDisks},
-	{"N12 the leader's disk hangs", 2, hangDisk},
-	{"N14 some disks, or all, fill up during a write", 4, fillDisks},
-	{"N15 power fails while the leader writes", 5, crashWriting},
-	{"N15 power fails everywhere, and tears the leader's last append", 3, tearTail},
-	{"N16 a majority crashes, and a bit of a last append flips", 4, damageTail},
-	{"N17 leader is stopped in order", 6, stopLeader},
-	{"N19 leadership is handed over by command", 4, transferLeader},
-	{"N19 a member loses its disk and joins anew", 4, replaceMember},
+	{"leader crashes", 10, crashLeader},
+	{"a node crashes", 3, crashAny},
+	{"all crash", 2, crashAll},
+	{"leader stands still", 5, holdLeader},
+	{"leader is cut off", 10, cutLeader},
+	{"leader is not heard", 4, muteLeader},
+	{"leader hears nothing", 4, deafenLeader},
+	{"two nodes cannot reach each other", 3, cutPair},
+	{"links are slow", 3, slowLinks},
+	{"a client is cut off", 4, cutClient},
+	{"answered acquires are repeated during a stall, and given up", 4, repeatAnswered},
+	{"the leader's disk is slow", 3, slowDisk},
+	{"some disks, or all, are slow for long", 2, lastingSlowDisks},
+	{"disks are uneven, and the leader crashes", 2, crashOnUnevenDisks},
+	{"the leader's disk hangs", 2, hangDisk},
+	{"some disks, or all, fill up during a write", 4, fillDisks},
+	{"power fails while the leader writes", 5, crashWriting},
+	{"power fails everywhere, and tears the leader's last append", 3, tearTail},
+	{"a majority crashes, and a bit of a last append flips", 4, damageTail},
+	{"leader is stopped in order", 6, stopLeader},
+	{"leadership is handed over by command", 4, transferLeader},
+	{"a member loses its disk and joins anew", 4, replaceMember},
 	{restores, 8, restoreBackup},
-	{"N21 a node is away for long", 4, longAway},
-	{"N26 a flood of dead renewals", 3, flood},
-	{"N29 a random partial partition", 3, cutRandomLinks},
-	{"N30 a follower's Raft link stalls, and it is told to lead", 2, transferToStalled},
-	{"N31 the leader's entries are dropped, its heartbeats are not", 2, dropEntries},
-	{"N40 a node moves", 2, moveOne},
-	{"N40 a majority moves", 1, moveMajority},
-	{"N40 all nodes move", 1, moveAll},
-	{"N43 late replies keep a replaced leader in office", 6, delayReplies},
-	{"N44 a firewall drops all that arrives at a node", 2, firewallAny},
+	{"a node is away for long", 4, longAway},
+	{"a flood of dead renewals", 3, flood},
+	{"a random partial partition", 3, cutRandomLinks},
+	{"a follower's Raft link stalls, and it is told to lead", 2, transferToStalled},
+	{"the leader's entries are dropped, its heartbeats are not", 2, dropEntries},
+	{"a node moves", 2, moveOne},
+	{"a majority moves", 1, moveMajority},
+	{"all nodes move", 1, moveAll},
+	{"late replies keep a replaced leader in office", 6, delayReplies},
+	{"a firewall drops all that arrives at a node", 2, firewallAny},
 }
 
 // faultsOfFive leave a majority only in a cluster of five.
 var faultsOfFive = []fault{
-	{"N27 two nodes are down", 8, crashTwo},
-	{"N28 two nodes are split from three", 8, splitTwoFromThree},
-	{"N29 the leader reaches the majority only through one node", 5, bridgeLeader},
+	{"two nodes are down", 8, crashTwo},
+	{"two nodes are split from three", 8, splitTwoFromThree},
+	{"the leader reaches the majority only through one node", 5, bridgeLeader},
 }
 
 func faultsFor(nodes int) []fault {
@@ -122,7 +122,7 @@ func (w *world) torment(landed map[string]int) {
 	w.load.mischief.mu.Lock()
 	defer w.load.mischief.mu.Unlock()
 	for what, n := range w.load.mischief.counts {
-		landed["N9 "+what] += n
+		landed["unreliable requests: "+what] += n
 	}
 }
 

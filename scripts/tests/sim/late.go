@@ -33,7 +33,7 @@ func newLateMessages(w *world) *lateMessages {
 	return l
 }
 
-func lateName(how, kind string) string { return "N46 " + how + " " + kind }
+func lateName(how, kind string) string { return how + " " + kind }
 
 // lateKinds are the names under which a long run must have counted arrivals.
 func lateKinds() (names []string) {

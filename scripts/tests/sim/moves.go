@@ -34,13 +34,13 @@ const loneEvery = 16
 // loneFaults meet no other fault. They check what the cluster reports, and a copy whose member is
 // down or cut off from the start is beyond what a node can detect (P9).
 var loneFaults = []fault{
-	{"N41 a copy of a node runs beside it", 3, runClone},
-	{"N41 the old machine boots after a move", 3, bootOldMachine},
-	{"N41 a stale copy replaces its node", 1, replaceByCopy},
-	{"N42 a node with a false HTTP address leads", 3, leadWithFalseHTTP},
-	{"N42 a node has a false Raft address", 1, followWithFalseRaft},
-	{"N44 a leader behind a firewall gives way", 2, firewallLeader},
-	{"N45 all restart, and DNS is late", 1, restartWithLateDNS},
+	{"a copy of a node runs beside it", 3, runClone},
+	{"the old machine boots after a move", 3, bootOldMachine},
+	{"a stale copy replaces its node", 1, replaceByCopy},
+	{"a node with a false HTTP address leads", 3, leadWithFalseHTTP},
+	{"a node has a false Raft address", 1, followWithFalseRaft},
+	{"a leader behind a firewall gives way", 2, firewallLeader},
+	{"all restart, and DNS is late", 1, restartWithLateDNS},
 }
 
 func moveOne(w *world, r *rand.Rand) bool { return w.move(r, w.victims(r)[:1]) }

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-const restoreCommand = "N30 beside a fault: restore"
+const restoreCommand = "beside a fault: restore"
 
 // commands are what an operator does just before or after a fault begins.
 var commands = []fault{
-	{"N30 beside a fault: transfer to a named node", 5, transferToSome},
-	{"N30 beside a fault: transfer to any node", 3, repeated(transferLeader)},
-	{"N30 beside a fault: remove and join", 3, replaceMember},
-	{"N30 beside a fault: backup", 1, repeated(takeBackup)},
+	{"beside a fault: transfer to a named node", 5, transferToSome},
+	{"beside a fault: transfer to any node", 3, repeated(transferLeader)},
+	{"beside a fault: remove and join", 3, replaceMember},
+	{"beside a fault: backup", 1, repeated(takeBackup)},
 	{restoreCommand, 3, repeated(restoreBackup)},
 }
 

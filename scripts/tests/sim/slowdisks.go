@@ -32,7 +32,7 @@ const (
 )
 
 // slowDisksTrial is the name under which trySlowDisks is counted.
-const slowDisksTrial = "N11L lasting slow disks, without other faults"
+const slowDisksTrial = "lasting slow disks, without other faults"
 
 // slowSet says whose disks are slow.
 type slowSet int

@@ -15,7 +15,7 @@ import (
 	"fencepost/scripts/testkit/check"
 )
 
-// badReplies is N9.
+// badReplies is the fault unreliable-requests.
 type badReplies struct {
 	r *rand.Rand
 	// repeated are the exchanges of the proxies' own that must be in the history.

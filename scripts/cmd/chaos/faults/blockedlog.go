@@ -23,7 +23,7 @@ import (
 	"fencepost/scripts/testkit/check"
 )
 
-// blockedLog is N23: the leader's stderr is a pipe that is full and that nobody
+// blockedLog is the fault block-stderr: the leader's stderr is a pipe that is full and that nobody
 // reads, and it has something to say. Serving must go on.
 type blockedLog struct {
 	r     *rand.Rand
@@ -111,9 +111,9 @@ func (a *blockedLog) land(ctx context.Context, c *testbed.Cluster) (*landing, er
 			p.unblock()
 			if victim != nil {
 				defer victim.Release()
-				err = errors.Join(err, victim.Restart(ctx))
+				err = errors.Join(err, victim.EnsureRunning(ctx))
 			}
-			return evidence, errors.Join(err, l.Node.Restart(ctx))
+			return evidence, errors.Join(err, l.Node.EnsureRunning(ctx))
 		},
 	}, nil
 }

@@ -18,7 +18,7 @@ import (
 // cloneBound is how long a clone may take to learn what it is.
 const cloneBound = 30 * time.Second
 
-// runClone is N41: a copy of a node runs beside it. Once the copy has been found out, the leader is paused.
+// runClone is the fault clone-node: a copy of a node runs beside it. Once the copy has been found out, the leader is paused.
 type runClone struct{ r *rand.Rand }
 
 func (a *runClone) land(ctx context.Context, c *testbed.Cluster) (*landing, error) {
@@ -59,7 +59,7 @@ func cloneOf(ctx context.Context, original *testbed.Node) (*nodes.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return clone, original.Restart(ctx)
+	return clone, original.EnsureRunning(ctx)
 }
 
 func (a *runClone) pauseBeside(ctx context.Context, c *testbed.Cluster, clone *nodes.Node) (*landing, error) {

@@ -20,7 +20,7 @@ import (
 	"fencepost/scripts/testkit/check/replay"
 )
 
-// damage is N16: something is wrong with a file of a node that had stopped. It has to
+// damage is the fault damage-files: something is wrong with a file of a node that had stopped. It has to
 // refuse to start, to end itself, or to be as it was before; in no case may it serve,
 // or lead, with something that is not so. Then its directory is wiped, and it joins
 // anew.
@@ -74,7 +74,7 @@ func (a *damage) land(ctx context.Context, c *testbed.Cluster) (*landing, error)
 		defer victim.Release()
 		outcome, err := a.try(ctx, c, victim, what)
 		if err == nil {
-			err = victim.Restart(ctx)
+			err = victim.EnsureRunning(ctx)
 		}
 		if err == nil {
 			// A new member is ready before it counts; a second one that is wiped
@@ -102,7 +102,7 @@ func (a *damage) do(ctx context.Context, victim *testbed.Node, h testbed.Harm) (
 	}
 	detail, err := h.Do(a.r, victim.Dir)
 	if err != nil {
-		return "", errors.Join(fmt.Errorf("%s: %w", h.What, err), victim.Restart(ctx))
+		return "", errors.Join(fmt.Errorf("%s: %w", h.What, err), victim.EnsureRunning(ctx))
 	}
 	return h.What + " " + detail, nil
 }

@@ -16,7 +16,7 @@
 //		…                              // the fault; on an error undo it, and l.Node.Release()
 //		return &landing{at: at, what: "…", hold: testbed.Between(a.r, time.Second, 5*time.Second), heal: func(ctx context.Context) (string, error) {
 //			defer l.Node.Release()
-//			…                          // undo it; l.Node.Restart(ctx) starts the node if it is down, and waits until it is ready
+//			…                          // undo it; l.Node.EnsureRunning(ctx) starts the node if it is down, and waits until it is ready
 //			return "what shows that it was there", nil // or an error that is testbed.ErrMissed
 //		}}, nil
 //	}

@@ -16,13 +16,13 @@ import (
 	"fencepost/scripts/cmd/chaos/testbed"
 )
 
-// mayhem is one hit of N25; together is how many faults may be there at once.
+// mayhem is one hit of mixed; together is how many faults may be there at once.
 const (
 	mayhem   = time.Minute
 	together = 3
 )
 
-// everything is N25: for a minute, faults of all kinds, several at once.
+// everything is the fault mixed: for a minute, faults of all kinds, several at once.
 type everything struct {
 	r     *rand.Rand
 	kinds []*Nemesis
@@ -35,7 +35,10 @@ type everything struct {
 // own, those that take a node away for too long, and the one that cannot be undone
 // while others take nodes away.
 func excluded(n *Nemesis) bool {
-	return slices.Contains([]string{"N4", "N5", "N8S", "N11", "N11L", "N12", "N13", "N14", "N15", "N16", "N18", "N19", "N21", "N23", "N26", "N30", "N41"}, n.ID)
+	return slices.Contains([]string{
+		"pause-leader-long", "pause-holder", "slow-links", "slow-disk", "slow-leader-disk", "hung-disk", "failing-disk", "full-disk",
+		"power-cut", "damage-files", "transfer-storm", "replace-member", "kill-mid-snapshot", "block-stderr", "flood", "operator-commands", "clone-node",
+	}, n.Name)
 }
 
 func newEverything(r *rand.Rand, all []*Nemesis) *everything {
@@ -79,7 +82,7 @@ func (e *everything) land(ctx context.Context, c *testbed.Cluster) (*landing, er
 				if err == nil {
 					parts = append(parts, h)
 				} else if !errors.Is(err, testbed.ErrBusy) {
-					errs = append(errs, fmt.Errorf("%s: %w", e.kinds[k].ID, err))
+					errs = append(errs, fmt.Errorf("%s: %w", e.kinds[k].Name, err))
 				}
 				failed := len(errs) > 0
 				mu.Unlock()
@@ -108,8 +111,8 @@ func (e *everything) land(ctx context.Context, c *testbed.Cluster) (*landing, er
 		}
 		var list []string
 		for _, n := range e.kinds {
-			if landed[n.ID] > 0 {
-				list = append(list, fmt.Sprintf("%s x%d", n.ID, landed[n.ID]))
+			if landed[n.Name] > 0 {
+				list = append(list, fmt.Sprintf("%s x%d", n.Name, landed[n.Name]))
 			}
 		}
 		if len(list) == 0 {

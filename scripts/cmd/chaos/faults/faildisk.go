@@ -16,7 +16,7 @@ import (
 	"fencepost/scripts/testkit/check"
 )
 
-// failingDisk is N13: the disk of a node fails what it is asked for. The node has to
+// failingDisk is the fault failing-disk: the disk of a node fails what it is asked for. The node has to
 // end itself, and to have acknowledged nothing that rests on a write that failed: its
 // power is cut before it is started again, so that such a thing is lost.
 type failingDisk struct {
@@ -113,7 +113,7 @@ func (a *failingDisk) land(ctx context.Context, c *testbed.Cluster) (*landing, e
 		if err := afterFailure(ctx, a.disks[victim]); err != nil {
 			return "", err
 		}
-		return evidence + ", " + victim.Name + " ended itself, and what it had not flushed was lost", errors.Join(missed, victim.Restart(ctx))
+		return evidence + ", " + victim.Name + " ended itself, and what it had not flushed was lost", errors.Join(missed, victim.EnsureRunning(ctx))
 	}}, nil
 }
 

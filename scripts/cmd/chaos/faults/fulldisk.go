@@ -24,7 +24,7 @@ import (
 	"fencepost/scripts/testkit/check"
 )
 
-// fullDisk is N14: the disks of a minority are full, mostly with the leader's, or in every
+// fullDisk is the fault full-disk: the disks of a minority are full, mostly with the leader's, or in every
 // third hit those of a majority, and large values fill what log there is room for.
 // A minority must not keep the others from serving; who serves nothing
 // says so. With room again, all of them go on, and nothing half-written is left.
@@ -136,7 +136,7 @@ func (a *fullDisk) land(ctx context.Context, c *testbed.Cluster) (*landing, erro
 			}
 		}
 		for _, n := range victims {
-			if err := n.Restart(ctx); err != nil {
+			if err := n.EnsureRunning(ctx); err != nil {
 				return "", err
 			}
 		}

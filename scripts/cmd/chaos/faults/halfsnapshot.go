@@ -22,7 +22,7 @@ import (
 	"fencepost/scripts/cmd/chaos/testbed"
 )
 
-// halfSnapshot is N21: a node was away for so long that the leader has to send it a
+// halfSnapshot is the fault kill-mid-snapshot: a node was away for so long that the leader has to send it a
 // snapshot, and when half of that is there, the leader is killed. The state is so large
 // that sockets cannot hold what is left.
 type halfSnapshot struct {
@@ -116,11 +116,11 @@ func (a *halfSnapshot) land(ctx context.Context, c *testbed.Cluster) (*landing, 
 				hold: testbed.Between(a.r, 0, 3*time.Second),
 				heal: func(ctx context.Context) (string, error) {
 					defer releaseAll(a.claimed)
-					return "it did not get the whole", errors.Join(leader.Restart(ctx), follower.Restart(ctx), noHalf(ctx, follower))
+					return "it did not get the whole", errors.Join(leader.EnsureRunning(ctx), follower.EnsureRunning(ctx), noHalf(ctx, follower))
 				},
 			}, nil
 		}
-		again := errors.Join(leader.Restart(ctx), follower.Restart(ctx))
+		again := errors.Join(leader.EnsureRunning(ctx), follower.EnsureRunning(ctx))
 		releaseAll(a.claimed)
 		if again != nil || !errors.Is(err, testbed.ErrBusy) {
 			return nil, errors.Join(err, again)

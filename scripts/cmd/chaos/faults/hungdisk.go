@@ -19,7 +19,7 @@ import (
 	"fencepost/scripts/testkit/check"
 )
 
-// hungDisk is N12: the leader's disk hangs, really: its file system is frozen, and no
+// hungDisk is the fault hung-disk: the leader's disk hangs, really: its file system is frozen, and no
 // signal ends a thread that writes to it. The node must close what it listens on,
 // and another must lead. The cluster's clock stands still meanwhile, so none of those
 // who renew (load.Keepers) may lose a lease, though some have a TTL shorter than that.
@@ -66,7 +66,7 @@ func (a *hungDisk) land(ctx context.Context, c *testbed.Cluster) (*landing, erro
 		if err != nil {
 			return "", err
 		}
-		return evidence, l.Node.Restart(ctx)
+		return evidence, l.Node.EnsureRunning(ctx)
 	}}, nil
 }
 

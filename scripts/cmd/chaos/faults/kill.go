@@ -12,7 +12,7 @@ import (
 	"fencepost/scripts/cmd/chaos/testbed"
 )
 
-// killLeader is N1. The node comes back after up to five seconds.
+// killLeader is the fault kill-leader. The node comes back after up to five seconds.
 type killLeader struct{ r *rand.Rand }
 
 func (a *killLeader) land(ctx context.Context, c *testbed.Cluster) (*landing, error) {
@@ -32,7 +32,7 @@ func (a *killLeader) land(ctx context.Context, c *testbed.Cluster) (*landing, er
 			defer l.Node.Release()
 			// Before the node comes back, which might win the next election.
 			next := c.Successor(ctx, l.Term)
-			if err := l.Node.Restart(ctx); err != nil {
+			if err := l.Node.EnsureRunning(ctx); err != nil {
 				return "", err
 			}
 			return c.Succeeded(ctx, l, next)
@@ -40,7 +40,7 @@ func (a *killLeader) land(ctx context.Context, c *testbed.Cluster) (*landing, er
 	}, nil
 }
 
-// killAny is N2: one node, whichever, and each all-th time all at once.
+// killAny is the fault kill-nodes: one node, whichever, and each all-th time all at once.
 type killAny struct {
 	r   *rand.Rand
 	all int // 0: never

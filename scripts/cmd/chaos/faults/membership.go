@@ -25,7 +25,7 @@ const (
 	promoteBound = 30 * time.Second
 )
 
-// changeMembers is N19: a member is removed, the leader or another, while it runs or
+// changeMembers is the fault replace-member: a member is removed, the leader or another, while it runs or
 // after a kill; it has to say that it was, also restarted. Then its directory is wiped
 // and it joins anew. No call may fail by it. Every other time leadership is handed over
 // first.
@@ -93,7 +93,7 @@ func (a *changeMembers) replace(ctx context.Context, c *testbed.Cluster, victim 
 	}); err != nil {
 		return "", fmt.Errorf("%s does not say that it was removed: %w", victim.Name, err)
 	}
-	if err := errors.Join(victim.Terminate(), os.RemoveAll(victim.Dir), victim.Restart(ctx)); err != nil {
+	if err := errors.Join(victim.Terminate(), os.RemoveAll(victim.Dir), victim.EnsureRunning(ctx)); err != nil {
 		return "", err
 	}
 	if err := poll.Until(ctx, promoteBound, func() bool { return votes(ctx, c, victim) }); err != nil {

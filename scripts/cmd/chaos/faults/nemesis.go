@@ -19,9 +19,11 @@ const healBound = 90 * time.Second
 // A Nemesis is one kind of fault. All of them stand in the table of table.go; each
 // has its code in a file of its own.
 type Nemesis struct {
-	ID   string // as in the plan: N1
-	What string
-	Unit string // what one hit is
+	Name string // such as kill-leader
+	// Number is an alias of the name, such as N1. It also seeds the fault's random choices.
+	Number string
+	What   string
+	Unit   string // what one hit is
 	// CI and release are the hits of a short and of a long run.
 	CI, Release int
 	// Batch is the most hits that one cluster gets: a history that is judged as a
@@ -94,12 +96,12 @@ func strike(ctx context.Context, c *testbed.Cluster, n *Nemesis, a Attack) (judg
 func StrikeAll(ctx context.Context, c *testbed.Cluster, n *Nemesis, a Attack) (h judge.Hit, parts []judge.Hit, err error) {
 	l, err := a.land(ctx, c)
 	if errors.Is(err, testbed.ErrMissed) {
-		return judge.Hit{Nemesis: n.ID, What: n.What, At: c.Recorder.Now(), Healed: c.Recorder.Now(), Missed: err.Error()}, nil, nil
+		return judge.Hit{Nemesis: n.Name, What: n.What, At: c.Recorder.Now(), Healed: c.Recorder.Now(), Missed: err.Error()}, nil, nil
 	}
 	if err != nil {
 		return h, nil, err
 	}
-	h = judge.Hit{Nemesis: n.ID, What: l.what, At: l.at}
+	h = judge.Hit{Nemesis: n.Name, What: l.what, At: l.at}
 	interrupted := testbed.Sleep(ctx, l.hold)
 	if brief := l.hold > 0 && l.hold < judge.BriefFault; !brief && c.Outlast != nil && c.Outlast(ctx) {
 		h.What += " (held longer: nothing committed)"

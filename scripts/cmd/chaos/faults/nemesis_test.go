@@ -93,11 +93,11 @@ func TestStrikeHealsAndTellsWhatMissed(t *testing.T) {
 		{"not healed", t.Context(), &fakeAttack{heal: errors.New("no")}, true, false, 1},
 		{"busy", t.Context(), &fakeAttack{land1: testbed.ErrBusy}, true, false, 0},
 	} {
-		h, err := strike(tt.ctx, c, &Nemesis{ID: "N0"}, tt.a)
+		h, err := strike(tt.ctx, c, &Nemesis{Name: "test-fault"}, tt.a)
 		if (err != nil) != tt.failed || (h.Missed != "") != tt.missed || tt.a.healed != tt.healed {
 			t.Errorf("%s: error %v, missed %q, healed %d times", tt.what, err, h.Missed, tt.a.healed)
 		}
-		if err == nil && (h.Nemesis != "N0" || h.Healed < h.At) {
+		if err == nil && (h.Nemesis != "test-fault" || h.Healed < h.At) {
 			t.Errorf("%s: got %+v", tt.what, h)
 		}
 	}

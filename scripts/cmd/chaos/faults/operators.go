@@ -27,7 +27,7 @@ const (
 	commandsAfter  = 2 * time.Second
 )
 
-// operators is N30: an operator issues commands, also repeatedly, just before and after a
+// operators is the fault operator-commands: an operator issues commands, also repeatedly, just before and after a
 // fault begins, when the nodes have not noticed it yet.
 type operators struct {
 	r *rand.Rand
@@ -39,7 +39,7 @@ func newOperators(r *rand.Rand) *operators {
 	return &operators{r: r, operator: operator{restored: make(map[string]uint64)}}
 }
 
-// A scene is one hit of N30.
+// A scene is one hit of operator-commands.
 type scene struct {
 	leader  *testbed.Node
 	victims []*testbed.Node // of the fault: a minority
@@ -112,7 +112,7 @@ func (a *operators) removing(_ context.Context, s *scene) error {
 		if err := a.retire(ctx, n); err != nil {
 			return err
 		}
-		return n.Restart(ctx)
+		return n.EnsureRunning(ctx)
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func (a *operators) joining(ctx context.Context, s *scene) error {
 	s.joiner, s.main = n, a.join(n)
 	s.finish = func(ctx context.Context) error {
 		defer back()
-		return n.Restart(ctx)
+		return n.EnsureRunning(ctx)
 	}
 	return a.retire(ctx, n)
 }

@@ -16,7 +16,7 @@ import (
 	"fencepost/scripts/testkit/check"
 )
 
-// overload is N26: floods that leave no entry. No holder that renews may lose its lease by them
+// overload is the fault flood: floods that leave no entry. No holder that renews may lose its lease by them
 // (load.Keepers), and the nodes keep to the memory that they may have.
 type overload struct {
 	r *rand.Rand

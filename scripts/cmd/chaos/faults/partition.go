@@ -18,7 +18,7 @@ import (
 	"fencepost/scripts/testkit/check"
 )
 
-// isolateLeader is N6: the leader neither hears nor reaches the others, and goes on
+// isolateLeader is the fault isolate-leader: the leader neither hears nor reaches the others, and goes on
 // answering clients.
 type isolateLeader struct {
 	r  *rand.Rand
@@ -88,7 +88,7 @@ func (a *isolateLeader) Verdicts(e *judge.Evidence) []*check.Verdict {
 	return []*check.Verdict{v}
 }
 
-// oddCuts is N7: cuts after which the nodes disagree on who can reach whom.
+// oddCuts is the fault cut-links: cuts after which the nodes disagree on who can reach whom.
 type oddCuts struct {
 	r *rand.Rand
 	n int
@@ -123,7 +123,7 @@ func (a *oddCuts) land(ctx context.Context, c *testbed.Cluster) (*landing, error
 	return land, err
 }
 
-// lossyLinks is N8.
+// lossyLinks is the fault packet-loss.
 type lossyLinks struct{ r *rand.Rand }
 
 func (a *lossyLinks) land(ctx context.Context, c *testbed.Cluster) (*landing, error) {
@@ -155,8 +155,8 @@ func isStale(x *check.Exchange) bool {
 	return x.Method == http.MethodGet && (strings.Contains(query, load.StaleQuery) || !strings.HasPrefix(x.Path, "/v1/kv") && !strings.HasPrefix(x.Path, "/v1/leases"))
 }
 
-// split is N28: two nodes are cut off from the other three. In every other hit the leader is
-// one of the two, and must answer nothing, as in N6. Two hits cut all ports, the next two only Raft's.
+// split is the fault split-two: two nodes are cut off from the other three. In every other hit the leader is
+// one of the two, and must answer nothing, as in isolate-leader. Two hits cut all ports, the next two only Raft's.
 type split struct {
 	isolateLeader
 	n int
@@ -204,7 +204,7 @@ func partialShapes(leader *testbed.Node, f []*testbed.Node) []shape {
 	}
 }
 
-// partialCuts is N29: one of partialShapes after the other.
+// partialCuts is the fault partial-partition: one of partialShapes after the other.
 type partialCuts struct {
 	r *rand.Rand
 	n int

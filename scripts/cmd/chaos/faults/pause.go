@@ -12,7 +12,7 @@ import (
 	"fencepost/scripts/cmd/chaos/testbed"
 )
 
-// pauseLeader is N3 and N4: the whole process stops, and goes on where it was,
+// pauseLeader is pause-leader and pause-leader-long: the whole process stops, and goes on where it was,
 // with the leadership in its mind.
 type pauseLeader struct {
 	r        *rand.Rand
@@ -38,7 +38,7 @@ func (a *pauseLeader) land(ctx context.Context, c *testbed.Cluster) (*landing, e
 			if err := l.Node.Signal(syscall.SIGCONT); err != nil {
 				return "", err
 			}
-			if err := l.Node.Restart(ctx); err != nil {
+			if err := l.Node.EnsureRunning(ctx); err != nil {
 				return "", err
 			}
 			return c.Succeeded(ctx, l, next)

@@ -28,7 +28,7 @@ const (
 	newsBound   = 20 * time.Second
 )
 
-// pauseHolder is N5. The holder is a process of its own, so that all of it stops:
+// pauseHolder is the fault pause-holder. The holder is a process of its own, so that all of it stops:
 // its timers, its connections, and a write that it was about to send.
 type pauseHolder struct {
 	r       *rand.Rand

@@ -14,7 +14,7 @@ import (
 	"fencepost/scripts/cmd/chaos/testbed"
 )
 
-// powerCut is N15: the power of one node fails, in every other case the leader's, and
+// powerCut is the fault power-cut: the power of one node fails, in every other case the leader's, and
 // each all-th time that of all at once.
 type powerCut struct {
 	r     *rand.Rand
@@ -84,7 +84,7 @@ func (a *powerCut) land(ctx context.Context, c *testbed.Cluster) (*landing, erro
 				}
 			}
 			for _, n := range victims {
-				if err := n.Restart(ctx); err != nil {
+				if err := n.EnsureRunning(ctx); err != nil {
 					return "", err
 				}
 			}

@@ -14,7 +14,7 @@ import (
 	"fencepost/scripts/testkit/check"
 )
 
-// rollingRestart is N17: what an upgrade does. No call may fail by it.
+// rollingRestart is the fault rolling-restart: what an upgrade does. No call may fail by it.
 type rollingRestart struct {
 	r     *rand.Rand
 	nodes int // in a round; 0: all
@@ -33,7 +33,7 @@ func (a *rollingRestart) land(ctx context.Context, c *testbed.Cluster) (*landing
 			return nil, testbed.ErrBusy
 		}
 		what += " " + n.Name
-		err := errors.Join(n.Terminate(), n.Restart(ctx))
+		err := errors.Join(n.Terminate(), n.EnsureRunning(ctx))
 		n.Release()
 		if err != nil {
 			return nil, err

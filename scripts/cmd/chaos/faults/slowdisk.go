@@ -14,7 +14,7 @@ import (
 	"fencepost/scripts/testkit/check"
 )
 
-// slowDisk is N11: each flush of a node takes 0.1 to 0.8 s, which the cluster has to
+// slowDisk is the fault slow-disk: each flush of a node takes 0.1 to 0.8 s, which the cluster has to
 // live with, or 10 to 30 s, which the node must not survive. In the first two hits,
 // and half of the others, the node leads.
 type slowDisk struct {
@@ -75,7 +75,7 @@ func (a *slowDisk) land(ctx context.Context, c *testbed.Cluster) (*landing, erro
 		if hang {
 			err = errors.Join(err, a.hangs.over(victim))
 		}
-		return evidence, errors.Join(err, victim.Restart(ctx))
+		return evidence, errors.Join(err, victim.EnsureRunning(ctx))
 	}}, nil
 }
 

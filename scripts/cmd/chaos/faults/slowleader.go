@@ -27,7 +27,7 @@ const (
 	jobTTL, jobMargin = 10 * time.Second, 2 * time.Second
 )
 
-// oneSlowDisk is N11L. In the first hit, each flush of the leader takes 0.3 s. It has to stay, also
+// oneSlowDisk is the fault slow-leader-disk. In the first hit, each flush of the leader takes 0.3 s. It has to stay, also
 // when followers fail. In the others a flush takes 0.6 to 2 s. The leader has to hand over, and the
 // next one has to stay. No holder may lose its lease.
 type oneSlowDisk struct {
@@ -84,7 +84,7 @@ func (a *oneSlowDisk) land(ctx context.Context, c *testbed.Cluster) (*landing, e
 		if slow == 0 {
 			err = errors.Join(err, testbed.ErrMissed)
 		}
-		return fmt.Sprintf("%d flushes were slow", slow), errors.Join(err, l.Node.Restart(ctx))
+		return fmt.Sprintf("%d flushes were slow", slow), errors.Join(err, l.Node.EnsureRunning(ctx))
 	}}, nil
 }
 
@@ -120,7 +120,7 @@ func (a *oneSlowDisk) failFollowers(ctx context.Context, c *testbed.Cluster, slo
 	}
 	a.expectStay(ctx, c, slow)
 	for _, n := range failed {
-		err = errors.Join(err, n.Restart(ctx))
+		err = errors.Join(err, n.EnsureRunning(ctx))
 	}
 	return err
 }

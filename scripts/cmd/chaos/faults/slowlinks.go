@@ -13,7 +13,7 @@ import (
 	"fencepost/scripts/testkit/relay"
 )
 
-// slowLinks is the other half of N8: all that nodes say to each other arrives late.
+// slowLinks is the fault slow-links: all that nodes say to each other arrives late.
 // They reach each other through a relay each, whose address they advertise, since
 // the kernel here cannot delay packets.
 type slowLinks struct {

@@ -22,7 +22,7 @@ import (
 // processors, if it does.
 const cpuGroups = "/sys/fs/cgroup/cpu"
 
-// starve is N22: the leader, or some node, gets 5 ms of each 100.
+// starve is the fault starve-cpu: the leader, or some node, gets 5 ms of each 100.
 type starve struct{ r *rand.Rand }
 
 func (a *starve) land(ctx context.Context, c *testbed.Cluster) (*landing, error) {
@@ -48,7 +48,7 @@ func (a *starve) land(ctx context.Context, c *testbed.Cluster) (*landing, error)
 		heal: func(ctx context.Context) (string, error) {
 			defer n.Release()
 			evidence, err := heal()
-			if ready := n.Restart(ctx); ready != nil {
+			if ready := n.EnsureRunning(ctx); ready != nil {
 				return "", errors.Join(err, ready)
 			}
 			if next, errLeader := c.Leader(ctx, 0); errLeader == nil {

@@ -17,7 +17,7 @@ import (
 // transferPause is between two hand-overs of a storm.
 const transferPause = 200 * time.Millisecond
 
-// transferStorm is N18: leadership is handed over again and again. No call may fail by
+// transferStorm is the fault transfer-storm: leadership is handed over again and again. No call may fail by
 // it, and no lease outlive its time because each new leader counts anew.
 type transferStorm struct{ r *rand.Rand }
 

@@ -43,7 +43,7 @@ func (t takedown) heal(ctx context.Context, c *testbed.Cluster, n *testbed.Node)
 	return fmt.Errorf("%w: %s still answered", testbed.ErrMissed, n.Name)
 }
 
-// twoDown is N27: two of five nodes are killed, paused or shut down. In turn they are the
+// twoDown is the fault two-down: two of five nodes are killed, paused or shut down. In turn they are the
 // leader and a follower, the leader and then its successor, and two followers.
 type twoDown struct {
 	r *rand.Rand
@@ -62,7 +62,7 @@ func (a *twoDown) land(ctx context.Context, c *testbed.Cluster) (*landing, error
 	heal := func(ctx context.Context) (evidence string, err error) {
 		err = nodes.Each(slices.Collect(maps.Keys(down)), func(n *testbed.Node) error { return down[n].heal(ctx, c, n) })
 		for n := range down {
-			err = errors.Join(err, n.Restart(ctx))
+			err = errors.Join(err, n.EnsureRunning(ctx))
 			n.Release()
 		}
 		return "neither answered", err

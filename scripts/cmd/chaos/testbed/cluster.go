@@ -149,7 +149,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 // Whole waits until every node runs and is ready.
 func (c *Cluster) Whole(ctx context.Context) error {
 	for _, n := range c.Nodes {
-		if err := n.Restart(ctx); err != nil {
+		if err := n.EnsureRunning(ctx); err != nil {
 			return err
 		}
 	}

@@ -47,10 +47,9 @@ func (n *Node) Release() {
 	n.claimed.Unlock()
 }
 
-// Restart starts the process, if none runs, and waits until it is ready. One that
-// ends instead is started again: that it ended is a finding, see Cluster.Crashes, and
-// no reason not to look at what follows.
-func (n *Node) Restart(ctx context.Context) (err error) {
+// EnsureRunning starts the node if it is down, and waits until it is ready. If the process exits
+// instead, it is started again, so that the run can go on. Cluster.Crashes reports that exit.
+func (n *Node) EnsureRunning(ctx context.Context) (err error) {
 	for range 3 {
 		if !n.Running() {
 			if err := n.Start(); err != nil {
