@@ -11,16 +11,16 @@ import (
 	"fencepost/fsm/fsmpb"
 )
 
-// Most writes have no key of their client's. They would fill the table of requests, so those
-// of an entry get their keys from it and have one record together. It is as if each had its own.
+// Most writes arrive without an idempotency key. A record for each would fill the table of requests, so such
+// writes derive their idempotency keys from their log entry's, and share one record. Retries can't tell the difference.
 
-// KeyInEntry is the key of a write without one: the i-th of an entry with this key.
+// KeyInEntry derives the idempotency key of an entry's i-th write from the entry's own.
 func KeyInEntry(key string, i int, untilMS uint64) string {
 	return key + "-" + strconv.Itoa(i) + ServerKeyMark + strconv.FormatUint(untilMS, 10)
 }
 
-// oneRecord says whether the writes without a key can have one record: the entry's key is usable, and
-// nobody has been before them with a key of theirs.
+// oneRecord reports whether the writes without an idempotency key can share a record: the entry's
+// idempotency key is usable, and no remembered request has it as a prefix.
 func (s *State) oneRecord(c *fsmpb.Writes) bool {
 	id := &fsmpb.Request{Key: c.Key, UntilMs: c.UntilMs}
 	if c.Key == "" || c.UntilMs == 0 || !s.usable(id) {
@@ -34,7 +34,7 @@ func (s *State) oneRecord(c *fsmpb.Writes) bool {
 	return first
 }
 
-// withKeys gives the writes without a key their own.
+// withKeys derives an idempotency key for each write that has none.
 func withKeys(c *fsmpb.Writes) *fsmpb.Writes {
 	all := &fsmpb.Writes{}
 	for i, w := range c.Writes {
@@ -49,7 +49,7 @@ func withKeys(c *fsmpb.Writes) *fsmpb.Writes {
 	return all
 }
 
-// rememberWrites keeps what was decided about the writes without a key.
+// rememberWrites stores one record with the outcomes of the writes that have no idempotency key.
 func (s *State) rememberWrites(c *fsmpb.Writes, all *fsmpb.Outcome) {
 	r := &fsmpb.RequestRecord{Request: &fsmpb.Request{Key: c.Key, UntilMs: c.UntilMs}, Outcome: &fsmpb.Outcome{Index: s.index}}
 	r.GoneMs = s.keepServerMade(r.Request)

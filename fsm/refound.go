@@ -1,8 +1,8 @@
 package fsm
 
-// Refound makes the state another cluster's, without members. It is for recovery
-// from a stopped node's directory, between two calls of Apply, behind Jump: the
-// members that were lost must not be able to speak for this state.
+// Refound gives the state a new cluster id and removes all members, so that the lost members
+// can't act for the recovered cluster. Recovery calls it on a stopped node's state, after Jump
+// and between two calls of Apply.
 func (s *State) Refound(clusterID string) {
 	for _, n := range s.Nodes() {
 		s.putNode(n.Name, nil)
@@ -10,9 +10,8 @@ func (s *State) Refound(clusterID string) {
 	s.clusterID = clusterID
 }
 
-// LongestTTLMS is the longest time for which a holder may believe to have its lease,
-// of all that hold one, have held one that is on record, or wait for one; and the
-// longest grace that they asked for. It walks all of them.
+// LongestTTLMS returns the longest TTL and the longest grace among all holders, recorded former
+// holders and waiters. It scans all of them.
 func (s *State) LongestTTLMS() (ttl, grace uint64) {
 	note := func(t, g uint64) { ttl, grace = max(ttl, t), max(grace, g) }
 	s.leases.Scan(func(_ string, l *Lease) bool {

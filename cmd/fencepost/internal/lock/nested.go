@@ -40,6 +40,7 @@ func WarnIfNested(ctx context.Context, w io.Writer, c *client.Client, name strin
 	ctx, cancel := context.WithTimeout(ctx, 5*tellAfter)
 	defer cancel()
 	lease, err := c.GetLease(ctx, name)
+	// Without permission to read the lease, assume that the enclosing lock has taken as many slots as this claim.
 	blocked := isForbidden(err) && 2*claim.Take > claim.Slots
 	if err == nil {
 		var ours uint64
