@@ -23,6 +23,10 @@ func (f leaderFunc) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, errors.New("no answer")
 }
 
+type noOtherPeers struct{}
+
+func (noOtherPeers) PeerURLs() []string { return nil }
+
 func followerOf(leaderURL string) *memory {
 	follower := newMemory("n2")
 	follower.status.IsLeader = false
@@ -36,29 +40,37 @@ func postToken(h *Handler, verb string) *httptest.ResponseRecorder {
 	return w
 }
 
-func TestFewRenewalsWaitForAConnectionToANewLeader(t *testing.T) {
+func TestAFormerLeaderLetsFewRenewalsWaitForAConnection(t *testing.T) {
 	const burst = 20
 	for name, c := range map[string]struct {
 		leader, verb string
 		age          time.Duration
 		connects     bool
+		neverLed     bool
 		refused      int32
 	}{
 		"a new leader":     {leader: "https://n1", verb: "renew", refused: burst - 16},
 		"with connections": {leader: "https://n1", verb: "renew", connects: true},
-		"an old leader":    {leader: "https://n1", verb: "renew", age: 5 * time.Second},
+		"an old leader":    {leader: "https://n1", verb: "renew", age: 6 * time.Second},
+		"another follower": {leader: "https://n1", verb: "renew", neverLed: true},
 		"without TLS":      {leader: "http://n1", verb: "renew"},
 		"releases":         {leader: "https://n1", verb: "release"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			h := New(followerOf(c.leader), Options{Nodes: leaderFunc(func(r *http.Request) {
-				if c.connects {
+			node := followerOf(c.leader)
+			node.status.IsLeader = !c.neverLed
+			h := New(node, Options{Peers: noOtherPeers{}, Nodes: leaderFunc(func(r *http.Request) {
+				if c.connects && r.Method == "POST" {
 					httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{})
 				}
 				time.Sleep(time.Millisecond)
 			})})
 			defer h.Close()
-			time.Sleep(c.age)
+			time.Sleep(time.Second)
+			node.mu.Lock()
+			node.status.IsLeader = false
+			node.mu.Unlock()
+			time.Sleep(time.Second + c.age)
 			for range 2 { // the first burst must leave nothing behind
 				var answered atomic.Int32
 				var requests sync.WaitGroup

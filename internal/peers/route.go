@@ -63,11 +63,10 @@ func (m *Monitor) Route(leaderURL string) Route {
 	return Direct(leaderURL)
 }
 
-// LeaderIsNew reports whether this node has known the leader at a URL for less than some time.
-func (m *Monitor) LeaderIsNew(url string, within time.Duration) bool {
+// HasLed reports whether this node has been the leader within some time.
+func (m *Monitor) HasLed(within time.Duration) bool {
 	f := m.latest.Load()
-	unnoticed := f.Leader.URL != "" && f.Leader.URL != url && f.detour.Leader != url
-	return unnoticed || time.Since(f.since) < within
+	return f.Leader.IsSelf || time.Since(f.ledUntil) < within
 }
 
 // LeaderURL returns where the leader of a term answers if its recorded URL doesn't; "": nowhere else.

@@ -14,11 +14,12 @@ import (
 // A former leader has the renewals of all clients, and hardly a connection to its successor. If they queued
 // for TLS handshakes, all would be overdue before they are answered. So it refuses the excess at once.
 // The refusal names the leader, to which the clients keep a connection of their own.
+// Other followers refuse nothing, so a client without that connection needs no handshake.
 
 const (
 	// maxBacklog is how many renewals may wait for a connection to a new leader.
 	maxBacklog = 16
-	// newLeaderFor is how long a leader counts as new. By then the connections to it have caught up with the demand.
+	// newLeaderFor is how long a successor counts as new. By then the connections to it have caught up with the demand.
 	newLeaderFor = 5 * time.Second
 )
 
@@ -36,7 +37,7 @@ func (b *backlog) join() (leave func(), err error) {
 
 // joinBacklog admits any request but a renewal that finds the backlog full.
 func (f *Forwarder) joinBacklog(q *Request, to peers.Route) (leave func(), err error) {
-	if !q.Renews || !strings.HasPrefix(to.URL, "https:") || !f.monitor.LeaderIsNew(to.Leader, newLeaderFor) {
+	if !q.Renews || !strings.HasPrefix(to.URL, "https:") || !f.monitor.HasLed(newLeaderFor) {
 		return func() {}, nil
 	}
 	return f.backlog.join()
