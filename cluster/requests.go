@@ -212,7 +212,7 @@ func (n *Node) mutate(ctx context.Context, received time.Time, c *fsmpb.Command)
 	return n.proposer.propose(ctx, received, c)
 }
 
-// A renewCall is what of a call needs an entry.
+// renewCall holds the renewals that need a log entry.
 type renewCall struct {
 	renewals []*fsmpb.Renewal
 	leftMS   uint64 // of the lease among them that ends first
