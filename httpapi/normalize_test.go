@@ -21,6 +21,8 @@ func TestSpellingsOfAnAcquireAreOneRequest(t *testing.T) {
 	for _, body := range []string{
 		"\ufeff" + `{"holder":"null"}` + "\r\n",
 		`{"holder":"null","ttl_ms":10000.0}`,
+		`{"holder":"null","metadata":[]}`,
+		`{"holder":"null","ttl_ms":"10000","metadata":[ ],"take":null}`,
 		`{"holder":"null","ttl_ms":1e4,"slots":1.0,"grace_ms":0.0}`,
 		`{"ttl_ms":null,"holder":"n\u0075ll","wait_ms":null,"grace_ms":null,"slots":null,"take":null,"metadata":null}`,
 		"\ufeff" + `{"holder":"null","metadata":{"a/b":null},"ttl_ms":0.1E+5,"take" : null }`,

@@ -15,7 +15,7 @@ type recorder struct {
 	code  int           // 0: nothing answered yet
 	bound time.Duration // for each piece; 0: pieceBound
 	until time.Time     // the deadline of the piece that is being written
-	began time.Time     // when an answer began that goes on for long; zero: it is none
+	began time.Time     // start of a streamed response; otherwise zero
 	low   admission.LowTurn
 
 	// ownBackoff drops Retry-After, also from an answer that another node has made. Terraform would wait

@@ -7,7 +7,7 @@ type Cluster struct {
 	// Name of the node that leads; empty: unknown.
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"`
-	// Of the last entry that the answering node has applied.
+	// The index of the last entry that the answering node has applied.
 	Index uint64 `json:"index"`
 	// The cluster clock.
 	ClockMS uint64 `json:"clock_ms"`
@@ -18,7 +18,7 @@ type Cluster struct {
 	FloorLease *FloorLease `json:"floor_lease,omitzero"`
 	// The cluster no longer has the node that answers, so nothing else here is current.
 	Removed bool `json:"removed,omitzero"`
-	// Of each node that answers.
+	// The limits of each node that answers.
 	Limits []Limit `json:"limits,omitzero"`
 	// Absent if all nodes that answer use their files as they are on disk.
 	RejectedFiles []RejectedFile `json:"rejected_files,omitzero"`

@@ -12,7 +12,7 @@ const (
 	CodeForbidden       Code = "forbidden"          // the caller lacks the permission, or the fencing token is another principal's
 	CodeNotFound        Code = "not_found"          // no such lease, key, member or path
 	CodeMethod          Code = "method_not_allowed" // the path does not have this method; see the `Allow` header
-	CodeLeaseHeld       Code = "lease_held"         // somebody else holds the lease, or it is in its grace period; wait with `wait_ms`
+	CodeLeaseHeld       Code = "lease_held"         // somebody else holds the lease, or it is in its grace period; wait with `wait_ms`. The `token` in this answer is somebody else's: never write with it
 	CodeLeaseLost       Code = "lease_lost"         // the token no longer holds the lease, and `reason` says why; stop working
 	CodeCancelled       Code = "cancelled"          // the acquire was cancelled; acquire again with a new Idempotency-Key
 	CodeSlotsDiffer     Code = "slots_differ"       // the lease is held with another number of slots

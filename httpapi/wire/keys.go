@@ -74,7 +74,7 @@ type TxnRequest struct {
 type TxnOp struct {
 	Op  string `json:"op" enum:"Op"`
 	Key string `json:"key" jsonschema:"minLength=1,maxLength=512"`
-	// put: the value, which is required, in standard base64 with padding. At most 512 KiB decoded.
+	// put: the value, which is required, in standard base64 with padding. Line breaks are skipped. At most 512 KiB decoded.
 	ValueBase64 *string `json:"value_base64,omitzero"`
 	// put: stored with the value.
 	ContentType string `json:"content_type,omitzero" jsonschema:"maxLength=256"`

@@ -10,8 +10,7 @@ const ContentTypeBackup = "application/octet-stream"
 // Restored is the answer to POST /v1/snapshot/restore.
 type Restored struct {
 	Restored bool `json:"restored"`
-	// Of the entry that did it, and the new floor: every token from before is at or below it, every later
-	// one above.
+	// The restore's index, which is the new floor. No earlier token is greater, and all later tokens are.
 	Index uint64 `json:"index"`
 	// The cluster that the backup is of.
 	ClusterID string `json:"cluster_id"`
@@ -19,9 +18,9 @@ type Restored struct {
 	BackupIndex uint64 `json:"backup_index"`
 	// When the backup was taken, by the clock of the node that wrote it.
 	Taken string `json:"taken" jsonschema:"format=date-time"`
-	// Also those that are only a watermark.
+	// The number of keys, including those that have only a watermark.
 	Keys uint64 `json:"keys"`
-	// As the data quota counts them.
+	// The size of the data, as the quota counts it.
 	DataBytes uint64 `json:"data_bytes"`
 	// How many of the backup's keys were renamed, because they began or ended with a space, which names may not.
 	// 'fencepost snapshot inspect' lists them.

@@ -36,7 +36,7 @@ type StreamRequest struct {
 	// Chosen by the client, and repeated in the answer.
 	ID uint64 `json:"id" jsonschema:"minimum=1"`
 	Op string `json:"op" enum:"StreamOp"`
-	// Of the lease or key; not for txn.
+	// The name of the lease or key. A txn has none.
 	Name string `json:"name,omitzero" jsonschema:"maxLength=512"`
 	// Required of all but reads.
 	IdempotencyKey string `json:"idempotency_key,omitzero" jsonschema:"maxLength=128"`
@@ -61,7 +61,7 @@ type StreamRequest struct {
 
 // StreamAnswer is a line that a node sends on a stream. It has a result or a problem.
 type StreamAnswer struct {
-	// Of the request. 0: this is the last line, and its problem says why. Requests that are unanswered by then were not applied.
+	// The id of the request. 0: this is the last line, and its problem says why. Requests that are unanswered by then were not applied.
 	ID uint64 `json:"id"`
 	// As the header Fencepost-Index.
 	Index uint64 `json:"index"`

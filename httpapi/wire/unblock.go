@@ -2,7 +2,7 @@ package wire
 
 // UnblockRequest is the body of POST /v1/unblock. It has either name or all.
 type UnblockRequest struct {
-	// Of one lease.
+	// The name of the lease to unblock.
 	Name string `json:"name,omitzero" jsonschema:"minLength=1"`
 	// Every name that is blocked.
 	All bool `json:"all,omitzero"`

@@ -33,6 +33,8 @@ func (c Call) Example() Example {
 		Target:   strings.NewReplacer("{name}", name, "{key}", "reports/today", "{file}", "style.css").Replace(c.Path),
 	}
 	switch c.ID {
+	case "acquire", "lockState":
+		e.curlFlags = " -f" // a refusal would show the other holder's token or ID
 	case "putKey":
 		e.Headers = []string{wire.HeaderFencingToken, "41", "Content-Type", "text/plain"}
 		e.Body = "hello"

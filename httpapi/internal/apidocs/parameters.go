@@ -22,7 +22,7 @@ type Parameter struct {
 // Parameters describes the parameters of all calls.
 func Parameters() []Parameter {
 	return []Parameter{
-		{"name", "path", "", aName, "Of the lease, the node or the state."},
+		{"name", "path", "", aName, "The name of the lease, the node or the state."},
 		{"key", "path", "", aName, ""},
 		{"file", "path", "", aName, ""},
 		{"consistency", "query", "", `{"type":"string","enum":["linearizable","stale"],"default":"linearizable"}`, "stale: answered by the node asked. Fencepost-Lag-Ms then says how old it may be."},
@@ -30,8 +30,8 @@ func Parameters() []Parameter {
 		{"after", "query", "", `{"type":"string","maxLength":512}`, "Only names after this one."},
 		{"limit", "query", "", `{"type":"integer","minimum":1,"maximum":1000,"default":100}`, "At most so many."},
 		{"values", "query", "", aFlag, "With the values. A page then ends early when they get large."},
-		{"ttl", "query", "", `{"type":"string","default":"1h"}`, "Of a lock, such as 90m or 1d. Each upload of the state starts it anew."},
-		{"ID", "query", "", anyText, "Of the lock. Terraform adds it by itself."},
+		{"ttl", "query", "", `{"type":"string","default":"1h"}`, "The TTL of a lock, such as 90m or 1d. Each upload of the state starts it anew."},
+		{"ID", "query", "", anyText, "The ID of the lock. Terraform adds it by itself."},
 		{"back", "query", "", `{"type":"integer","minimum":0,"maximum":9,"default":0}`, "1: the state that the newest one has replaced, and so on."},
 		{"earlier", "query", "", aFlag, "Only the earlier states: the newest stays."},
 		{"kind", "query", "", `{"type":"array","items":{"type":"string","enum":["lease","kv","refused","refusal"]}}`, "Only these events; repeated or separated by commas. refusal is a deprecated alias of refused."},
@@ -46,7 +46,7 @@ func Parameters() []Parameter {
 		{"Fencing-Guard", "header", "PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", `{"type":"string","enum":["latest","held"],"default":"latest"}`, "latest: the token must be on record. held: its lease must be live too."},
 		{"Fencing-Lease", "header", "PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", aName, "The token must be this lease's. The name as it is, not percent-encoded."},
 		{"Fencing-Open", "header", "PUT /v1/kv/", aFlag, "If this write creates the key, it belongs to no lease: any lease can change it, and the newest token wins."},
-		{"If-Match", "header", "GET /v1/kv/ PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", anyText, "The key must have this version, in double quotes; *: any value. A read can list several."},
+		{"If-Match", "header", "GET /v1/kv/ PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", anyText, "The key must have this version, in double quotes; *: any value. A read can list several. A write ignores W/ before the version."},
 		{"If-None-Match", "header", "GET /v1/kv/ PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", `{"type":"string","anyOf":[{"enum":["*"]},{"type":"string"}]}`, "*: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them."},
 		{"Last-Event-ID", "header", "GET /v1/watch", anyNumber, "Resumes after this index, whatever from says."},
 		{"Idempotency-Key", "header", "POST /v1/ PUT /v1/ DELETE /v1/ DELETE /tf/", `{"type":"string","minLength":1,"maxLength":128,"pattern":"^[!-~]+$"}`,
@@ -71,7 +71,7 @@ func Headers() []Header {
 		{"Fencepost-Leader", "", anyText, "URL of the leader, if known."},
 		{"Fencepost-Index", "", anyNumber, "Index that the answer reflects."},
 		{"Fencepost-Cluster", "", anyText, "Id of the cluster, if known."},
-		{"Fencepost-Lag-Ms", "200 404", anyNumber, "Of a stale read: time since the node last had all that the leader had committed. It is 1000000000000 until the node has caught up once after its start."},
+		{"Fencepost-Lag-Ms", "200 404", anyNumber, "For a stale read, the time since the node last had all that the leader had committed. It is 1000000000000 until the node has caught up once after its start."},
 		{"X-Request-Id", "", anyText, "The client's, if it had up to 64 safe characters, else made."},
 		{"Fencepost-Clock-Ms", "101", anyNumber, "The cluster clock."},
 		{"Location", "307", anyText, "The same path and query at the leader."},

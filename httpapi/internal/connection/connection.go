@@ -13,7 +13,7 @@ type key struct{}
 // With is for the ConnContext of an http.Server.
 func With(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, key{}, c) }
 
-// Of is a request's connection; nil in tests that have none.
+// Of returns a request's connection, or nil in tests that have none.
 func Of(ctx context.Context) net.Conn {
 	c, _ := ctx.Value(key{}).(net.Conn)
 	return c

@@ -22,6 +22,7 @@ import (
 // Decode reads the JSON document of a request into a struct of package wire. A field that the
 // document leaves out keeps the value that it has there, its default. The document must name
 // fields exactly, and each once; numbers must be whole, and only nullable fields may be null.
+// Other spellings of a value, such as 1e4 or "142", cost a second pass.
 func Decode(document []byte, into any, opts ...json.Options) error {
 	document = bytes.TrimPrefix(document, []byte(byteOrderMark))
 	opts = append(opts, json.RejectUnknownMembers(true))
@@ -30,12 +31,12 @@ func Decode(document []byte, into any, opts ...json.Options) error {
 		if err == nil {
 			return nil
 		}
-		if value, ok := errors.AsType[*json.SemanticError](err); !ok || value.JSONKind != jsontext.KindNumber {
+		if !mayBeSpelling(err) {
 			return notDecoded(document, err)
 		}
 	}
 	document, refused := normalize(document, nullable(into))
-	if err := json.Unmarshal(document, into, opts...); err != nil {
+	if err := json.Unmarshal(document, into, withSpellings(opts)); err != nil {
 		return notDecoded(document, err)
 	}
 	return refused

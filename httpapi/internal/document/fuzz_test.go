@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/big"
 	"reflect"
+	"regexp"
 	"testing"
 
 	"fencepost/httpapi/internal/admission"
@@ -21,6 +22,7 @@ func FuzzBody(f *testing.F) {
 		`{"holder":"\"\\\/\b\f\n\r\t"}`, `{"holder":"h","ttl_ms":1e3}`, ` { "holder" : "h" } `, `{"holder":"h","holder":"h"}`, `{"holder":"\ud800\u0041"}`,
 		`{"leases":[{"name":"a","token":1}]}`, `{"token":1,"ops":[{"op":"put","key":"k","value_base64":"AQ=="}]}`, `{"holder":"h"}}`, `[[[[[[`, "{\"\x00",
 		"\ufeff" + `{"metadata":{"a":null,"b":"c"},"holder":"h","slots":2.0,"take":null}`, `{"tokens":{"a":1,"b":2.0},"ops":[{"op":"fence","key":"k","lease":"a"}]}`,
+		`{"holder":"7","ttl_ms":"500","metadata":[]}`, `{"tokens":{"a":"1"},"ops":[{"op":"fence","key":"1","if_version":"0"}]}`, `{"token":"1","tokens":[]}`,
 	} {
 		f.Add([]byte(s))
 	}
@@ -71,7 +73,7 @@ func unmarshal(t *testing.T, data []byte, into any) {
 	if err := d.Decode(&tree); err != nil || !json.Valid(data) {
 		t.Fatalf("%q was taken, but: %v", data, err)
 	}
-	plain, _ := json.Marshal(plainTree(tree))
+	plain, _ := json.Marshal(plainTree(tree, ""))
 	d = json.NewDecoder(bytes.NewReader(plain))
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); err != nil {
@@ -79,18 +81,27 @@ func unmarshal(t *testing.T, data []byte, into any) {
 	}
 }
 
-// plainTree drops the members that are null, and writes whole numbers in digits.
-func plainTree(tree any) any {
+var numberPath = regexp.MustCompile(`^/tokens/|^(/leases|/ops)?/(token|\w+_ms|slots|take|if_version)$`)
+
+// plainTree drops the members that are null, and writes whole numbers in digits, and empty maps as {}.
+func plainTree(tree any, path string) any {
 	switch v := tree.(type) {
 	case map[string]any:
 		for name, member := range v {
-			if v[name] = plainTree(member); member == nil {
+			if v[name] = plainTree(member, path+"/"+name); member == nil {
 				delete(v, name)
 			}
 		}
+	case string:
+		if numberPath.MatchString(path) {
+			return json.Number(v)
+		}
 	case []any:
+		if len(v) == 0 && (path == "/metadata" || path == "/tokens") {
+			return map[string]any{}
+		}
 		for i := range v {
-			v[i] = plainTree(v[i])
+			v[i] = plainTree(v[i], path)
 		}
 	case json.Number:
 		if n, ok := new(big.Rat).SetString(string(v)); ok && n.IsInt() {

@@ -2,6 +2,7 @@ package service
 
 import (
 	"slices"
+	"strings"
 
 	"fencepost/fsm/fsmpb"
 	"fencepost/httpapi/internal/document"
@@ -88,7 +89,7 @@ func parseCondition(match, none []string, ifExists bool) (version *uint64, err e
 	case len(match) == 0 || ifExists:
 		return nil, nil
 	}
-	tag := match[0]
+	tag := strings.TrimPrefix(match[0], "W/") // a proxy that compresses a read weakens its tag, which is still the version
 	if len(match) == 1 && len(tag) > 2 && tag[0] == '"' && tag[len(tag)-1] == '"' {
 		if v, ok := document.WholeNumber(tag[1 : len(tag)-1]); ok {
 			return &v, nil

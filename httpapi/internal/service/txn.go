@@ -156,9 +156,8 @@ func (l *Limits) writeOp(q *document.TxnOp, tokens []*fsmpb.LeaseToken, several 
 	return op, nil
 }
 
-// decodeBase64 takes standard base64 with padding, in its one canonical form:
-// the library's would skip line ends.
+// decodeBase64 takes standard base64 with padding. It skips line breaks.
 func decodeBase64(s string) ([]byte, bool) {
 	value, err := base64.StdEncoding.Strict().DecodeString(s)
-	return value, err == nil && !strings.ContainsAny(s, "\r\n")
+	return value, err == nil
 }

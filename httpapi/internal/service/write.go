@@ -16,7 +16,7 @@ type KeyWrite struct {
 	Attempt
 	Name  string
 	Fence Fence
-	// Of a put only:
+	// Only a put has these:
 	Value       []byte
 	ContentType string
 }

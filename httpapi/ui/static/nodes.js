@@ -16,8 +16,8 @@ function verdict(c) {
 	const left = spare(c)
 	if (left < 0) return ['bad', 'No majority of the nodes works. Holders keep their leases, but nothing can be granted or written.']
 	if (!c.leader) return ['bad', c.problems ? 'There is no leader.' : 'The nodes are electing a leader.']
-	if (left === 0) return c.nodes.every(n => n.healthy) ? ['good', 'No node may fail.'] : ['warn', 'No further node may fail.']
-	return ['good', `${plural(left, 'more node')} may fail.`]
+	if (left === 0) return c.nodes.every(n => n.healthy) ? ['good', 'All nodes are healthy. The cluster needs every voter.'] : ['warn', 'If another voter fails, the cluster stops.']
+	return ['good', `The cluster works, and would survive the loss of ${plural(left, 'node')}.`]
 }
 
 const behind = (c, n) => Math.max(0, (c.nodes.find(n => n.leader)?.applied_index ?? c.index) - n.applied_index)

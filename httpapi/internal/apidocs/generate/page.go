@@ -32,7 +32,7 @@ func apiReference(src *source) (string, error) {
 		"[Response headers](#response-headers) · [Documents](#documents) · [Limits](limits.md)")
 	p.index()
 	p.Text("## Conventions\n\n" + apidocs.Conventions)
-	p.Text("The examples use `URL=http://127.0.0.1:7001`. Replace token 41 with the one that your acquire returned.")
+	p.Text("The examples use `URL=http://127.0.0.1:7001`. Replace token 41 with the one that your acquire returned with status 200. Start with the [guide](../guide/http.md).")
 	p.errorCodes()
 	var tags []string
 	for _, o := range p.calls {

@@ -161,14 +161,25 @@ def has_null(value):
     return isinstance(value, list) and any(has_null(element) for element in value)
 
 
+def has_other_spelling(value: object, path: str = "") -> bool:
+    """Finds a number that is in quotes, or an empty map that is written as []."""
+    if isinstance(value, dict):
+        return any(has_other_spelling(member, f"{path}/{name}") for name, member in value.items())
+    if isinstance(value, list):
+        is_empty_map = not value and path in ("/metadata", "/tokens")
+        return is_empty_map or any(has_other_spelling(element, path) for element in value)
+    is_number = re.search(r"^/tokens/|/(token|\w+_ms|slots|take|if_version|ticket|attempt|as_of|index|limit)$", path)
+    return bool(is_number) and isinstance(value, str) and value.isascii() and value.isdigit()
+
+
 @schemathesis.hook
 def filter_failure(context, failure, case, response):
-    """The document says in words, not in its schemas, that an optional field may be null, and that a state is stored as it is."""
+    """The document says in words, not in its schemas, which nulls and spellings are accepted, and that a state is stored as it is."""
     if operation_of(case) == "getState" and response.status_code == 200:
         return response.content not in uploads
     if not isinstance(failure, AcceptedNegativeData):
         return True
-    return operation_of(case) != "putState" and not has_null(case.body)
+    return operation_of(case) != "putState" and not has_null(case.body) and not has_other_spelling(case.body)
 
 
 @schemathesis.hook

@@ -1,0 +1,65 @@
+package document
+
+import (
+	"errors"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
+	"fencepost/httpapi/internal/problem"
+)
+
+// mayBeSpelling reports whether strict decoding has failed at a value that may only be spelt differently.
+func mayBeSpelling(err error) bool {
+	value, ok := errors.AsType[*json.SemanticError](err)
+	if !ok {
+		return false
+	}
+	return value.JSONKind == jsontext.KindNumber || value.JSONKind == jsontext.KindString || value.JSONKind == jsontext.KindBeginArray
+}
+
+// withSpellings adds the spellings that depend on a field's type to the options, and keeps their unmarshalers.
+func withSpellings(opts []json.Options) json.Options {
+	strict := json.JoinOptions(opts...)
+	bounds, _ := json.GetOption(strict, json.WithUnmarshalers)
+	return json.JoinOptions(strict, json.WithUnmarshalers(json.JoinUnmarshalers(
+		bounds,
+		json.UnmarshalFromFunc(quotedNumber[uint64]),
+		json.UnmarshalFromFunc(quotedNumber[uint32]),
+		json.UnmarshalFromFunc(emptyArrayAsMap[string]),
+		json.UnmarshalFromFunc(emptyArrayAsMap[uint64]),
+	)))
+}
+
+// quotedNumber reads "142", which templates and jq --arg write, as 142.
+func quotedNumber[N uint32 | uint64](d *jsontext.Decoder, into *N) error {
+	if d.PeekKind() != jsontext.KindString {
+		return errors.ErrUnsupported // the library decodes it
+	}
+	text, err := d.ReadToken()
+	if err != nil {
+		return err
+	}
+	n, ok := WholeNumber(text.String())
+	if !ok || uint64(N(n)) != n {
+		return problem.Invalid(fieldAt(d.StackPointer()), "must be a whole number within its range; in quotes, only plain digits without leading zeros")
+	}
+	*into = N(n)
+	return nil
+}
+
+// emptyArrayAsMap reads [], which PHP writes for an empty map, as {}.
+func emptyArrayAsMap[V any](d *jsontext.Decoder, into *map[string]V) error {
+	if d.PeekKind() != jsontext.KindBeginArray {
+		return errors.ErrUnsupported // the library decodes it
+	}
+	if _, err := d.ReadToken(); err != nil {
+		return err
+	}
+	if d.PeekKind() != jsontext.KindEndArray {
+		return problem.Invalid(fieldAt(d.StackPointer()), "must be a JSON object, not an array")
+	}
+	*into = map[string]V{}
+	_, err := d.ReadToken()
+	return err
+}
