@@ -61,14 +61,18 @@ func newCaller(urls []string, config config) (*call.Caller, error) {
 		return nil, err
 	}
 	if config.transport != nil && config.credentials.HasTLSFiles() {
-		return nil, errors.New("TLS files can't be used with a transport of your own")
+		return nil, errors.New("TLS files can't be used with a transport of your own: use WithTransportWrapper in place of WithTransport")
+	}
+	wrapper, err := transport.NewWrapper(config.wrappers)
+	if err != nil {
+		return nil, err
 	}
 	source, err := credentials.Open(config.credentials, config.log)
 	if err != nil {
 		return nil, err
 	}
 	tasks := background.New()
-	nodes := endpoints.NewSet(bases, transport.Config{Credentials: source, TLS: config.credentials.TLS, Custom: config.transport}, tasks)
+	nodes := endpoints.NewSet(bases, transport.Config{Credentials: source, TLS: config.credentials.TLS, Custom: config.transport, Wrapper: wrapper}, tasks)
 	return &call.Caller{
 		Config:      config.calls,
 		Nodes:       nodes,
@@ -104,6 +108,7 @@ type config struct {
 	holder      string            // for acquires that give none
 	log         *slog.Logger
 	hooks       Hooks
+	wrappers    []func(http.RoundTripper) http.RoundTripper
 }
 
 func defaultConfig() config {

@@ -84,7 +84,7 @@
 // It looks up DNS names in the background and keeps the last good addresses, so no renewal waits for DNS.
 //
 // A busy client sends its short calls to the leader over one multiplexed connection, which is faster.
-// It uses ordinary HTTP requests if a proxy does not allow that, and with [WithTransport].
+// It uses ordinary HTTP requests if a proxy does not allow that, and with [WithTransport] or [WithTransportWrapper].
 //
 // Each waiting acquire and each watch has a connection of its own. They leave the last eighth of the process's
 // file descriptors, up to 64, to renewals, releases and other calls. A waiter that gets no descriptor keeps trying

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -53,7 +54,7 @@ type Error struct {
 	Field  string // the part of the request that is invalid
 
 	Holder      string        // who holds the lease
-	Token       uint64        // for ErrHeld, the holder's token; otherwise the token that was refused
+	Token       uint64        // for ErrHeld, somebody else's token, never to write with; otherwise the token that was refused
 	LastToken   uint64        // the newest token of the lease
 	Watermark   uint64        // the key refuses tokens below this
 	Version     uint64        // the key's current version; 0 if it has no value
@@ -142,20 +143,31 @@ type OutcomeError struct {
 
 	outcome retry.Outcome
 	cause   error
+	waitEnd error // the error of the context, if that has cut a wait short
 }
 
-// Error describes the call, its outcome and its last attempt.
+// Error describes the call, its outcome and its last attempt. If the call was cancelled, or its context
+// ended before its [Wait], the text begins with the context's error.
 func (e *OutcomeError) Error() string {
+	interruption := e.waitEnd
+	if e.cause == context.Canceled {
+		interruption = e.cause
+	}
 	what := "unavailable, and nothing was changed"
 	switch {
 	case e.outcome == retry.MaybeAppliedEarlier:
 		what = "no answer; this call changed nothing, but an earlier one with the same Idempotency-Key may have"
 	case e.Unknown:
 		what = "outcome unknown: it may have happened"
+	case interruption != nil:
+		what = "nothing was changed"
 	case e.Key == "": // a read
 		what = "unavailable"
 	}
 	s := fmt.Sprintf("%s: %s (attempts: %d)", e.Call, what, e.Attempts)
+	if interruption != nil {
+		s = fmt.Sprintf("%v: %s", interruption, s)
+	}
 	if e.Last != nil {
 		s += fmt.Sprintf("; last: %v", e.Last) // nothing follows: it may end in a URL or an id that is copied
 	}

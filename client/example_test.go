@@ -44,10 +44,8 @@ func ExampleElection() {
 		if err != nil {
 			return err
 		}
-		if err := work(l.Context(), c, l); err != nil {
-			return err
-		}
-		return e.Resign(context.Background())
+		err = work(l.Context(), c, l)
+		return errors.Join(err, e.Resign(context.Background()))
 	}
 
 	for _, name := range []string{"first", "second"} {

@@ -130,6 +130,7 @@ func WithTLSFiles(ca, cert, key string) Option {
 
 // WithTransport replaces the HTTP transport, for tests and unusual networks. The client can't tell whether
 // your transport has sent a request that failed, so such a change counts as [ErrUnknown], not [ErrUnavailable].
+// For tracing, use [WithTransportWrapper].
 func WithTransport(rt http.RoundTripper) Option {
 	return func(c *Client) error {
 		c.config.calls.CustomTransport = true
@@ -137,6 +138,25 @@ func WithTransport(rt http.RoundTripper) Option {
 		if rt == nil {
 			c.config.transport = http.DefaultTransport
 		}
+		return nil
+	}
+}
+
+// WithTransportWrapper puts your layer, such as tracing, around the client's own transport. The client still
+// rereads its TLS files, keeps connections for renewals, and fails over. It sends every call as an ordinary HTTP
+// request, which is slower for a busy client.
+//
+// [New] calls wrap once. If you repeat the option, the last wrapper is the outermost. A call's requests have the
+// values of its context. Background requests, such as renewals, pass through the wrapper without them.
+//
+// The wrapper must send only through next, and keep the request's headers. It should leave retries to the client:
+// if it resends a request or replaces its result, a change that fails counts as [ErrUnknown], unless the cluster decides it.
+func WithTransportWrapper(wrap func(next http.RoundTripper) http.RoundTripper) Option {
+	return func(c *Client) error {
+		if wrap == nil {
+			return errors.New("transport wrapper must not be nil")
+		}
+		c.config.wrappers = append(c.config.wrappers, wrap)
 		return nil
 	}
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"fencepost/client/internal/call"
 )
@@ -29,8 +30,13 @@ func (c *Client) do(ctx context.Context, what string, req *call.Request, documen
 	if !req.ReadOnly {
 		req.Key = ownKey(ctx)
 	}
+	began := time.Now()
 	answer, err := c.caller.Do(ctx, req, document)
-	return answer, callError(what, err)
+	err = callError(what, err)
+	if failure, ok := err.(*OutcomeError); ok && time.Since(began) < req.Wait {
+		failure.waitEnd = ctx.Err()
+	}
+	return answer, err
 }
 
 // post is do for a request with a JSON body.

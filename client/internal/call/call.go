@@ -145,7 +145,7 @@ func (c *call) run(ctx context.Context) (Answer, error) {
 // attempt chooses the kind of the next attempt, and makes it.
 func (c *call) attempt(ctx context.Context, node *endpoints.Endpoint) result {
 	// A retry does not use the stream, which may be what has failed.
-	if c.loop.Attempts == 1 && !c.Config.CustomTransport && c.req.fitsStream() {
+	if c.loop.Attempts == 1 && !c.Config.CustomTransport && !node.HTTP.Wrapped() && c.req.fitsStream() {
 		r, taken := c.sendOnStream(ctx, node)
 		if taken {
 			return r

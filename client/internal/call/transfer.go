@@ -160,12 +160,16 @@ func (c *Caller) upload(ctx context.Context, node *endpoints.Endpoint, upload Up
 		var refusal *Refusal
 		refusal, err = readTransferRefusal(node, resp)
 		if err == nil {
-			return nil, c.judge(node, &Request{}, refusal, refusal.Leader).Result
+			r := c.judge(node, &Request{}, refusal, refusal.Leader).Result
+			if r.Verdict != retry.Refused && a.ambiguous() {
+				r.Verdict = retry.Unknown
+			}
+			return nil, r
 		}
 	}
 	r := c.noResponse(ctx, a, open.Err(), err).Result
 	cancel(nil)
-	if body.count.Load() < upload.Size { // nobody restores half a backup
+	if body.count.Load() < upload.Size && !a.doubt.Load() { // nobody restores half a backup
 		r.Verdict = retry.Unavailable
 	}
 	return nil, r

@@ -39,6 +39,7 @@ type Config struct {
 	Credentials *credentials.Source
 	TLS         *tls.Config       // may be nil
 	Custom      http.RoundTripper // the application's own transport; may be nil
+	Wrapper     *Wrapper          // may be nil
 }
 
 // A Lookup returns the IP addresses to try for a DNS name.
@@ -77,11 +78,11 @@ func newSinglePool(config Config, dialer dialer, proxy func(*http.Request) (*url
 	// Nodes don't redirect our requests. So a redirect comes from something else, which must not get the token.
 	p.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	if config.Custom != nil {
-		p.client.Transport = config.Custom
+		p.client.Transport = config.Wrapper.around(config.Custom)
 		return p
 	}
 	p.proxy = proxy
-	p.client.Transport = config.Credentials.Transport(&http.Transport{
+	own := config.Credentials.Transport(&http.Transport{
 		Proxy:               proxy,
 		DialContext:         dialer.dial,
 		TLSClientConfig:     config.TLS,
@@ -90,6 +91,7 @@ func newSinglePool(config Config, dialer dialer, proxy func(*http.Request) (*url
 		IdleConnTimeout:     90 * time.Second,
 		DisableCompression:  true,
 	})
+	p.client.Transport = config.Wrapper.around(own)
 	return p
 }
 

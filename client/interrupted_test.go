@@ -1,0 +1,38 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"fencepost/scripts/testkit/bubble"
+)
+
+func TestAnInterruptedWaitNamesItsContextFirst(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		holder, _ := connect(t, nodes)
+		mustAcquire(t, holder, "e")
+		c, _ := connect(t, nodes)
+		for _, wait := range []func(context.Context) (*Lease, error){
+			func(ctx context.Context) (*Lease, error) { return c.Acquire(ctx, "e", Wait(time.Hour)) },
+			func(ctx context.Context) (*Lease, error) { return NewElection(c, "e").Campaign(ctx, "v") },
+		} {
+			check := func(ctx context.Context, outcome error, text string) {
+				t.Helper()
+				_, err := wait(ctx)
+				checkOutcome(t, err, outcome)
+				if !errors.Is(err, ctx.Err()) || !strings.HasPrefix(err.Error(), text) {
+					t.Errorf("got %q, want %q", err, text)
+				}
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(time.Minute, cancel)
+			check(ctx, ErrUnknown, "context canceled: acquire e: outcome unknown")
+			check(ctx, ErrUnavailable, "context canceled: acquire e: nothing was changed")
+			check(within(t, time.Minute), ErrUnknown, "context deadline exceeded: acquire e: outcome unknown")
+		}
+	})
+}
