@@ -53,6 +53,11 @@ func resend(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	return next.RoundTrip(r)
 }
 
+func answerAfterSending(next http.RoundTripper, r *http.Request) (*http.Response, error) {
+	sendCopy(next, r)
+	return &http.Response{StatusCode: http.StatusTooManyRequests, Body: http.NoBody}, nil
+}
+
 func TestP10_AWrapperHidesNoAppliedChange(t *testing.T) {
 	t.Parallel()
 	for name, m := range map[string]middleware{
@@ -61,10 +66,7 @@ func TestP10_AWrapperHidesNoAppliedChange(t *testing.T) {
 			sendCopy(next, r)
 			return nil, errors.New("broken")
 		},
-		"answers by itself after sending": func(next http.RoundTripper, r *http.Request) (*http.Response, error) {
-			sendCopy(next, r)
-			return &http.Response{StatusCode: http.StatusTooManyRequests, Body: http.NoBody}, nil
-		},
+		"answers by itself after sending": answerAfterSending,
 		"sends by other means": func(_ http.RoundTripper, r *http.Request) (*http.Response, error) {
 			sendCopy(new(http.Transport), r)
 			return nil, errors.New("broken")
@@ -182,4 +184,13 @@ func TestNewRefusesANilWrapper(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}
+}
+
+func TestP10_AWrapperHidesNoRestore(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, ok(`{"restored":true}`))
+	c := newClient(t, []string{n.URL}, WithoutRetry(), wrapped(answerAfterSending))
+	open := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("backup")), nil }
+	_, err := c.Restore(t.Context(), 6, open, RestoreOptions{})
+	checkOutcome(t, err, ErrUnknown)
 }

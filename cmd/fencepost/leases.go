@@ -38,7 +38,8 @@ func newAcquireCommand(env *environment) *cobra.Command {
 The lease expires after --ttl unless you renew it. ('fencepost lock' renews it for you.)
 With -o token, only the token is printed:
 
-  T=$(fencepost acquire nightly-job --ttl 30s -o token)`,
+  T=$(fencepost acquire nightly-job --ttl 30s -o token) &&
+    fencepost kv put report done --token "$T"`,
 		Args:        arguments(1, "NAME"),
 		Annotations: map[string]string{outputsKey: outputToken},
 		RunE: func(cmd *cobra.Command, args []string) error {

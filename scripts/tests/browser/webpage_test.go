@@ -83,6 +83,10 @@ func TestWebPageFollowsTheCluster(t *testing.T) {
 	p := openPage(b, leader, "")
 	p.Must(`window.sameFromStartToEnd = true`, nil)
 
+	p.Must(`location.hash = '#/nodes'`, nil)
+	p.Await("a healthy cluster says so", `document.body.innerText.includes('would survive the loss of 1')`)
+	p.Must(`location.hash = '#/leases'`, nil)
+
 	first := c.API.Acquire("nightly-report", 59*time.Second)
 	p.Await("the lease appears", row+`('nightly-report')?.includes('test')`)
 	p.Await("it counts down", row+`('nightly-report')?.match(/(\d+)\u00a0s/)?.[1] < 58`)

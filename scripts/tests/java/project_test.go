@@ -75,6 +75,11 @@ func TestANewProjectRunsTheGuidesExamples(t *testing.T) {
 		t.Errorf("the program needs %s, want only the client", jar)
 	}
 
+	s.BesideARival(map[string][]string{
+		"export": {"java", "-cp", "target/classes:" + jar, "Export"},
+		"report": {"java", "-cp", "target/classes:" + jar, "Report"},
+	})
+
 	cluster := nodes.Start(t, nodes.Config{Program: testtools.Program(t), Count: 1, Flags: nodes.StableFlags(), TLS: true, Permissions: true})
 	for _, variable := range cluster.ClientEnv() {
 		if strings.HasPrefix(variable, "FENCEPOST_") {

@@ -82,7 +82,7 @@ func prepareFor(t *testing.T, page string) string {
 		return startOneNode + startPostgres(t)
 	case name == "django.md":
 		return startOneNode + startDjango(t)
-	case name == "monitoring.md":
+	case name == "monitoring.md" || name == "http.md":
 		testtools.Need(t, "jq")
 	case name == "terraform.md":
 		return startOneNode + copyTerraform(t)
@@ -140,7 +140,8 @@ func runPage(t *testing.T, dir, page, prepare string) string {
 	all := pasted(t, page)
 	script := "trap 'echo \"@failed $BASH_COMMAND@\"' ERR\n" + shellSetup + prepare + "\n"
 	for i, b := range all {
-		script += fmt.Sprintf("echo @block%d@\n%s", i, b.Text)
+		// The trap misses a failure inside a chain of &&, so the block's status is repeated for it.
+		script += fmt.Sprintf("echo @block%d@\n%s(exit $?)\n", i, b.Text)
 	}
 	// What reads the terminal by mistake swallows the commands behind it, and this one.
 	out := checkout.RunIsolated(t, dir, script+"echo @end@\n")

@@ -66,6 +66,7 @@ func TestThePackage(t *testing.T) {
 			void import("fencepost").then((imported) => console.log(imported.RefusedError === fencepost.RefusedError));`)
 		s.Run(built.Dir+"/node_modules/.bin/tsc", "--strict", "--module", "nodenext", "--lib", "es2022", "--types", "node", "pay.ts", "report.ts", "required.cts")
 
+		s.BesideARival(map[string][]string{"payroll": {"node", "pay.js"}, "report": {"node", "report.js"}})
 		s.Env = append(s.Env, clusterVariables(t, nodes.Config{TLS: true, Permissions: true})...)
 		s.Pay("node", "pay.js")
 		s.Expect("put done", "node", "report.js")

@@ -216,7 +216,10 @@ func printDevHelp(stdout io.Writer, peers []string, dataDir string) {
 	fmt.Fprintf(stdout, `A cluster of %d nodes is ready (data in %s). In another terminal, try:
 
   export no_proxy="127.0.0.1,$no_proxy"
-  curl -X POST %[3]s/v1/leases/db/acquire -d '{"holder":"me","ttl_ms":60000}'
+  curl -f      %[3]s/v1/leases/db/acquire -d '{"holder":"me","ttl_ms":60000}'
+
+Status 409 means that somebody else holds the lease. If you got a token, go on:
+
   curl -X PUT  %[3]s/v1/kv/greeting -H 'Fencing-Token: <the token>' -d hello
   curl         %[3]s/v1/kv/greeting
   curl         %[3]s/v1/cluster
