@@ -845,7 +845,7 @@ export interface components {
             term: number;
             /**
              * Format: int64
-             * @description Of the last entry that the answering node has applied.
+             * @description The index of the last entry that the answering node has applied.
              */
             index: number;
             /**
@@ -863,7 +863,7 @@ export interface components {
             floor_lease?: components["schemas"]["FloorLease"];
             /** @description The cluster no longer has the node that answers, so nothing else here is current. */
             removed?: boolean;
-            /** @description Of each node that answers. */
+            /** @description The limits of each node that answers. */
             limits?: components["schemas"]["Limit"][];
             /** @description Absent if all nodes that answer use their files as they are on disk. */
             rejected_files?: components["schemas"]["RejectedFile"][];
@@ -1274,7 +1274,7 @@ export interface components {
             holder?: string;
             /**
              * Format: int64
-             * @description lease_held: the holder's. Else the request's.
+             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
              */
             token?: number;
             /**
@@ -1311,7 +1311,7 @@ export interface components {
             reason: "expired" | "released" | "superseded" | "restored" | "ended" | "wrong_lease" | "below_watermark" | "newer_issued" | "not_on_record" | "not_held" | "timeout" | "cancelled";
             /**
              * Format: int64
-             * @description lease_held: the holder's. Else the request's.
+             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
              */
             token?: number;
             /**
@@ -1517,7 +1517,7 @@ export interface components {
             holder?: string;
             /**
              * Format: int64
-             * @description lease_held: the holder's. Else the request's.
+             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
              */
             token?: number;
             /**
@@ -1704,7 +1704,7 @@ export interface components {
             restored: boolean;
             /**
              * Format: int64
-             * @description Of the entry that did it, and the new floor: every token from before is at or below it, every later one above.
+             * @description The restore's index, which is the new floor. No earlier token is greater, and all later tokens are.
              */
             index: number;
             /** @description The cluster that the backup is of. */
@@ -1721,12 +1721,12 @@ export interface components {
             taken: string;
             /**
              * Format: int64
-             * @description Also those that are only a watermark.
+             * @description The number of keys, including those that have only a watermark.
              */
             keys: number;
             /**
              * Format: int64
-             * @description As the data quota counts them.
+             * @description The size of the data, as the quota counts it.
              */
             data_bytes: number;
             /**
@@ -1778,7 +1778,7 @@ export interface components {
             holder?: string;
             /**
              * Format: int64
-             * @description lease_held: the holder's. Else the request's.
+             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
              */
             token: number;
             /**
@@ -1800,7 +1800,7 @@ export interface components {
         StreamAnswer: {
             /**
              * Format: int64
-             * @description Of the request. 0: this is the last line, and its problem says why. Requests that are unanswered by then were not applied.
+             * @description The id of the request. 0: this is the last line, and its problem says why. Requests that are unanswered by then were not applied.
              */
             id: number;
             /**
@@ -1824,7 +1824,7 @@ export interface components {
              * @enum {string}
              */
             op: "acquire" | "release" | "get_lease" | "put" | "delete" | "fence" | "txn" | "get";
-            /** @description Of the lease or key; not for txn. */
+            /** @description The name of the lease or key. A txn has none. */
             name?: string;
             /** @description Required of all but reads. */
             idempotency_key?: string;
@@ -1896,7 +1896,7 @@ export interface components {
             code: "token_not_issued";
             /**
              * Format: int64
-             * @description lease_held: the holder's. Else the request's.
+             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
              */
             token: number;
             /**
@@ -1970,7 +1970,7 @@ export interface components {
              */
             op: "put" | "delete" | "fence" | "check" | "move";
             key: string;
-            /** @description put: the value, which is required, in standard base64 with padding. At most 512 KiB decoded. */
+            /** @description put: the value, which is required, in standard base64 with padding. Line breaks are skipped. At most 512 KiB decoded. */
             value_base64?: string;
             /** @description put: stored with the value. */
             content_type?: string;
@@ -2040,7 +2040,7 @@ export interface components {
         };
         /** @description UnblockRequest is the body of POST /v1/unblock. It has either name or all. */
         UnblockRequest: {
-            /** @description Of one lease. */
+            /** @description The name of the lease to unblock. */
             name?: string;
             /** @description Every name that is blocked. */
             all?: boolean;
@@ -2137,7 +2137,7 @@ export interface components {
             code: "wrong_lease";
             /**
              * Format: int64
-             * @description lease_held: the holder's. Else the request's.
+             * @description With lease_held, this is somebody else's token: never write with it. Otherwise it is the token of the request.
              */
             token: number;
             /** @description Which operation of a transaction was refused. */
@@ -2574,11 +2574,11 @@ export interface components {
         "Fencing-Open": boolean;
         /** @description Token of the writer's lease. Without it: 428. */
         "Fencing-Token": number;
-        /** @description Of the lock. Terraform adds it by itself. */
+        /** @description The ID of the lock. Terraform adds it by itself. */
         ID: string;
         /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
         "Idempotency-Key": string;
-        /** @description The key must have this version, in double quotes; *: any value. A read can list several. */
+        /** @description The key must have this version, in double quotes; *: any value. A read can list several. A write ignores W/ before the version. */
         "If-Match": string;
         /** @description *: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them. */
         "If-None-Match": string | "*";
@@ -2608,7 +2608,7 @@ export interface components {
         kind: ("lease" | "kv" | "refused" | "refusal")[];
         /** @description At most so many. */
         limit: number;
-        /** @description Of the lease, the node or the state. */
+        /** @description The name of the lease, the node or the state. */
         name: string;
         /** @description Only leases and keys whose name begins so. */
         prefix: string;
@@ -2616,7 +2616,7 @@ export interface components {
         renewals: boolean;
         /** @description Only what happened since then: a duration before now, such as 12h, or a time in RFC 3339. For a watch, from and Last-Event-ID go first. */
         since: string;
-        /** @description Of a lock, such as 90m or 1d. Each upload of the state starts it anew. */
+        /** @description The TTL of a lock, such as 90m or 1d. Each upload of the state starts it anew. */
         ttl: string;
         /** @description With the values. A page then ends early when they get large. */
         values: boolean;
@@ -2629,7 +2629,7 @@ export interface components {
         "Fencepost-Cluster": string;
         /** @description Index that the answer reflects. */
         "Fencepost-Index": number;
-        /** @description Of a stale read: time since the node last had all that the leader had committed. It is 1000000000000 until the node has caught up once after its start. */
+        /** @description For a stale read, the time since the node last had all that the leader had committed. It is 1000000000000 until the node has caught up once after its start. */
         "Fencepost-Lag-Ms": number;
         /** @description URL of the leader, if known. */
         "Fencepost-Leader": string;
@@ -2771,16 +2771,16 @@ export interface operations {
     getState: {
         parameters: {
             query?: {
-                /** @description Of a lock, such as 90m or 1d. Each upload of the state starts it anew. */
+                /** @description The TTL of a lock, such as 90m or 1d. Each upload of the state starts it anew. */
                 ttl?: components["parameters"]["ttl"];
-                /** @description Of the lock. Terraform adds it by itself. */
+                /** @description The ID of the lock. Terraform adds it by itself. */
                 ID?: components["parameters"]["ID"];
                 /** @description 1: the state that the newest one has replaced, and so on. */
                 back?: components["parameters"]["back"];
             };
             header?: never;
             path: {
-                /** @description Of the lease, the node or the state. */
+                /** @description The name of the lease, the node or the state. */
                 name: components["parameters"]["name"];
             };
             cookie?: never;
@@ -2815,14 +2815,14 @@ export interface operations {
     putState: {
         parameters: {
             query?: {
-                /** @description Of a lock, such as 90m or 1d. Each upload of the state starts it anew. */
+                /** @description The TTL of a lock, such as 90m or 1d. Each upload of the state starts it anew. */
                 ttl?: components["parameters"]["ttl"];
-                /** @description Of the lock. Terraform adds it by itself. */
+                /** @description The ID of the lock. Terraform adds it by itself. */
                 ID?: components["parameters"]["ID"];
             };
             header?: never;
             path: {
-                /** @description Of the lease, the node or the state. */
+                /** @description The name of the lease, the node or the state. */
                 name: components["parameters"]["name"];
             };
             cookie?: never;
@@ -2886,9 +2886,9 @@ export interface operations {
     deleteState: {
         parameters: {
             query?: {
-                /** @description Of a lock, such as 90m or 1d. Each upload of the state starts it anew. */
+                /** @description The TTL of a lock, such as 90m or 1d. Each upload of the state starts it anew. */
                 ttl?: components["parameters"]["ttl"];
-                /** @description Of the lock. Terraform adds it by itself. */
+                /** @description The ID of the lock. Terraform adds it by itself. */
                 ID?: components["parameters"]["ID"];
                 /** @description Only the earlier states: the newest stays. */
                 earlier?: components["parameters"]["earlier"];
@@ -2898,7 +2898,7 @@ export interface operations {
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
             };
             path: {
-                /** @description Of the lease, the node or the state. */
+                /** @description The name of the lease, the node or the state. */
                 name: components["parameters"]["name"];
             };
             cookie?: never;
@@ -3241,7 +3241,7 @@ export interface operations {
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
             };
             path: {
-                /** @description Of the lease, the node or the state. */
+                /** @description The name of the lease, the node or the state. */
                 name: components["parameters"]["name"];
             };
             cookie?: never;
@@ -3456,7 +3456,7 @@ export interface operations {
             };
             header?: never;
             path: {
-                /** @description Of the lease, the node or the state. */
+                /** @description The name of the lease, the node or the state. */
                 name: components["parameters"]["name"];
             };
             cookie?: never;
@@ -3606,7 +3606,7 @@ export interface operations {
                 consistency?: components["parameters"]["consistency"];
             };
             header?: {
-                /** @description The key must have this version, in double quotes; *: any value. A read can list several. */
+                /** @description The key must have this version, in double quotes; *: any value. A read can list several. A write ignores W/ before the version. */
                 "If-Match"?: components["parameters"]["If-Match"];
                 /** @description *: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them. */
                 "If-None-Match"?: components["parameters"]["If-None-Match"];
@@ -3694,7 +3694,7 @@ export interface operations {
                 "Fencing-Lease"?: components["parameters"]["Fencing-Lease"];
                 /** @description If this write creates the key, it belongs to no lease: any lease can change it, and the newest token wins. */
                 "Fencing-Open"?: components["parameters"]["Fencing-Open"];
-                /** @description The key must have this version, in double quotes; *: any value. A read can list several. */
+                /** @description The key must have this version, in double quotes; *: any value. A read can list several. A write ignores W/ before the version. */
                 "If-Match"?: components["parameters"]["If-Match"];
                 /** @description *: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them. */
                 "If-None-Match"?: components["parameters"]["If-None-Match"];
@@ -3774,7 +3774,7 @@ export interface operations {
                 "Fencing-Guard"?: components["parameters"]["Fencing-Guard"];
                 /** @description The token must be this lease's. The name as it is, not percent-encoded. */
                 "Fencing-Lease"?: components["parameters"]["Fencing-Lease"];
-                /** @description The key must have this version, in double quotes; *: any value. A read can list several. */
+                /** @description The key must have this version, in double quotes; *: any value. A read can list several. A write ignores W/ before the version. */
                 "If-Match"?: components["parameters"]["If-Match"];
                 /** @description *: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them. */
                 "If-None-Match"?: components["parameters"]["If-None-Match"];
@@ -3849,7 +3849,7 @@ export interface operations {
                 "Fencing-Guard"?: components["parameters"]["Fencing-Guard"];
                 /** @description The token must be this lease's. The name as it is, not percent-encoded. */
                 "Fencing-Lease"?: components["parameters"]["Fencing-Lease"];
-                /** @description The key must have this version, in double quotes; *: any value. A read can list several. */
+                /** @description The key must have this version, in double quotes; *: any value. A read can list several. A write ignores W/ before the version. */
                 "If-Match"?: components["parameters"]["If-Match"];
                 /** @description *: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them. */
                 "If-None-Match"?: components["parameters"]["If-None-Match"];
@@ -4014,7 +4014,7 @@ export interface operations {
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
             };
             path: {
-                /** @description Of the lease, the node or the state. */
+                /** @description The name of the lease, the node or the state. */
                 name: components["parameters"]["name"];
             };
             cookie?: never;
@@ -4096,7 +4096,7 @@ export interface operations {
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
             };
             path: {
-                /** @description Of the lease, the node or the state. */
+                /** @description The name of the lease, the node or the state. */
                 name: components["parameters"]["name"];
             };
             cookie?: never;
@@ -4184,7 +4184,7 @@ export interface operations {
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
             };
             path: {
-                /** @description Of the lease, the node or the state. */
+                /** @description The name of the lease, the node or the state. */
                 name: components["parameters"]["name"];
             };
             cookie?: never;
@@ -4254,7 +4254,7 @@ export interface operations {
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
             };
             path: {
-                /** @description Of the lease, the node or the state. */
+                /** @description The name of the lease, the node or the state. */
                 name: components["parameters"]["name"];
             };
             cookie?: never;
@@ -4325,7 +4325,7 @@ export interface operations {
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
             };
             path: {
-                /** @description Of the lease, the node or the state. */
+                /** @description The name of the lease, the node or the state. */
                 name: components["parameters"]["name"];
             };
             cookie?: never;

@@ -3,7 +3,7 @@ package clienttest
 import (
 	"os/exec"
 	"path"
-	"regexp"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -14,18 +14,13 @@ import (
 )
 
 // BesideARival runs the command for each lease while somebody else holds that lease.
-// The command must fail, show the refusal, and send no write. A proxy cuts its wait short.
+// The command must queue for it, and send no write before that.
 func (s *Shell) BesideARival(commands map[string][]string) {
 	t := s.T
 	t.Helper()
 	cluster := testtools.StartNodes(t, 1, nodes.StableFlags()...)
 	proxy := faultproxy.New(faultproxy.Config{HideNodes: true, Record: true})
 	defer proxy.Down()
-	wait := regexp.MustCompile(`"wait_ms": ?\d+`)
-	proxy.Inject(faultproxy.PathEndsWith("/acquire"), func(x *faultproxy.Exchange) {
-		x.Content = wait.ReplaceAll(x.Content, []byte(`"wait_ms":1`))
-		faultproxy.Pass(x)
-	})
 	front := &faultproxy.Front{Node: cluster.Nodes[0].HTTP}
 	if err := proxy.Open(front); err != nil {
 		t.Fatal(err)
@@ -36,14 +31,19 @@ func (s *Shell) BesideARival(commands map[string][]string) {
 		cmd := exec.Command(command[0], command[1:]...)
 		cmd.Dir = s.Dir
 		cmd.Env = slices.Concat(s.Env, []string{"FENCEPOST_ENDPOINTS=" + front.URL()})
-		out, err := cmd.CombinedOutput()
-		if err == nil || !strings.Contains(string(out), "Held") {
-			t.Errorf("%q: want a refusal and a failure, got %v:\n%s", command, err, out)
+		worker := &nodes.Process{Name: strings.Join(command, " "), Log: filepath.Join(t.TempDir(), "log")}
+		if err := worker.Launch(cmd, true); err != nil {
+			t.Fatal(err)
+		}
+		worker.EndWith(t)
+		cluster.API.AwaitQueue(lease, 1)
+		if err := worker.Kill(); err != nil {
+			t.Fatal(err)
 		}
 	}
 	for _, x := range proxy.Seen(faultproxy.Changes) {
 		if call := path.Base(x.URL.Path); call != "acquire" && call != "cancel" {
-			t.Errorf("a refused worker sent %s %s", x.Method, x.URL.Path)
+			t.Errorf("a waiting worker sent %s %s", x.Method, x.URL.Path)
 		}
 	}
 }
