@@ -49,7 +49,7 @@ func TestTheInstalledClientRunsItsExamples(t *testing.T) {
 			runExamples(s)
 			if name == "wheel" { // a user's type checker
 				s.Run("mypy", "--strict", "--follow-imports=silent", "--python-executable", "venv/bin/python", "pay.py", "report.py")
-	s.BesideARival(map[string][]string{"payroll": {"venv/bin/python", "pay.py"}, "report": {"venv/bin/python", "report.py"}})
+				s.BesideARival(map[string][]string{"payroll": {"venv/bin/python", "pay.py"}, "report": {"venv/bin/python", "report.py"}})
 				runTestingGuide(s)
 			}
 		})
