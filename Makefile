@@ -166,6 +166,7 @@ integrations: ## Kubernetes controllers, gocron, goose, pgx, storage recipes, Te
 	$(call suite,integrations) ./...
 	test -n "$${SAMPLE_SEED:-}" || GO=$(GO) scripts/integrations-newest.sh
 	$(call suite,scripts/tests/terraform)
+	$(call suite,scripts/tests/tracing)
 	FENCEPOST_TEST_OPERATIONS=$${OPERATIONS:-1000000} $(call suite,scripts/tests/browser)
 
 ### Test with databases

@@ -52,7 +52,7 @@ func TestPastedCommandsStopAtARefusal(t *testing.T) {
 	testtools.Need(t, "bash", "curl", "jq")
 	api, proxy, env := nodeBehindProxy(t)
 	env = append(env, "KEY=mine", `lock={"ID":"mine","Who":"me"}`) // as the lines before an acquire set them
-	pages, err := fs.Glob(os.DirFS(checkout.Root(t)), "docs/guide/*.md")
+	pages, err := fs.Glob(os.DirFS(checkout.Root(t)), "docs/*/*.md")
 	check(t, err)
 	rivals := map[string]uint64{}
 	for _, page := range append(pages, "README.md") {
