@@ -114,10 +114,15 @@ func (s guardSetup) script() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if s.plain {
-		return d.Plain(logins, tables), nil
+	var warning string
+	createsTables := len(s.protectLogin) > 0 || tables != "" && !s.remove
+	if d == guard.Postgres && createsTables {
+		warning = pgfence.PublicationWarning
 	}
-	return d.Script(logins, tables), nil
+	if s.plain {
+		return d.Plain(logins, tables, warning), nil
+	}
+	return d.Script(logins, tables, warning), nil
 }
 
 func (s guardSetup) uninstall(d guard.Dialect) (string, error) {

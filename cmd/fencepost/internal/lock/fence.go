@@ -42,7 +42,7 @@ func (k *lock) beforeStart(ctx context.Context, step func(context.Context) error
 	return NotStarted("the command was not started", err)
 }
 
-// recheckFence warns if the command has left a table unprotected. A signal ends the check.
+// recheckFence warns if the command has left its login or a table unprotected. A signal ends the check.
 func (k *lock) recheckFence() {
 	if k.Fence == nil {
 		return

@@ -20,6 +20,7 @@ const (
 	unknownDatabase       = "3D000"
 	insufficientPrivilege = "42501"
 	undefinedObject       = "42704"
+	tooManyConnections    = "53300"
 	lockNotAvailable      = "55P03"
 	adminShutdown         = "57P01" // also from pg_terminate_backend
 	wrongLease            = "LF002"
@@ -42,7 +43,8 @@ func withSetting(options, name, value string) string {
 // parseConfig returns errors that have no part of url: nobody can tell the password in a malformed one.
 func parseConfig(url string) (*pgconn.Config, error) {
 	if strings.Contains(strings.ToLower(os.Getenv("PGOPTIONS")), "fencepost.token=") {
-		return nil, errors.New("--fence and --fence-login can't be nested: PGOPTIONS already has a token, and a connection carries only one. Give all tables to the outer lock")
+		return nil, errors.New("--fence and --fence-login can't be nested: PGOPTIONS already has a token, and a connection carries only one. " +
+			"Give all tables to the outer lock. For a separate job with its own lease, start the inner lock with: env -u PGOPTIONS")
 	}
 	if os.Getenv("PGHOSTADDR") != "" { // the driver would ignore it, and check another server than the job's
 		return nil, errors.New("lock does not support PGHOSTADDR: put the address into PGHOST")

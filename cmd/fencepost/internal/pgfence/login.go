@@ -38,7 +38,7 @@ func (f *Fence) checkLogin(ctx context.Context, conn *pgconn.PgConn) error {
 	case session["event_triggers"] != "on":
 		return fmt.Errorf("event_triggers is off, so login %s connects without a token. Remove that where it is set, "+
 			"for example with ALTER SYSTEM RESET event_triggers, or: ALTER ROLE %s RESET event_triggers", login, session["quoted"])
-	case session["lease"] == "":
+	case session["lease"] == "" && session["enabled"] != "D": // a disabled trigger can't tell us the lease
 		return fmt.Errorf("login %s is not protected in database %s. Once it is, only this lease's jobs can use it: see docs/guide/fence-login.md. %s",
 			login, session["database"], setUp)
 	case session["enabled"] != "A" || session["admission"] != "admitted":
@@ -48,6 +48,8 @@ func (f *Fence) checkLogin(ctx context.Context, conn *pgconn.PgConn) error {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("reading the login's token: %w%s", err, advice(err))
+	case sqlState(err) == insufficientPrivilege:
+		return fmt.Errorf("reading the login's token: %w. A restore may have left out the privileges. %s", err, setUp)
 	case err != nil:
 		return fmt.Errorf("reading the login's token: %w. If the table fencepost_login.tokens is damaged, drop it first. %s", err, setUp)
 	case token == nil:
@@ -58,6 +60,9 @@ func (f *Fence) checkLogin(ctx context.Context, conn *pgconn.PgConn) error {
 
 // raiseLogin commits the token, and then ends the login's other sessions.
 func (f *Fence) raiseLogin(ctx context.Context, conn *pgconn.PgConn, token uint64) error {
+	if err := f.rememberLogin(ctx, conn, token); err != nil {
+		return err
+	}
 	if err := execute(ctx, conn, f.timeout, fmt.Sprintf("SELECT fencepost_login.raise(%d::bigint)", token)); err != nil {
 		return fmt.Errorf("storing the login's token: %w%s", err, advice(err))
 	}

@@ -1,9 +1,10 @@
 package pgfence
 
 import (
-	_ "embed"
+	"embed"
 	"fmt"
 	"strings"
+	"text/template"
 
 	"fencepost/fsm"
 )
@@ -11,21 +12,22 @@ import (
 // maxLoginBytes is the length at which PostgreSQL would cut a name.
 const maxLoginBytes = 63
 
-var (
-	//go:embed login-protect.sql
-	protectLoginSQL string
-	//go:embed login-unprotect.sql
-	unprotectLoginSQL string
-)
+// loginSQL has the template setup.sql, and the parts that it includes.
+//
+//go:embed login/*.sql
+var loginSQL embed.FS
 
 // LoginSetUp returns SQL that frees the logins in unprotect, and then fences each LOGIN=LEASE in protect.
 func LoginSetUp(protect, unprotect []string) (string, error) {
-	var script string
+	if len(protect) == 0 && len(unprotect) == 0 {
+		return "", nil
+	}
+	var freed []string
 	for _, login := range unprotect {
 		if err := fsm.CheckName(login, maxLoginBytes); err != nil {
 			return "", fmt.Errorf("--unprotect-login %q: the login's name: %w", login, err)
 		}
-		script += strings.Replace(unprotectLoginSQL, "{login}", literal(login), 1)
+		freed = append(freed, literal(login))
 	}
 	var rows []string
 	for _, pair := range protect {
@@ -41,10 +43,14 @@ func LoginSetUp(protect, unprotect []string) (string, error) {
 		}
 		rows = append(rows, fmt.Sprintf("(%s, %s)", literal(login), literal(lease)))
 	}
-	if len(rows) > 0 {
-		script += strings.Replace(protectLoginSQL, "{logins}", strings.Join(rows, ", "), 1)
+	parts, err := template.ParseFS(loginSQL, "login/*.sql")
+	if err != nil {
+		return "", err
 	}
-	return script, nil
+	logins := map[string]string{"Protect": strings.Join(rows, ", "), "Unprotect": strings.Join(freed, ", ")}
+	var script strings.Builder
+	err = parts.ExecuteTemplate(&script, "setup.sql", logins)
+	return script.String(), err
 }
 
 // literal quotes text for SQL. The result is safe inside dollar quotes, and in any client encoding.

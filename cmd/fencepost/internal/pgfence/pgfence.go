@@ -1,5 +1,5 @@
 // Package pgfence prepares a PostgreSQL database for a job whose connections carry the fencing
-// token. The tables' side is in guard/schema/postgres-fence.sql, and the login's in login-protect.sql.
+// token. The tables' side is in guard/schema/postgres-fence.sql, and the login's in the folder login.
 package pgfence
 
 import (
@@ -20,12 +20,14 @@ const leastWait = 250 * time.Millisecond
 
 // A Fence is the login and the resources that a lease guards in one database.
 type Fence struct {
-	hosts     []*pgconn.Config
-	lease     string
-	login     bool // whether the login is fenced
-	resources []resource
-	tableIDs  map[string]string // by name, as Raise found them
-	timeout   time.Duration     // of each step, beyond the wait for a former holder
+	hosts      []*pgconn.Config
+	lease      string
+	login      bool // whether the login is fenced
+	resources  []resource
+	tableIDs   map[string]string // by name, as Raise found them
+	databaseID string            // its OID, as Raise found it
+	token      uint64            // that Raise has stored for the login
+	timeout    time.Duration     // of each step, beyond the wait for a former holder
 }
 
 // New checks the arguments, and connects to nothing. The PG variables fill in what url leaves out.

@@ -4,17 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Recheck fails if a table was dropped or replaced since Raise, or has lost its protection.
+// Recheck fails if the login's database or a table was dropped or replaced since Raise, or has lost its protection.
 func (f *Fence) Recheck(ctx context.Context) error {
-	if len(f.resources) == 0 {
-		return nil
-	}
 	return f.inSession(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
 		var failures []error
+		if f.login {
+			failures = append(failures, f.recheckLogin(ctx, conn))
+		}
 		seen := map[string]bool{}
 		for _, r := range f.resources {
 			if !seen[r.table] && !conn.IsClosed() {
@@ -24,6 +25,42 @@ func (f *Fence) Recheck(ctx context.Context) error {
 		}
 		return errors.Join(failures...)
 	})
+}
+
+const databaseQuery = "SELECT oid AS id, datname AS name FROM pg_database WHERE datname = current_database()"
+
+func (f *Fence) recheckLogin(ctx context.Context, conn *pgconn.PgConn) error {
+	database, err := queryRow(ctx, conn, f.timeout, databaseQuery)
+	if err != nil {
+		return fmt.Errorf("identifying the database: %w", err)
+	}
+	unfenced := f.checkLogin(ctx, conn)
+	if database["id"] != f.databaseID {
+		replaced := fmt.Errorf("database %s was replaced, so former holders may have written to it. Have the job replace a schema instead", database["name"])
+		return errors.Join(replaced, unfenced)
+	}
+	if unfenced != nil {
+		return unfenced
+	}
+	older, err := queryRow(ctx, conn, f.timeout, tokenQuery+" AND token < $1", strconv.FormatUint(f.token, 10))
+	if err != nil {
+		return fmt.Errorf("reading the login's token: %w", err)
+	}
+	if older != nil {
+		return fmt.Errorf("the login's token went back from %d to %s, as after a restore. A former holder may connect until the next lock starts", f.token, older["token"])
+	}
+	return nil
+}
+
+// rememberLogin notes the token, and which database gets it.
+func (f *Fence) rememberLogin(ctx context.Context, conn *pgconn.PgConn, token uint64) error {
+	database, err := queryRow(ctx, conn, f.timeout, databaseQuery)
+	if err != nil {
+		return fmt.Errorf("identifying the database: %w", err)
+	}
+	f.databaseID = database["id"]
+	f.token = token
+	return nil
 }
 
 func (f *Fence) recheckTable(ctx context.Context, conn *pgconn.PgConn, r resource) error {

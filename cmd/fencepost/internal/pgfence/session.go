@@ -23,6 +23,7 @@ const (
 const hostKey = "host"
 
 // inSession runs work in a new session. If that session is ended, it tries again.
+// It does so at a connection limit, too: the session of another lock, or one just closed, counts for a moment.
 func (f *Fence) inSession(ctx context.Context, work func(context.Context, *pgconn.PgConn) error) error {
 	for attempt := 1; ; attempt++ {
 		conn, err := f.connect(ctx)
@@ -30,7 +31,8 @@ func (f *Fence) inSession(ctx context.Context, work func(context.Context, *pgcon
 			err = work(ctx, conn)
 			conn.Close(ctx)
 		}
-		if !wasEnded(err) || attempt == maxAttempts {
+		transient := wasEnded(err) || sqlState(err) == tooManyConnections
+		if !transient || attempt == maxAttempts {
 			return err
 		}
 		select {
@@ -114,6 +116,10 @@ func (e connectError) Error() string {
 		return "the database does not know a parameter in --fence-url or PGOPTIONS: remove those that are only for your driver, such as schema"
 	case state == invalidPassword:
 		return cause + ". Put the password into PGPASSWORD or ~/.pgpass, and try it with: psql -c 'SELECT 1'"
+	case state == tooManyConnections:
+		login := `"` + strings.ReplaceAll(e.host.User, `"`, `""`) + `"`
+		return cause + ". lock needs a free connection to take over, within max_connections and the CONNECTION LIMIT of the database and the login. " +
+			"As an administrator, end a stalled holder's sessions with pg_terminate_backend, or raise the limit. For the login's, run: ALTER ROLE " + login + " CONNECTION LIMIT -1"
 	case refused && refusal.Hint != "":
 		return cause + ". " + refusal.Hint
 	}

@@ -38,6 +38,10 @@ func TestCompatOfLockWithFenceLogin(t *testing.T) {
 					site := &loginSite{t: t, server: server, database: name, endpoints: cluster.Endpoints()}
 					site.changeOver(programs[0], programs[1])
 				}
+				server.Client("CREATE ROLE keeper SUPERUSER; CREATE DATABASE hosted OWNER keeper", "")
+				site := &loginSite{t: t, server: server, database: "hosted", endpoints: cluster.Endpoints()}
+				site.protectWithoutSuperuser(today)
+				site.runJobs(old, today, old)
 			})
 		}
 	}
@@ -90,6 +94,15 @@ func (s *loginSite) changeOver(first, second string) {
 	}
 	s.administer("UPDATE fencepost_login.tokens SET token = 0 WHERE lease = 'payroll'")
 	s.runJobs(first, second)
+}
+
+// protectWithoutSuperuser has keeper bind the login. It is a superuser only while it creates the trigger.
+func (s *loginSite) protectWithoutSuperuser(program string) {
+	protect := "SET ROLE keeper;" + s.run(program, "guard", "sql", "--dialect", "postgres", "--protect-login", "jobs=payroll")
+	s.administer(protect)
+	s.setUp(program, "--unprotect-login jobs")
+	s.administer("ALTER ROLE keeper NOSUPERUSER")
+	s.administer(protect)
 }
 
 func (s *loginSite) run(program string, args ...string) string {

@@ -32,18 +32,19 @@ func eachVersion(t *testing.T, test func(t *testing.T, bin string)) {
 // A database is one of a server, with a node and the environment of the login jobs.
 // Its lease has its name, for which "@@" stands in SQL and commands.
 type database struct {
-	t       testing.TB
-	server  *dbserver.Server
-	cluster *nodes.TestCluster
-	name    string
-	env     []string
+	t             testing.TB
+	server        *dbserver.Server
+	cluster       *nodes.TestCluster
+	name          string
+	env           []string
+	administrator string // the login that runs set-ups
 }
 
 // onServer returns the server's database postgres.
 func onServer(t testing.TB, server *dbserver.Server) database {
 	cluster := nodes.Start(t, nodes.Config{Program: tools.Program(t), Count: 1})
 	path := strings.Join([]string{filepath.Dir(cluster.Program), filepath.Dir(server.Command[0]), os.Getenv("PATH")}, ":")
-	return database{t: t, cluster: cluster, name: "postgres", env: []string{
+	return database{t: t, cluster: cluster, name: "postgres", administrator: "postgres", env: []string{
 		"PATH=" + path, "HOME=" + t.TempDir(), "PGHOST=127.0.0.1", "PGUSER=jobs",
 		"FENCEPOST_ENDPOINTS=" + cluster.Endpoints(), "FENCEPOST_TIMEOUT=2m", "FENCEPOST_TTL=10m",
 	}}.on(server)
@@ -75,6 +76,8 @@ func (d database) with(variables ...string) database {
 }
 
 func (d database) as(login string) database { return d.with("PGUSER=" + login) }
+
+func (d database) asAdmin() database { return d.as(d.administrator) }
 
 func (d database) on(server *dbserver.Server) database {
 	d.server = server
@@ -119,6 +122,27 @@ func (d database) equal(got, want string) {
 	}
 }
 
+func (d database) contains(got string, parts ...string) {
+	d.t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(got, part) {
+			d.t.Fatalf("got %q, want it to contain %q", got, part)
+		}
+	}
+}
+
+func inBackground(work func() error) <-chan error {
+	outcome := make(chan error, 1)
+	go func() { outcome <- work() }()
+	return outcome
+}
+
+// plainSetUp returns the SQL for a migration.
+func (d database) plainSetUp(flags string) string {
+	d.t.Helper()
+	return d.run("fencepost guard sql --dialect postgres --plain " + flags)
+}
+
 func setUp(flags string) string {
 	return "fencepost guard sql --dialect postgres " + flags + " | psql -q"
 }
@@ -126,7 +150,7 @@ func setUp(flags string) string {
 func (d database) protect() database {
 	d.t.Helper()
 	d.awaitNoSession("jobs")
-	d.as("postgres").run(setUp("--protect-login jobs=@@"))
+	d.asAdmin().run(setUp("--protect-login jobs=@@"))
 	return d
 }
 
@@ -182,7 +206,7 @@ func (d database) wantRepair(text string) {
 	command := regexp.MustCompile(`(fencepost guard sql|ALTER ROLE|ROLLBACK|UPDATE) .*`).FindString(d.wantNoStart(text))
 	d.awaitNoSession("jobs")
 	if strings.HasPrefix(command, "fencepost") {
-		d.as("postgres").run(command)
+		d.asAdmin().run(command)
 	} else {
 		d.admin(command)
 	}
@@ -234,7 +258,12 @@ func (d database) await(condition string) {
 	d.t.Helper()
 	s := d.open("postgres", "")
 	defer s.Close(d.t.Context())
-	poll.Eventually(d.t, condition, func() bool { return s.do(condition) == "t" })
+	s.await(condition)
+}
+
+func (s session) await(condition string) {
+	s.d.t.Helper()
+	poll.Eventually(s.d.t, condition, func() bool { return s.do(condition) == "t" })
 }
 
 func (s session) try(statements string) (value string, err error) {

@@ -10,22 +10,35 @@ import (
 )
 
 func TestLoginFence(t *testing.T) {
-	eachVersion(t, func(t *testing.T, bin string) {
-		server := startWithRoles(t, bin)
+	eachAdministrator(t, func(t *testing.T, server database) {
 		for name, check := range map[string]func(database){
-			"only the current token connects":   onlyCurrentToken,
-			"only the login's sessions end":     sessionsEnd,
-			"a pooler":                          loginBehindPooler,
-			"no start unless it is in force":    notInForce,
-			"a restored dump":                   restoredDump,
-			"prepared transactions":             preparedTransactions,
-			"other logins don't need the table": othersUnharmed,
-			"the set-up's refusals":             setUpRefusals,
-			"repeat and unprotect":              repeatAndUnprotect,
-			"no new power":                      loginGivesNoPower,
-			"unusual names":                     unusualNames,
-			"defaults of the login":             loginDefaults,
-			"together with --fence":             bothFences,
+			"only the current token connects":    onlyCurrentToken,
+			"only the login's sessions end":      sessionsEnd,
+			"a pooler":                           loginBehindPooler,
+			"no start unless it is in force":     notInForce,
+			"a restored dump":                    restoredDump,
+			"prepared transactions":              preparedTransactions,
+			"other logins don't need the table":  othersUnharmed,
+			"the set-up's refusals":              setUpRefusals,
+			"repeat and unprotect":               repeatAndUnprotect,
+			"no new power":                       loginGivesNoPower,
+			"unusual names":                      unusualNames,
+			"defaults of the login":              loginDefaults,
+			"together with --fence":              bothFences,
+			"a repeated set-up blocks nobody":    repeatBlocksNobody,
+			"set-ups take turns":                 setUpsTakeTurns,
+			"renamed and dropped logins":         renamedAndDropped,
+			"a damaged fence":                    damagedFence,
+			"a plain dump that the owner loads":  ownerLoadsPlainDump,
+			"a replaced database":                replacedDatabase,
+			"serializable logins":                serializableLogins,
+			"the connection limit":               connectionLimit,
+			"dblink and postgres_fdw":            foreignConnections,
+			"a second lock inside the job":       secondLock,
+			"a move":                             func(d database) { moveInOneCommand(d.protect()) },
+			"a move after freeing":               func(d database) { moveAfterFreeing(d.protect()) },
+			"connecting during a move":           connectDuringMove,
+			"a move with a prepared transaction": moveWithPreparedTransaction,
 		} {
 			t.Run(name, func(t *testing.T) { check(server.create(t)) })
 		}
@@ -91,18 +104,25 @@ func notInForce(d database) {
 	d.as("postgres").wantNoStart("superuser")
 	d.wantRepair("is not protected")
 	const emptied = "CREATE OR REPLACE FUNCTION fencepost_login.admit() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'"
-	for damage, want := range map[string]string{
-		"ALTER ROLE jobs IN DATABASE @@ RESET ALL":       "is not protected",
-		"ALTER EVENT TRIGGER fencepost_login DISABLE":    "disabled",
-		"ALTER EVENT TRIGGER fencepost_login ENABLE":     "changed",
-		"DROP SCHEMA fencepost_login CASCADE":            "missing",
-		"DROP TABLE fencepost_login.tokens":              "does not exist",
-		"DELETE FROM fencepost_login.tokens":             "deleted",
-		"UPDATE fencepost_login.tokens SET token = 1e18": "stale_token",
-		"ALTER ROLE jobs SET event_triggers = off":       "event_triggers is off",
-		"ALTER ROLE jobs SET fencepost.token = 1":        "only lock may",
+	damages := map[string]string{
+		"ALTER ROLE jobs IN DATABASE @@ RESET ALL":         "is not protected",
+		"ALTER EVENT TRIGGER fencepost_login DISABLE":      "disabled",
+		"ALTER EVENT TRIGGER fencepost_login ENABLE":       "changed",
+		"DROP SCHEMA fencepost_login CASCADE":              "missing",
+		"DROP TABLE fencepost_login.tokens":                "does not exist",
+		"DELETE FROM fencepost_login.tokens":               "deleted",
+		"UPDATE fencepost_login.tokens SET token = 1e18":   "stale_token",
+		"ALTER ROLE jobs SET event_triggers = off":         "event_triggers is off",
+		"ALTER ROLE jobs SET fencepost.token = 1":          "only lock may",
+		"REVOKE ALL ON SCHEMA fencepost_login FROM PUBLIC": "left out the privileges",
 		emptied: "changed",
-	} {
+	}
+	if d.administrator == hosted { // only the trigger knows the login's lease
+		delete(damages, "ALTER ROLE jobs IN DATABASE @@ RESET ALL")
+		damages["DROP SCHEMA fencepost_login CASCADE"] = "is not protected"
+		damages[emptied] = "is not protected"
+	}
+	for damage, want := range damages {
 		d.admin(damage)
 		d.wantRepair(want)
 	}
@@ -112,7 +132,7 @@ func restoredDump(d database) {
 	d.protect().run(fenced + insert)
 	d.as("shop").run("pg_dump -Fc -f @@.dump")
 	restored := d.create(d.t)
-	restored.as("postgres").run("pg_restore --clean --if-exists -d @@ " + d.name + ".dump")
+	restored.asAdmin().run("pg_restore --clean --if-exists -d @@ " + d.name + ".dump")
 	const token = "SELECT max(token) FROM fencepost_login.tokens"
 	d.equal(restored.admin(token), d.admin(token))
 	restored.wantRepair("is not protected")
@@ -146,11 +166,11 @@ func othersUnharmed(d database) {
 }
 
 func setUpRefusals(d database) {
-	admin := d.as("postgres")
+	admin := d.asAdmin()
 	d.admin("CREATE ROLE chief LOGIN SUPERUSER")
 	d.open("web", "")
 	for logins, want := range map[string]string{
-		"chief=a": "superuser", "postgres=a": "runs this set-up", "web=a": "open sessions", "typo=a": "no login",
+		"chief=a": "superuser", d.administrator + "=a": "runs this set-up", "web=a": "open sessions", "typo=a": "no login",
 		"jobs=a --protect-login jobs=b": "already belongs", "jobs=a --protect-login shop=a": "already belongs",
 	} {
 		admin.fails(setUp("--protect-login "+logins), want)
@@ -169,11 +189,11 @@ func setUpRefusals(d database) {
 func repeatAndUnprotect(d database) {
 	former := d.protect().takeOver()
 	job := d.open("jobs", d.takeOver())
-	d.equal(d.as("postgres").run(setUp("--protect-login jobs=@@")), "")
+	d.equal(d.asAdmin().run(setUp("--protect-login jobs=@@")), "")
 	job.do("INSERT INTO orders VALUES (1)")
 	job.Close(d.t.Context())
 	for range 2 {
-		d.as("postgres").run(setUp("--unprotect-login jobs"))
+		d.asAdmin().run(setUp("--unprotect-login jobs"))
 	}
 	d.run(insert)
 	d.equal(d.admin("SELECT evtenabled FROM pg_event_trigger"), "A")
@@ -181,12 +201,13 @@ func repeatAndUnprotect(d database) {
 	d.protect().refuses("jobs", former, "stale_token")
 
 	migration := d.run("fencepost guard sql --dialect postgres --plain --unprotect-login jobs --protect-login web=@@")
-	d.equal(d.admin("SET search_path = mine;"+migration+"SHOW search_path"), "mine")
+	d.awaitNoSession("jobs")
+	d.equal(d.open(d.administrator, "").do("SET search_path = mine;"+migration+"SHOW search_path"), "mine")
 	d.refuses("web", former, "stale_token")
 }
 
 func loginGivesNoPower(d database) {
-	d.admin(`CREATE ROLE loader LOGIN IN ROLE pg_write_all_data, jobs;
+	d.admin(`CREATE ROLE loader LOGIN IN ROLE pg_write_all_data, jobs; SET ROLE ` + d.administrator + `;
 		ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO shop, PUBLIC; ALTER DEFAULT PRIVILEGES GRANT ALL ON SCHEMAS TO shop;
 		ALTER DEFAULT PRIVILEGES REVOKE ALL ON FUNCTIONS FROM PUBLIC`)
 	job := d.open("jobs", d.protect().takeOver())
@@ -216,7 +237,7 @@ func unusualNames(d database) {
 	const job = `fencepost lock "$LEASE" --fence-login -- ` + insert
 	_, repair, _ := strings.Cut(d.fails(job, "is not protected"), "run: ")
 	d.awaitNoSession(strings.ReplaceAll(login, "'", "''"))
-	d.as("postgres").run(repair)
+	d.asAdmin().run(repair)
 	d.run(job)
 	d.fails(insert, "token_required")
 	wantWord := func(script, before, after, variable string) {
@@ -227,11 +248,11 @@ func unusualNames(d database) {
 	wantWord(insert, "under fencepost lock ", " --fence-login", "LEASE")
 	wantWord(fenced+"true", "under: fencepost lock ", " --fence-login", "LEASE")
 	wantWord("PGUSER=web "+job, "PGUSER=", ", and use", "LOGIN")
-	wantWord(setUp(`--protect-login "$LOGIN=other"`)+" -U postgres", "add --unprotect-login ", "\n", "LOGIN")
+	wantWord(setUp(`--protect-login "$LOGIN=other"`)+" -U "+d.administrator, "add --unprotect-login ", "\n", "LOGIN")
 	d.admin(`ALTER ROLE "` + login + `" RENAME TO "$$'new"`)
 	d = d.as("$$'new").with("LOGIN=$$'new")
 	d.run(job)
-	d.as("postgres").run(setUp(`--unprotect-login "$LOGIN"`))
+	d.asAdmin().run(setUp(`--unprotect-login "$LOGIN"`))
 	d.run(insert)
 }
 
@@ -245,7 +266,7 @@ func loginDefaults(d database) {
 }
 
 func bothFences(d database) {
-	d.as("postgres").run(setUp("--protect-login jobs=@@ --protect orders --takeover-timeout 1h"))
+	d.asAdmin().run(setUp("--protect-login jobs=@@ --protect orders --takeover-timeout 1h"))
 	const both = "fencepost lock @@ --quiet --fence-login --fence orders -- "
 	former := d.open("jobs", d.run(both+"printenv PGOPTIONS"))
 	former.do("BEGIN; INSERT INTO orders VALUES (100)")
@@ -253,7 +274,7 @@ func bothFences(d database) {
 	former.wantEnded()
 	d.as("web").fails(insert, "token_required")
 	d.fails("fencepost lock @@ --fence orders -- true", "--fence-login")
-	d.as("postgres").run(setUp("--remove"))
+	d.asAdmin().run(setUp("--remove"))
 	d.run(fenced + insert)
 	d.equal(d.admin("SELECT sum(n) FROM orders"), "2")
 }

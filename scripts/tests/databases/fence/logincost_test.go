@@ -54,6 +54,34 @@ func BenchmarkLoginFence(b *testing.B) {
 	}
 }
 
+// BenchmarkOtherLogins compares the connections of an unfenced login with those under the SQL of 0.5.0.
+func BenchmarkOtherLogins(b *testing.B) {
+	server := startHosted(b, tools.Postgres(b, "18"), "--autovacuum=off")
+	released := server.create(b)
+	released.admin(releasedProtect("jobs", "@@"))
+	for _, administrator := range []string{"postgres", hosted} {
+		server.administrator = administrator
+		d := server.create(b).protect()
+		for name, options := range map[string]string{"no lease": "", "another lease": "-c fencepost.lease=other -c fencepost.token=1"} {
+			b.Run(administrator+"/"+name, func(b *testing.B) {
+				connect := func(d database) float64 {
+					s := d.open("web", options)
+					defer s.Close(b.Context())
+					return s.processorTime() / float64(time.Millisecond)
+				}
+				var extra []float64
+				for b.Loop() {
+					extra = append(extra, connect(d)-connect(released))
+				}
+				b.ReportMetric(median(extra), "ms-more")
+				if median(extra) > 1 {
+					b.Errorf("a connection takes %.2f ms more, want at most 1", median(extra))
+				}
+			})
+		}
+	}
+}
+
 // serverTime returns the processor time of the server's process for a piece of work.
 func serverTime(d database, options string, work func(session)) float64 {
 	s := d.open("jobs", options)

@@ -17,8 +17,7 @@ import (
 
 func TestLoginFenceWithFaults(t *testing.T) {
 	faults := must.Get(strconv.Atoi(cmp.Or(os.Getenv("FENCEPOST_TEST_FAULTS"), "0")))
-	eachVersion(t, func(t *testing.T, bin string) {
-		server := startWithRoles(t, bin)
+	eachAdministrator(t, func(t *testing.T, server database) {
 		for name, check := range map[string]func(database){
 			"a late lock":                   lateLock,
 			"a late eviction":               lateEviction,
@@ -45,7 +44,7 @@ func lateLock(d database) {
 			late := g.start("--fence-login", "echo started")
 			g.awaitMessage()
 			late.Signal(signal)
-			d.await("SELECT count(*) = 0 FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE usename = 'jobs' AND datname = '@@'")
+			d.await("SELECT count(*) = 0 FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE usename = 'jobs' AND datname = '@@' AND locktype <> 'advisory'")
 			d.expire()
 			newer := d.open("jobs", d.takeOver())
 
@@ -111,7 +110,7 @@ func (d database) wantShutOut(l *cli.Lock) {
 }
 
 func jobInAuthentication(d database) {
-	d.as("postgres").run(setUp("--protect-login secret=@@"))
+	d.asAdmin().run(setUp("--protect-login secret=@@"))
 	d = d.as("secret").with("PGPASSWORD=hush")
 	g := d.gateAt("SCRAM-SHA-256", 3) // lock connects twice
 	former := g.start("--fence-login", "PGOPTIONS=\"$PGOPTIONS -c default_transaction_isolation=serializable\" "+insert)

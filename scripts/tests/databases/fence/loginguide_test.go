@@ -28,9 +28,15 @@ func (d database) runGuide(heading string) {
 			}
 		}
 	}
-	if out := d.as("postgres").run(script); !regexp.MustCompile(shown).MatchString(out) {
+	if out := d.asAdmin().run(script); !regexp.MustCompile(shown).MatchString(out) {
 		d.t.Fatalf("%s\nprinted %q, want %q", script, out, shown)
 	}
+}
+
+// exemptWeb follows the guide's advice for a serializable login.
+func (d database) exemptWeb() {
+	advice := testdocs.Blocks(d.t, loginGuide, "Serializable logins", "sql")[0].Text
+	d.admin(strings.Replace(advice, "shop", d.name, 1))
 }
 
 func TestLoginGuide(t *testing.T) {
@@ -58,6 +64,18 @@ func TestLoginGuide(t *testing.T) {
 		d.refuses("postgres", "", "broken")
 		d.runGuide("If nobody can connect")
 		d.refuses("jobs", "", "token_required")
+	})
+}
+
+func TestLoginGuideWithoutASuperuser(t *testing.T) {
+	eachVersion(t, func(t *testing.T, bin string) {
+		d := onServer(t, dbserver.StartPostgres(t, bin, hostedFlag(t, bin)))
+		d.admin("CREATE ROLE hosted LOGIN CREATEROLE CREATEDB")
+		d.administrator = hosted
+		d.runGuide("An example")
+		for _, heading := range []string{"See and reset the token", "Dumps", "Free the login", "Remove the trigger"} {
+			d.with("PGDATABASE=shop").runGuide(heading)
+		}
 	})
 }
 

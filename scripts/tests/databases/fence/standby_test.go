@@ -18,8 +18,8 @@ func (d database) catchUp(primary database) {
 }
 
 func TestLoginFenceWithAStandby(t *testing.T) {
-	eachVersion(t, func(t *testing.T, bin string) {
-		d := startWithRoles(t, bin).create(t)
+	eachAdministrator(t, func(t *testing.T, server database) {
+		d := server.create(t)
 		standby := d.on(d.server.StartStandby())
 		const serializable = "-c default_transaction_isolation=serializable"
 		standby.open("web", serializable).do("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE orders; COMMIT")
@@ -32,7 +32,16 @@ func TestLoginFenceWithAStandby(t *testing.T) {
 		standby.refuses("jobs", "", "token_required")
 		standby.refuses("jobs", former, "stale_token")
 		standby.wantNoStart("is a standby")
-		survivor := standby.open("jobs", current)
+		survivors := map[string]session{}
+		for _, statement := range []string{"BEGIN READ WRITE", "RESET ALL", "DISCARD ALL"} {
+			survivors[statement] = standby.open("jobs", current)
+		}
+		web := standby.open("web", "")
+
+		d.exemptWeb()
+		standby.catchUp(d)
+		d.equal(standby.open("web", serializable).do("SHOW default_transaction_isolation"), "serializable")
+		d.admin("ALTER ROLE web IN DATABASE @@ RESET ALL")
 
 		// The job passes a dead host, and a standby that does not know its token yet.
 		standby.admin("SELECT pg_wal_replay_pause()")
@@ -43,7 +52,7 @@ func TestLoginFenceWithAStandby(t *testing.T) {
 		}
 		standby.admin("SELECT pg_wal_replay_resume()")
 
-		d.as("postgres").run(setUp("--unprotect-login jobs"))
+		d.asAdmin().run(setUp("--unprotect-login jobs"))
 		standby.catchUp(d)
 		standby.open("jobs", "")
 		d.runGuide("Remove the trigger")
@@ -56,9 +65,16 @@ func TestLoginFenceWithAStandby(t *testing.T) {
 
 		// The guide states this limit: only the next lock ends a session that has survived a promotion.
 		standby.admin("SELECT pg_promote()")
-		survivor.do("INSERT INTO orders VALUES (1)")
+		web.do("INSERT INTO orders VALUES (1)")
+		for statement, survivor := range survivors {
+			survivor.fails("INSERT INTO orders VALUES (1)", "read-only")
+			survivor.do(statement)
+			survivor.do("INSERT INTO orders VALUES (1)")
+		}
 		standby.takeOver()
-		survivor.wantEnded()
+		for _, survivor := range survivors {
+			survivor.wantEnded()
+		}
 	})
 }
 

@@ -1,69 +1,38 @@
--- The login fence: a login belongs to a lease, and connects only with its current token.
--- See docs/guide/fence-login.md.
-DO $set_up$
-DECLARE
-  callers_path pg_catalog.text := pg_catalog.current_setting('search_path');
-  command      pg_catalog.text;
-  wanted       pg_catalog.record;
-  bound        pg_catalog.record;
-BEGIN
-  PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
-  IF current_setting('server_version_num')::int < 170000 THEN
-    RAISE EXCEPTION 'the login fence needs PostgreSQL 17 or later. On this server, use --protect TABLE, and lock --fence TABLE';
-  END IF;
-
-  -- Whoever owns a part of the schema could run code as the installer at each login.
-  CREATE SCHEMA IF NOT EXISTS fencepost_login;
-  IF EXISTS (SELECT FROM pg_roles WHERE NOT rolsuper AND rolname <> current_user AND oid IN (
-    SELECT nspowner FROM pg_namespace WHERE nspname = 'fencepost_login'
-    UNION SELECT relowner FROM pg_class WHERE relnamespace = 'fencepost_login'::regnamespace
-    UNION SELECT proowner FROM pg_proc WHERE pronamespace = 'fencepost_login'::regnamespace))
-  THEN
-    RAISE EXCEPTION 'another role owns the schema fencepost_login, or a part of it'
-      USING HINT = 'Run DROP SCHEMA fencepost_login CASCADE, and repeat the set-up at once.';
-  END IF;
-
-  CREATE TABLE IF NOT EXISTS fencepost_login.tokens (lease text PRIMARY KEY, token bigint NOT NULL DEFAULT 0);
-
-  -- Privileges alone would not stop the members of pg_write_all_data.
-  CREATE OR REPLACE FUNCTION fencepost_login.only_owner() RETURNS trigger
-  LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-  BEGIN
-    IF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = TG_RELID), 'USAGE') THEN
-      RAISE insufficient_privilege USING MESSAGE = 'permission denied for table fencepost_login.tokens';
-    END IF;
-    RETURN NULL;
-  END $$;
-  CREATE OR REPLACE TRIGGER only_owner BEFORE INSERT OR UPDATE OR DELETE ON fencepost_login.tokens EXECUTE FUNCTION fencepost_login.only_owner();
-
-  -- A setting of the role names its lease, and only an administrator can store that setting.
-  -- It is not in our table, so that other logins never depend on the table.
   CREATE OR REPLACE FUNCTION fencepost_login.logins() RETURNS TABLE (login name, lease text)
   LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
     SELECT pg_get_userbyid(setrole), substr(setting, strpos(setting, '=') + 1)
     FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting
     WHERE datname = current_database() AND starts_with(setting, 'fencepost.login_lease=')
-  $$;
-
-  -- Quotes a name for a command in a hint.
-  CREATE OR REPLACE FUNCTION fencepost_login.shell_word(word text) RETURNS text
-  LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$
-    SELECT CASE WHEN word ~ '^[A-Za-z0-9_.:/-]+$' THEN word ELSE $q$'$q$ || replace(word, $q$'$q$, $q$'\''$q$) || $q$'$q$ END
+    UNION ALL
+    SELECT rolname, key FROM fencepost_login.bindings() stored, jsonb_each(stored->'leases'), pg_get_userbyid((value->>'role')::oid) rolname
+    WHERE value->>'state' = 'listed' AND to_regrole(quote_ident(rolname)) IS NOT NULL
+      AND (stored->>'database')::oid = (SELECT oid FROM pg_database WHERE datname = current_database())
+      AND (rolname = value->>'name' OR (stored->>'function')::oid = 'fencepost_login.bindings'::regproc::oid)
   $$;
 
   -- A session is in pg_stat_activity before this takes its snapshot. So either it sees a new token, or evict sees it.
+  -- The roles are written into its body. So another login without a lease needs nothing else of this
+  -- schema, and an administrator can connect to repair it.
+  EXECUTE replace(replace($admit$
   CREATE OR REPLACE FUNCTION fencepost_login.admit() RETURNS event_trigger
   LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
   DECLARE
     the_lease text := current_setting('fencepost.lease', true);
+    the_role  oid := to_regrole(quote_ident(session_user));
     the_token text;
     bound     record;
     newest    bigint;
   BEGIN
-    IF the_lease IS NULL AND current_setting('fencepost.login_lease', true) IS NULL THEN
+    IF the_lease IS NULL AND current_setting('fencepost.login_lease', true) IS NULL AND the_role <> ALL ('<listed roles>'::oid[]) THEN
       RETURN;
     END IF;
     the_token := nullif(current_setting('fencepost.token', true), '');
+    -- A move of the lease needs this lock for itself.
+    IF the_token IS NOT NULL AND the_role = ANY ('<all roles>'::oid[]) THEN
+      IF NOT pg_try_advisory_lock_shared(hashtextextended('fencepost login ' || the_lease, 0)) THEN
+        RAISE EXCEPTION 'wrong_lease: lease % is moving to another login', the_lease USING ERRCODE = 'LF002';
+      END IF;
+    END IF;
     SELECT * INTO bound FROM fencepost_login.logins() WHERE login = session_user OR lease = the_lease ORDER BY login <> session_user LIMIT 1;
     IF NOT FOUND THEN
       RETURN;
@@ -82,6 +51,7 @@ BEGIN
           HINT = format('Remove them where they are set, for example with: ALTER ROLE %I RESET fencepost.token', bound.login);
       END IF;
       PERFORM set_config('fencepost.lock', 'admitted', false);
+      PERFORM set_config('fencepost.login_lease', bound.lease, false);
       RETURN;
     END IF;
 
@@ -95,9 +65,15 @@ BEGIN
       RAISE EXCEPTION 'stale_token: token % is too old, login % has accepted token %', the_token, bound.login, newest USING ERRCODE = 'LF001';
     ELSIF newest IS NULL OR the_token::bigint > newest AND NOT pg_is_in_recovery() THEN -- a standby may lag
       RAISE EXCEPTION 'token_required: lock has not stored token % of lease % in this database', the_token, the_lease
-        USING ERRCODE = 'LF003', HINT = 'Give fencepost lock --fence-login the same database as the job.';
+        USING ERRCODE = 'LF003', HINT = 'Give fencepost lock --fence-login the same database as the job. After a restore or a failover, start the job again.';
     END IF;
-  END $$;
+    -- No lock ends a session on a standby, and it survives a promotion.
+    IF pg_is_in_recovery() THEN
+      PERFORM set_config('default_transaction_read_only', 'on', false);
+    END IF;
+  END $$ $admit$,
+    '<listed roles>', ARRAY (SELECT value->>'role' FROM jsonb_each(bindings) WHERE value->>'state' = 'listed')::text),
+    '<all roles>', ARRAY (SELECT value->>'role' FROM jsonb_each(bindings))::text);
 
   -- Stores a token of the calling login's lease. It writes an equal one too, so that a retry waits for durability again.
   CREATE OR REPLACE FUNCTION fencepost_login.raise(the_token bigint) RETURNS void
@@ -158,46 +134,4 @@ BEGIN
       HINT = format('Have its transaction manager finish it, or run as an administrator: ROLLBACK PREPARED %L', blocker.gid);
   END $$;
 
-  -- Default privileges may have granted more. Everybody may read, because pg_dump fails otherwise.
-  FOR command IN
-    SELECT format('REVOKE ALL ON %s FROM %s CASCADE', object, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END) FROM (
-      SELECT 'SCHEMA fencepost_login', nspowner, nspacl FROM pg_namespace WHERE nspname = 'fencepost_login'
-      UNION ALL SELECT 'fencepost_login.tokens', relowner, relacl FROM pg_class WHERE oid = 'fencepost_login.tokens'::regclass
-    ) objects (object, owner, acl), aclexplode(acl) WHERE grantee <> owner
-  LOOP
-    EXECUTE command;
-  END LOOP;
-  GRANT USAGE ON SCHEMA fencepost_login TO PUBLIC;
-  GRANT SELECT ON fencepost_login.tokens TO PUBLIC;
-  GRANT EXECUTE ON FUNCTION fencepost_login.logins, fencepost_login.raise, fencepost_login.evict TO PUBLIC;
-
-  IF NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'fencepost_login') THEN
-    CREATE EVENT TRIGGER fencepost_login ON login EXECUTE FUNCTION fencepost_login.admit();
-  END IF;
-  ALTER EVENT TRIGGER fencepost_login ENABLE ALWAYS;
-
-  FOR wanted IN SELECT login, lease, rolsuper FROM (VALUES {logins}) given (login, lease) LEFT JOIN pg_roles ON rolname::text = login LOOP
-    IF wanted.rolsuper IS NULL THEN
-      RAISE EXCEPTION 'there is no login %', wanted.login USING HINT = format('Run: CREATE ROLE %I LOGIN', wanted.login);
-    ELSIF wanted.login IN (session_user, current_user) THEN
-      RAISE EXCEPTION 'login % runs this set-up, and would lock itself out', wanted.login USING HINT = 'Give the job a login of its own.';
-    ELSIF wanted.rolsuper THEN
-      RAISE EXCEPTION 'login % is a superuser', wanted.login USING HINT = 'Give the job a login of its own.';
-    END IF;
-    PERFORM pg_stat_clear_snapshot();
-    SELECT * INTO bound FROM fencepost_login.logins() WHERE login = wanted.login OR lease = wanted.lease;
-    IF FOUND AND (bound.login <> wanted.login OR bound.lease <> wanted.lease) THEN
-      RAISE EXCEPTION 'login % already belongs to lease %', bound.login, bound.lease
-        USING HINT = format('Each lease has one login of its own. To change it, stop the job, and add --unprotect-login %s', fencepost_login.shell_word(bound.login));
-    ELSIF NOT FOUND AND EXISTS (SELECT FROM pg_stat_activity WHERE usename = wanted.login AND datname = current_database()) THEN
-      RAISE EXCEPTION 'login % has open sessions, whose program would be locked out', wanted.login
-        USING HINT = format('Stop the job, or give it a login of its own. To see them, run: SELECT * FROM pg_stat_activity WHERE usename = %L', wanted.login);
-    ELSIF NOT FOUND AND EXISTS (SELECT FROM pg_stat_activity WHERE usesysid IS NOT NULL AND usename IS NULL AND datname = current_database()) THEN
-      RAISE EXCEPTION 'a dropped login has open sessions, which may be those of a former holder'
-        USING HINT = 'End them. To see them, run: SELECT * FROM pg_stat_activity WHERE usesysid IS NOT NULL AND usename IS NULL';
-    END IF;
-    INSERT INTO fencepost_login.tokens (lease) VALUES (wanted.lease) ON CONFLICT DO NOTHING;
-    EXECUTE format('ALTER ROLE %I IN DATABASE %I SET fencepost.login_lease = %L', wanted.login, current_database(), wanted.lease);
-  END LOOP;
-  PERFORM set_config('search_path', callers_path, true);
-END $set_up$;
+  GRANT EXECUTE ON FUNCTION fencepost_login.bindings, fencepost_login.logins, fencepost_login.raise, fencepost_login.evict TO PUBLIC;
