@@ -3,8 +3,8 @@ package pgfence
 import (
 	"embed"
 	"fmt"
+	"regexp"
 	"strings"
-	"text/template"
 
 	"fencepost/fsm"
 )
@@ -12,7 +12,7 @@ import (
 // maxLoginBytes is the length at which PostgreSQL would cut a name.
 const maxLoginBytes = 63
 
-// loginSQL has the template setup.sql, and the parts that it includes.
+// loginSQL has two scripts, and the parts that they include.
 //
 //go:embed login/*.sql
 var loginSQL embed.FS
@@ -43,14 +43,32 @@ func LoginSetUp(protect, unprotect []string) (string, error) {
 		}
 		rows = append(rows, fmt.Sprintf("(%s, %s)", literal(login), literal(lease)))
 	}
-	parts, err := template.ParseFS(loginSQL, "login/*.sql")
+	script := "{script-protect.sql}"
+	if len(rows) == 0 {
+		script = "{script-unprotect.sql}"
+	}
+	script, err := includeFiles(script)
 	if err != nil {
 		return "", err
 	}
-	logins := map[string]string{"Protect": strings.Join(rows, ", "), "Unprotect": strings.Join(freed, ", ")}
-	var script strings.Builder
-	err = parts.ExecuteTemplate(&script, "setup.sql", logins)
-	return script.String(), err
+	logins := strings.NewReplacer("{protect}", strings.Join(rows, ", "), "{unprotect}", strings.Join(freed, ", "))
+	return logins.Replace(script), nil
+}
+
+// includeFiles replaces each {name.sql} by that file. text/template would make the program 4 MB larger.
+func includeFiles(text string) (string, error) {
+	for _, match := range regexp.MustCompile(`\{([a-z-]+\.sql)\}`).FindAllStringSubmatch(text, -1) {
+		file, err := loginSQL.ReadFile("login/" + match[1])
+		if err != nil {
+			return "", err
+		}
+		part, err := includeFiles(string(file))
+		if err != nil {
+			return "", err
+		}
+		text = strings.Replace(text, match[0], part, 1)
+	}
+	return text, nil
 }
 
 // literal quotes text for SQL. The result is safe inside dollar quotes, and in any client encoding.

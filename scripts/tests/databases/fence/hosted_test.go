@@ -15,7 +15,8 @@ const hosted = "hosted"
 func hostedFlag(t testing.TB, bin string) string {
 	testtools.Need(t, "cc")
 	const source = "scripts/tests/databases/fence/testdata/hosted.c"
-	const build = `cc -shared -fPIC -I "$(%[1]s/pg_config --includedir-server)" -I "$(%[1]s/pg_config --includedir)" -o hosted.so "$ROOT/%s"`
+	// The headers may come from a system that had xlocale.h, which is now a part of locale.h.
+	const build = `touch xlocale.h; cc -shared -fPIC -I . -I "$(%[1]s/pg_config --includedir-server)" -I "$(%[1]s/pg_config --includedir)" -o hosted.so "$ROOT/%s"`
 	return "--shared_preload_libraries=" + tools.Install(t, fmt.Sprintf(build, bin, source), source) + "/hosted.so"
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 func TestLoginFenceWithFaults(t *testing.T) {
-	faults := must.Get(strconv.Atoi(cmp.Or(os.Getenv("FENCEPOST_TEST_FAULTS"), "0")))
+	faults := must.Get(strconv.Atoi(cmp.Or(os.Getenv("FENCEPOST_TEST_FAULTS"), "0"))) / 2 // for each administrator
 	eachAdministrator(t, func(t *testing.T, server database) {
 		for name, check := range map[string]func(database){
 			"a late lock":                   lateLock,

@@ -11,24 +11,27 @@
   $$;
 
   -- A session is in pg_stat_activity before this takes its snapshot. So either it sees a new token, or evict sees it.
-  -- The roles are written into its body. So another login without a lease needs nothing else of this
-  -- schema, and an administrator can connect to repair it.
-  EXECUTE replace(replace($admit$
+  -- The roles and leases are written into its body. So other connections are quick and need nothing else
+  -- of this schema, and an administrator can connect to repair it.
+  EXECUTE replace(replace(replace($admit$
   CREATE OR REPLACE FUNCTION fencepost_login.admit() RETURNS event_trigger
   LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
   DECLARE
     the_lease text := current_setting('fencepost.lease', true);
-    the_role  oid := to_regrole(quote_ident(session_user));
     the_token text;
     bound     record;
     newest    bigint;
   BEGIN
-    IF the_lease IS NULL AND current_setting('fencepost.login_lease', true) IS NULL AND the_role <> ALL ('<listed roles>'::oid[]) THEN
-      RETURN;
+    IF current_setting('fencepost.login_lease', true) IS NULL AND to_regrole(quote_ident(session_user))::oid <> ALL ('<listed roles>') THEN
+      IF the_lease IS NULL THEN
+        RETURN;
+      ELSIF hashtextextended(the_lease, 0) <> ALL ('<leases>') THEN
+        RETURN;
+      END IF;
     END IF;
     the_token := nullif(current_setting('fencepost.token', true), '');
     -- A move of the lease needs this lock for itself.
-    IF the_token IS NOT NULL AND the_role = ANY ('<all roles>'::oid[]) THEN
+    IF the_token IS NOT NULL AND to_regrole(quote_ident(session_user))::oid = ANY ('<all roles>') THEN
       IF NOT pg_try_advisory_lock_shared(hashtextextended('fencepost login ' || the_lease, 0)) THEN
         RAISE EXCEPTION 'wrong_lease: lease % is moving to another login', the_lease USING ERRCODE = 'LF002';
       END IF;
@@ -73,6 +76,7 @@
     END IF;
   END $$ $admit$,
     '<listed roles>', ARRAY (SELECT value->>'role' FROM jsonb_each(bindings) WHERE value->>'state' = 'listed')::text),
+    '<leases>', ARRAY (SELECT hashtextextended(key, 0) FROM jsonb_each(bindings))::text),
     '<all roles>', ARRAY (SELECT value->>'role' FROM jsonb_each(bindings))::text);
 
   -- Stores a token of the calling login's lease. It writes an equal one too, so that a retry waits for durability again.

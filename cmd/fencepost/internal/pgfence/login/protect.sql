@@ -4,7 +4,7 @@
     previous jsonb;
     how      text;
   BEGIN
-    FOR wanted IN SELECT login, lease, oid AS role, rolsuper FROM (VALUES {{.Protect}}) given (login, lease) LEFT JOIN pg_roles ON rolname::text = login LOOP
+    FOR wanted IN SELECT login, lease, oid AS role, rolsuper FROM (VALUES {protect}) given (login, lease) LEFT JOIN pg_roles ON rolname::text = login LOOP
       IF wanted.rolsuper IS NULL THEN
         RAISE EXCEPTION 'there is no login %', wanted.login USING HINT = format('Run: CREATE ROLE %I LOGIN', wanted.login);
       ELSIF wanted.login IN (session_user, current_user) THEN
@@ -29,7 +29,8 @@
       previous := bindings->wanted.lease;
       CONTINUE WHEN previous->>'state' = 'setting';
       IF (previous->>'role')::oid <> wanted.role THEN
-{{template "move.sql"}}      ELSIF previous IS NULL AND to_regclass('fencepost_login.tokens') IS NOT NULL THEN
+{move.sql}
+      ELSIF previous IS NULL AND to_regclass('fencepost_login.tokens') IS NOT NULL THEN
         IF EXISTS (SELECT FROM fencepost_login.tokens WHERE lease = wanted.lease AND token > 0) THEN
           RAISE WARNING 'lease % has a token here, but its former login is unknown', wanted.lease
             USING HINT = format('If that was not %s, end its sessions before you start the job.', wanted.login);

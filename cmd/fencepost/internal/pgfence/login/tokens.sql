@@ -32,7 +32,7 @@
   END IF;
 
   INSERT INTO fencepost_login.tokens (lease)
-    SELECT lease FROM (VALUES {{.Protect}}) given (login, lease) EXCEPT SELECT lease FROM fencepost_login.tokens
+    SELECT lease FROM (VALUES {protect}) given (login, lease) EXCEPT SELECT lease FROM fencepost_login.tokens
     ON CONFLICT DO NOTHING;
 
   -- Default privileges may have granted more. Everybody may read, because pg_dump fails otherwise.

@@ -4,7 +4,7 @@
     login text;
     bound record;
   BEGIN
-    FOREACH login IN ARRAY ARRAY[{{.Unprotect}}]::text[] LOOP
+    FOREACH login IN ARRAY ARRAY[{unprotect}]::text[] LOOP
       SELECT key AS lease, value->>'state' AS state INTO bound FROM jsonb_each(bindings) WHERE value->>'name' = login AND value->>'state' <> 'freed';
       IF bound.state = 'listed' AND NOT may_change THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied to free login %s', login),
