@@ -28,11 +28,18 @@ func startHosted(t testing.TB, bin string, flags ...string) database {
 	return d
 }
 
-// eachAdministrator runs a test with each version, on a server of a superuser and on a hosted one.
-func eachAdministrator(t *testing.T, test func(t *testing.T, server database)) {
+var administrators = []string{"superuser", hosted}
+
+// eachAdministrator runs a test with each version, on a server for each of these administrators.
+func eachAdministrator(t *testing.T, kinds []string, test func(t *testing.T, server database)) {
 	eachVersion(t, func(t *testing.T, bin string) {
-		t.Run("superuser", func(t *testing.T) { test(t, startWithRoles(t, bin)) })
-		t.Run(hosted, func(t *testing.T) { test(t, startHosted(t, bin)) })
+		for _, kind := range kinds {
+			start := startWithRoles
+			if kind == hosted {
+				start = startHosted
+			}
+			t.Run(kind, func(t *testing.T) { test(t, start(t, bin)) })
+		}
 	})
 }
 

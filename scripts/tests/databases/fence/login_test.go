@@ -10,7 +10,7 @@ import (
 )
 
 func TestLoginFence(t *testing.T) {
-	eachAdministrator(t, func(t *testing.T, server database) {
+	eachAdministrator(t, administrators, func(t *testing.T, server database) {
 		for name, check := range map[string]func(database){
 			"only the current token connects":    onlyCurrentToken,
 			"only the login's sessions end":      sessionsEnd,

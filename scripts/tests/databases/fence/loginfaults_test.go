@@ -11,13 +11,14 @@ import (
 
 	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testtools"
 	"fencepost/scripts/tests/databases/internal/dbserver"
 	"fencepost/scripts/tests/databases/internal/must"
 )
 
 func TestLoginFenceWithFaults(t *testing.T) {
-	faults := must.Get(strconv.Atoi(cmp.Or(os.Getenv("FENCEPOST_TEST_FAULTS"), "0"))) / 2 // for each administrator
-	eachAdministrator(t, func(t *testing.T, server database) {
+	faults := must.Get(strconv.Atoi(cmp.Or(os.Getenv("FENCEPOST_TEST_FAULTS"), "0")))
+	eachAdministrator(t, testtools.Sample(administrators), func(t *testing.T, server database) {
 		for name, check := range map[string]func(database){
 			"a late lock":                   lateLock,
 			"a late eviction":               lateEviction,
