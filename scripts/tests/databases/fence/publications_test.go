@@ -85,6 +85,7 @@ func otherPublications(d database) {
 	d.equal(admin.run(setUp("--protect-login jobs=@@")), "")
 	d.contains(admin.run(setUp("--plain --outbox")), "publication of_schema includes public.fencepost_outbox")
 	d.admin("CREATE PUBLICATION everything FOR ALL TABLES")
+	d.open("shop", "").do("BEGIN; LOCK orders") // the warning must not wait for it
 	d.contains(admin.run(setUp("--protect-login jobs=@@")), "publication everything includes fencepost_login.tokens")
 	d.equal(admin.run(setUp("--unprotect-login jobs")), "")
 }
