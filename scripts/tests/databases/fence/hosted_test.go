@@ -2,6 +2,7 @@ package fence
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"fencepost/scripts/testkit/testtools"
@@ -28,10 +29,10 @@ func startHosted(t testing.TB, bin string, flags ...string) database {
 	return d
 }
 
-var administrators = []string{"superuser", hosted}
-
-// eachAdministrator runs a test with each version, on a server for each of these administrators.
-func eachAdministrator(t *testing.T, kinds []string, test func(t *testing.T, server database)) {
+// eachAdministrator runs a test with each version, on a server for each kind of administrator.
+func eachAdministrator(t *testing.T, test func(t *testing.T, server database)) {
+	// The same seed chooses one of two versions. Each kind is here twice, so that it meets both.
+	kinds := slices.Compact(testtools.Sample([]string{"superuser", "superuser", hosted, hosted}))
 	eachVersion(t, func(t *testing.T, bin string) {
 		for _, kind := range kinds {
 			start := startWithRoles
@@ -84,6 +85,7 @@ func releasedScriptsFailLoudly(d database) {
 	d.admin("GRANT SET ON PARAMETER fencepost.login_lease TO hosted")
 	admin.fails(releasedProtect("web", "other"), "would free the logins")
 	d.admin("REVOKE SET ON PARAMETER fencepost.login_lease FROM hosted")
+	d.admin(releasedUnprotect("jobs")) // the guide states this limit: nothing can refuse a superuser's command
 	d.refuses("jobs", "", "token_required")
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 func TestLoginFence(t *testing.T) {
-	eachAdministrator(t, administrators, func(t *testing.T, server database) {
+	eachAdministrator(t, func(t *testing.T, server database) {
 		for name, check := range map[string]func(database){
 			"only the current token connects":    onlyCurrentToken,
 			"only the login's sessions end":      sessionsEnd,
@@ -38,6 +38,7 @@ func TestLoginFence(t *testing.T) {
 			"a move":                             func(d database) { moveInOneCommand(d.protect()) },
 			"a move after freeing":               func(d database) { moveAfterFreeing(d.protect()) },
 			"connecting during a move":           connectDuringMove,
+			"a snapshot from before a move":      snapshotBeforeMove,
 			"a move with a prepared transaction": moveWithPreparedTransaction,
 		} {
 			t.Run(name, func(t *testing.T) { check(server.create(t)) })

@@ -11,14 +11,13 @@ import (
 
 	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/poll"
-	"fencepost/scripts/testkit/testtools"
 	"fencepost/scripts/tests/databases/internal/dbserver"
 	"fencepost/scripts/tests/databases/internal/must"
 )
 
 func TestLoginFenceWithFaults(t *testing.T) {
 	faults := must.Get(strconv.Atoi(cmp.Or(os.Getenv("FENCEPOST_TEST_FAULTS"), "0")))
-	eachAdministrator(t, testtools.Sample(administrators), func(t *testing.T, server database) {
+	eachAdministrator(t, func(t *testing.T, server database) {
 		for name, check := range map[string]func(database){
 			"a late lock":                   lateLock,
 			"a late eviction":               lateEviction,
@@ -122,11 +121,13 @@ func jobInAuthentication(d database) {
 	d.wantShutOut(former)
 }
 
+const stallFunction = `CREATE FUNCTION stall() RETURNS event_trigger LANGUAGE plpgsql AS
+	$$ BEGIN PERFORM pg_advisory_xact_lock(1) WHERE current_setting('application_name') = 'stalled'; END $$`
+
 // Triggers fire in the order of their names. These two hold a session before and after its admission.
 func jobInTrigger(d database) {
 	admin := d.protect().open("postgres", "")
-	admin.do(`CREATE FUNCTION stall() RETURNS event_trigger LANGUAGE plpgsql AS
-		$$ BEGIN PERFORM pg_advisory_xact_lock(1) WHERE current_setting('application_name') = 'stalled'; END $$`)
+	admin.do(stallFunction)
 	for _, name := range []string{"earlier", "later"} {
 		admin.do("SELECT pg_advisory_lock(1); CREATE EVENT TRIGGER " + name + " ON login EXECUTE FUNCTION stall()")
 		former := d.start("--fence-login", "PGAPPNAME=stalled "+insert)

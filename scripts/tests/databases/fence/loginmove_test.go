@@ -1,5 +1,7 @@
 package fence
 
+import "fmt"
+
 const (
 	move        = "--unprotect-login jobs --protect-login web=@@"
 	moveRefused = "login jobs has open sessions"
@@ -36,6 +38,7 @@ func moveAfterFreeing(d database) {
 	reconnected.Close(d.t.Context())
 	d.awaitNoSession("jobs")
 
+	d.open("jobs", options).do("DISCARD ALL") // the guide states this limit: the move can't find this session
 	harmless := d.open("jobs", "")
 	d.asAdmin().run(setUp("--unprotect-login jobs"))
 	d.asAdmin().run(setUp("--protect-login web=@@"))
@@ -52,6 +55,34 @@ func connectDuringMove(d database) {
 	d.open("shop", "")
 	admin.do("ROLLBACK")
 	d.open("jobs", options)
+}
+
+// The former holder's connection takes its snapshot during the move, and is checked after it.
+func snapshotBeforeMove(server database) {
+	for _, freedEarlier := range []bool{false, true} {
+		d := server.create(server.t).protect()
+		const isolation = " -c default_transaction_isolation=serializable"
+		options := d.takeOver() + isolation + " -c application_name=stalled"
+		d.awaitNoSession("jobs")
+		if freedEarlier {
+			d.asAdmin().run(setUp("--unprotect-login jobs"))
+		}
+		d.admin(stallFunction + "; CREATE EVENT TRIGGER earlier ON login EXECUTE FUNCTION stall()")
+		admin := d.open(d.administrator, "")
+		admin.do("BEGIN; SELECT pg_advisory_lock(1);" + d.plainSetUp(move))
+		outcome := inBackground(func() error {
+			former, err := d.dial("jobs", options)
+			if err == nil {
+				_, err = former.try("INSERT INTO orders VALUES (1)")
+			}
+			return err
+		})
+		d.await("SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = '@@'")
+		admin.do("COMMIT")
+		d.open("web", d.as("web").takeOver()+isolation)
+		admin.do("SELECT pg_advisory_unlock(1)")
+		d.contains(fmt.Sprint(<-outcome), "wrong_lease")
+	}
 }
 
 func moveWithPreparedTransaction(d database) {

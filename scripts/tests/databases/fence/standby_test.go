@@ -18,7 +18,7 @@ func (d database) catchUp(primary database) {
 }
 
 func TestLoginFenceWithAStandby(t *testing.T) {
-	eachAdministrator(t, testtools.Sample(administrators), func(t *testing.T, server database) {
+	eachAdministrator(t, func(t *testing.T, server database) {
 		d := server.create(t)
 		standby := d.on(d.server.StartStandby())
 		const serializable = "-c default_transaction_isolation=serializable"

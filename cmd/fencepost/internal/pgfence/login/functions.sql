@@ -36,6 +36,14 @@
         RAISE EXCEPTION 'wrong_lease: lease % is moving to another login', the_lease USING ERRCODE = 'LF002';
       END IF;
     END IF;
+    -- At these levels, the snapshot may be from before a move. A function's definition is always the newest.
+    IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+      IF (fencepost_login.bindings()->'leases'->the_lease->>'role')::oid <> to_regrole(quote_ident(session_user))
+        AND (SELECT strpos(pg_get_functiondef(oid), prosrc) = 0 FROM pg_proc WHERE oid = 'fencepost_login.bindings'::regproc)
+      THEN
+        RAISE EXCEPTION 'wrong_lease: lease % has moved to another login', the_lease USING ERRCODE = 'LF002';
+      END IF;
+    END IF;
     SELECT * INTO bound FROM fencepost_login.logins() WHERE login = session_user OR lease = the_lease ORDER BY login <> session_user LIMIT 1;
     IF NOT FOUND THEN
       RETURN;
