@@ -30,6 +30,7 @@ func TestLoginFenceOfTheReleasedSetUp(t *testing.T) {
 			"a move after freeing":     moveAfterFreeing,
 			"connecting during a move": connectDuringUpgradingMove,
 			"freed by the release":     freedByRelease,
+			"a dump from before":       restoreOverUpgrade,
 		} {
 			t.Run(name, func(t *testing.T) {
 				d := server.create(t)
@@ -81,4 +82,14 @@ func freedByRelease(d database) {
 	d.admin(releasedUnprotect("jobs"))
 	d.run(insert)
 	d.asAdmin().fails(setUp("--protect-login web=@@"), moveRefused)
+}
+
+func restoreOverUpgrade(d database) {
+	const restore = "pg_restore --clean --single-transaction -d @@ @@.dump"
+	d.asAdmin().run("pg_dump -Fc -f @@.dump")
+	d.protect().asAdmin().fails(restore, "fencepost_login.bindings")
+	d.admin("DROP FUNCTION fencepost_login.bindings") // as the guide says
+	d.asAdmin().run(restore)
+	d.refuses("jobs", "", "token_required")
+	d.protect().run(fenced + insert)
 }
