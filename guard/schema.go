@@ -30,7 +30,7 @@ var schemas embed.FS
 func (d Dialect) Schema() (string, error) {
 	switch d {
 	case Postgres:
-		return d.read("postgres", "postgres-columns", "postgres-fence", "postgres-protect")
+		return d.read("postgres", "postgres-columns", "postgres-fence", "postgres-protect", "postgres-unnamed")
 	case MariaDB, MySQL:
 		return d.schemaInnoDB()
 	case SQLite:
@@ -57,6 +57,7 @@ var identifier = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,62}$`)
 
 // Protect is the SQL after which a table can be changed only by transactions that have guarded
 // the resource of the same name. For PostgreSQL, the name may be "schema.table".
+// Join the parts of a set-up with [Dialect.Script] or [Dialect.Plain], so that it locks no table while it waits for another.
 func (d Dialect) Protect(table string) (string, error) { return d.protect(table, "") }
 
 // ProtectBy is like Protect, with one resource for each value of a column: a row whose column
@@ -79,7 +80,7 @@ func (d Dialect) protect(table, column string) (string, error) {
 	if column != "" {
 		quotedColumn = "'" + column + "'"
 	}
-	return fmt.Sprintf("\nDO $$ BEGIN PERFORM fencepost.protect(%s, %s); END $$;\n", postgresTable(table), quotedColumn), nil
+	return changePostgresTable("protect", table, quotedColumn), nil
 }
 
 // Unprotect is the SQL that drops the triggers of [Dialect.Protect] or [Dialect.ProtectBy] from a
@@ -91,7 +92,7 @@ func (d Dialect) Unprotect(table string) (string, error) {
 	if d != Postgres {
 		return d.unprotectInnoDB(table)
 	}
-	return fmt.Sprintf("\nDO $$ BEGIN PERFORM fencepost.unprotect(%s); END $$;\n", postgresTable(table)), nil
+	return changePostgresTable("unprotect", table, "NULL"), nil
 }
 
 // checkTable fails unless the dialect can protect a table of this name.
@@ -157,7 +158,7 @@ var postgresScript string
 func (d Dialect) Script(parts ...string) string {
 	text := strings.Join(parts, "")
 	if d == Postgres {
-		return strings.Replace(postgresScript, "{script}", text, 1)
+		return strings.Replace(postgresScript, "{script}", orderPostgresLocks(text), 1)
 	}
 	return text
 }
@@ -168,6 +169,9 @@ func (d Dialect) Plain(parts ...string) string {
 	text := strings.Join(parts, "")
 	if d == MariaDB || d == MySQL {
 		return d.plainInnoDB(text)
+	}
+	if d == Postgres {
+		return orderPostgresLocks(text)
 	}
 	return text
 }
