@@ -57,7 +57,9 @@ securityContext: # of each container
 jobs: # overrides for all pods but the nodes: hooks, backups and tasks
   podLabels: {}
   podAnnotations: {} # such as {linkerd.io/inject: disabled}, if a mesh's sidecar would keep a Job from ending
-  resources: {} # by default, they request little, and have the nodes' CPU limit. Backups and tasks also have their memory limit
+  # By default, they request little. Backups and tasks have the nodes' memory limit.
+  # If the nodes have a CPU limit, backups and tasks are limited to 500m, and the others to 100m.
+  resources: {}
 
 check: # refuses an upgrade or a rollback that could lose the quorum
   enabled: true

@@ -77,6 +77,11 @@ image: {{ required "set image.repository to your build of deploy/Containerfile" 
 {{ include "fencepost.containerSettings" . }}
 {{- end }}
 
+{{- /* A quantity of CPU, such as 0.5 or 500m, in thousandths. */}}
+{{- define "fencepost.millicores" -}}
+{{ toString . | trimSuffix "m" | mulf (ternary 1 1000 (hasSuffix "m" (toString .))) | ceil | int }}
+{{- end }}
+
 {{- /*
 For any pod but a node. It takes a list: the top context, and "small" or "large". A large pod reads a
 whole backup or data directory.
@@ -84,15 +89,22 @@ whole backup or data directory.
 {{- define "fencepost.jobResources" -}}
 {{- $values := (first .).Values }}
 {{- $own := ($values.jobs).resources | default dict }}
-{{- $limits := pick ($values.resources.limits | default dict) "cpu" "memory" }}
+{{- $limits := pick ($values.resources.limits | default dict) "memory" }}
 {{- $requests := dict "cpu" "100m" "memory" "128Mi" }}
 {{- if eq (last .) "small" }}
 {{- $requests = dict "cpu" "10m" "memory" "32Mi" }}
 {{- if not ($own.requests).memory }}
 {{- $limits = set $limits "memory" "128Mi" }}
 {{- end }}
-{{- else if or $limits.cpu ($own.limits).cpu }}
-{{- $requests = set $requests "cpu" "10m" }}{{/* a request must not exceed its limit */}}
+{{- end }}
+{{- /* If the nodes have a CPU limit, a quota may demand one of every pod, and have little left. A request must not exceed its limit. */}}
+{{- $ofNodes := include "fencepost.millicores" ($values.resources.limits).cpu | int }}
+{{- if $ofNodes }}
+{{- $usual := min $ofNodes (ternary 100 500 (eq (last .) "small")) }}
+{{- $limits = set $limits "cpu" (printf "%dm" (max $usual (include "fencepost.millicores" ($own.requests).cpu))) }}
+{{- end }}
+{{- if or ($own.limits).cpu (and $ofNodes (lt $ofNodes 100)) }}
+{{- $requests = set $requests "cpu" "10m" }}
 {{- end -}}
 resources:
   {{- mergeOverwrite (dict "requests" $requests "limits" $limits) $own | toYaml | nindent 2 }}
@@ -142,7 +154,16 @@ storageClassName: {{ quote . }}
       {{- end }}
 {{- end }}
 
-{{- /* The spec of a hook's Job. It takes a dict: top, args, and whether the Secrets are optional. */}}
+{{- /* It changes with the nodes' pod template and replicas. */}}
+{{- define "fencepost.nodesHash" -}}
+{{ include (print .Template.BasePath "/nodes.yaml") . | sha256sum }}
+{{- end }}
+
+{{- define "fencepost.checkArgs" -}}
+[--timeout={{ int .Values.check.timeoutSeconds }}s, --stable-for={{ int .Values.check.stableSeconds }}s]
+{{- end }}
+
+{{- /* The spec of a hook's Job. It takes a dict: top, args, whether the Secrets are optional, and whether it precedes a rollback. */}}
 {{- define "fencepost.hook" -}}
 {{- $top := .top -}}
 backoffLimit: 0
@@ -163,11 +184,20 @@ template:
           - --replicas={{ $top.Values.replicas }}
           - --auth-file=/etc/fencepost/auth.yaml
           {{- toYaml .args | nindent 10 }}
-        {{- /* Variables, because an older image would refuse new flags. */}}
+        {{- if .rollback }}
         envFrom:
           - configMapRef: {name: {{ include "fencepost.name" $top }}-revision, optional: true}
+          - configMapRef: {name: {{ include "fencepost.name" $top }}-finished, optional: true}
+        {{- end }}
+        {{- if or .rollback $top.Values.tls.enabled }}
         env:
-          - {name: CHART_REVISION, value: "{{ if include "fencepost.connected" $top }}{{ $top.Release.Revision }}{{ end }}"}
+        {{- end }}
+          {{- if .rollback }}
+          {{- /* The hook compares these two. They are variables, because an older image would refuse new flags. */}}
+          {{- $hash := include "fencepost.nodesHash" $top }}
+          - {name: CHART_REVISION, value: "{{ $hash }},{{ $hash }}"}
+          - {name: CHART_APPLIED_REVISION, value: "$(CHART_APPLIED_REVISION),$(CHART_FINISHED_REVISION)"}
+          {{- end }}
           {{- if $top.Values.tls.enabled }}
           {{- include "fencepost.certificateEnv" $top | nindent 10 }}
           {{- end }}

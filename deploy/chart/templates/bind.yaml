@@ -19,28 +19,49 @@ template:
 {{- end }}
 
 {{- if .Values.backup.enabled }}
-{{- $spec := dict }}
-{{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print $name "-backups") | dig "spec" "volumeName" "") }}
-{{- $spec = include "fencepost.bindSpec" . | fromYaml }}
-{{- else }}
-{{- /* A finished Job stays as it is. Helm 3.19 can't roll back a refused upgrade that would have deleted an object. */}}
+{{- $spec := include "fencepost.bindSpec" . | fromYaml }}
+{{- /* A Job's pod can't be changed, so another pod needs another name. */}}
+{{- $job := printf "%s-bind-%s" $name (toJson $spec | sha256sum | trunc 8) }}
+{{- $obsolete := list $job }}
 {{- range (lookup "batch/v1" "Job" .Release.Namespace "").items }}
-{{- if and (eq (dig "labels" "app" "" .metadata) (print $name "-bind")) .status.succeeded }}
-{{- $spec = dig "annotations" "fencepost/spec" "{}" .metadata | fromJson }}
+{{- if eq (dig "labels" "app" "" .metadata) (print $name "-bind") }}
+{{- $obsolete = append $obsolete .metadata.name }}
 {{- end }}
 {{- end }}
+
+{{- /* helm-diff renders an upgrade without seeing the cluster. */}}
+{{- $bound := .Release.IsUpgrade }}
+{{- if include "fencepost.connected" . }}
+{{- $bound = lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print $name "-backups") | dig "spec" "volumeName" "" }}
 {{- end }}
-{{- with $spec }}
+{{- if not $bound }}
+{{- $obsolete = without $obsolete $job }}
 # Many storage classes bind a volume only when a pod uses it, and 'helm --wait' waits for that.
 # This pod writes nothing. It is no hook, because hooks run before the claim exists, or after the wait.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}-bind-{{ toJson . | sha256sum | trunc 8 }} # a Job's pod can't be changed
+  name: {{ $job }}
   labels: {app: {{ $name }}-bind}
-  annotations:
-    fencepost/spec: {{ toJson . | quote }}
 spec:
-  {{- toYaml . | nindent 2 }}
+  {{- toYaml $spec | nindent 2 }}
+{{- end }}
+
+{{- range uniq $obsolete }}
+---
+# Deletes the Job of this name before the check, and runs no pod. Helm 3.19 can't roll back
+# a refused upgrade while an object exists that the upgrade would have deleted.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ . }}
+  annotations:
+    helm.sh/hook: pre-upgrade
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  completions: 0
+  ttlSecondsAfterFinished: 60
+  {{- toYaml $spec | nindent 2 }}
 {{- end }}
 {{- end }}

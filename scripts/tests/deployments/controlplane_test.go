@@ -62,7 +62,7 @@ users: [{name: test, user: {token: %s}}]
 	})
 	shared := []string{"--kubeconfig=" + k.config, "--leader-elect=false", "--secure-port=0"}
 	k.start("kube-scheduler", shared...)
-	k.start("kube-controller-manager", append(shared, "--controllers=statefulset,job,serviceaccount,persistentvolume-binder,disruption,garbagecollector,pvc-protection",
+	k.start("kube-controller-manager", append(shared, "--controllers=statefulset,job,serviceaccount,persistentvolume-binder,disruption,garbagecollector,pvc-protection,resourcequota",
 		"--flex-volume-plugin-dir="+filepath.Join(k.dir, "plugins"))...)
 	return k
 }

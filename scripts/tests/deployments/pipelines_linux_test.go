@@ -30,17 +30,17 @@ func pipeline(o *operator) {
 	o.follow("Connect a job", addHolder...)
 	o.awaitPermissions()
 	o.runTheManualsJobs()
+	o.checkAtomicRollback()
 
 	finish := o.hold(o.connectTLS())
-	o.run("kubectl exec fencepost-1 -- /fencepost snapshot save /data/node.json; kubectl delete pod fencepost-1")
-	o.await(`cat "$PODS/fencepost-1.log"`, "damaged node.json")
+	o.damageAMember()
 	samePods := o.unchanged(showPods)
 	const change = " --set podAnnotations.changed=once"
 	// The rollback waits for the missing member until the timeout.
 	o.refused(upgrade+change+quickly+" --atomic --timeout=90s", "a member is down")
-	o.await("helm history fencepost -o yaml | awk '/^  status:/ {print $2}' | xargs", "deployed failed failed")
+	o.await("helm history fencepost -o yaml | awk '/^  status:/ {print $2}' | xargs", "superseded failed deployed failed failed")
 	o.refused(upgrade+quickly, "a member is down")
-	o.refused("helm rollback fencepost 2", "a member is down")
+	o.refused("helm rollback fencepost 4", "a member is down")
 	o.follow("If a change is refused")
 	samePods()
 
@@ -49,6 +49,63 @@ func pipeline(o *operator) {
 	o.run(upgrade + change + waiting + " --atomic")
 	o.await("kubectl get pod -l app=fencepost -o jsonpath={..annotations.changed}", "once once once")
 	finish()
+}
+
+func (o *operator) damageAMember() {
+	o.run("kubectl exec fencepost-1 -- /fencepost snapshot save /data/node.json; kubectl delete pod fencepost-1")
+	o.await(`cat "$PODS/fencepost-1.log"`, "damaged node.json")
+}
+
+// Wherever Helm has stopped, the next change is checked.
+func killedUpgrade(o *operator) {
+	o.issueCertificates(testca.New(o.t), 90)
+	o.follow("Install")
+	o.damageAMember()
+	samePods := o.unchanged(showPods)
+	const change = " --set resources.requests.cpu=400m" + quickly
+
+	// Helm applies all objects, and then waits for the missing member.
+	o.run(upgrade + waiting + ` --no-hooks --set backup.schedule=@daily &
+kubectl wait --timeout=5m --for=jsonpath={.spec.schedule}=@daily cronjob/fencepost-backup
+kill -9 $!
+kubectl delete secret -l owner=helm,status=pending-upgrade | grep fencepost.v2`)
+	o.refused(upgrade+change, "a member is down")
+	o.refused(upgrade+quickly, "a member is down")
+
+	// Helm applies all but the StatefulSet, so this revision has never run.
+	o.refused(upgrade+change+" --no-hooks --set storage.size=11Gi", "is invalid")
+	o.refused("helm rollback fencepost 4", "a member is down")
+	samePods()
+}
+
+// The nodes leave one CPU of a quota. The Jobs get pods with a default limit, and without one.
+func tightQuota(o *operator) {
+	o.write("limits.yaml", `{apiVersion: v1, kind: LimitRange, metadata: {name: cpu}, spec: {limits: [{type: Container, default: {cpu: 250m}}]}}`)
+	o.run("echo 'resources: {limits: {cpu: 2}}' >> values.yaml; kubectl create -f limits.yaml; kubectl create quota cpu --hard=limits.cpu=7")
+	o.await("kubectl get quota cpu", "0/7")
+	o.issueCertificates(testca.New(o.t), 90)
+	o.follow("Install")
+	o.await("kubectl get quota cpu", "6/7")
+	backUp := o.blocks("Back up", "console")[0]
+	o.run(backUp + upgrade)
+	o.checkNoDifference()
+
+	o.run("kubectl delete limitrange/cpu job/first-backup")
+	o.run(backUp + upgrade)
+}
+
+// checkNoDifference compares as helm-diff does, which sees the cluster under Helm 4, but not under Helm 3.
+func (o *operator) checkNoDifference() {
+	for _, mode := range []string{"client", "server"} {
+		o.run(`{ helm get manifest fencepost; helm get hooks fencepost; } > deployed
+helm template fencepost deploy/chart -f values.yaml --is-upgrade --api-versions cert-manager.io/v1 --dry-run=` + mode + ` > rendered
+diff <(grep . deployed | sort) <(grep . rendered | sort)`)
+	}
+}
+
+// checkAtomicRollback has an upgrade refused. Its rollback must succeed.
+func (o *operator) checkAtomicRollback() {
+	o.refused(upgrade+quickly+waiting+" --atomic --set replicas=1", "has been rolled back")
 }
 
 func (o *operator) runTheManualsJobs() {
@@ -149,6 +206,9 @@ func (r chartRelease) upgrade(o *operator) {
 
 	// The hooks work with a pinned image, and the chart alone restarts no node.
 	samePods := o.unchanged(showPods)
+	if r.version != "0.4.0" { // whose rollback would wait for the backups' volume
+		o.checkAtomicRollback()
+	}
 	o.run(upgrade + " --set image.tag=" + r.version + "-dev" + waiting)
 	o.run("helm rollback fencepost 1")
 	samePods()
@@ -157,6 +217,7 @@ func (r chartRelease) upgrade(o *operator) {
 	o.await(inPod+"cluster status | grep -cF "+checkout.Version(o.t), "3\n")
 	sameContexts()
 	o.run(upgrade + waiting)
+	o.checkNoDifference()
 	finish()
 	sameContexts()
 	sameSecrets()

@@ -45,7 +45,7 @@ func renderPods(t *testing.T, flags ...string) map[string]any {
 func TestTheUsualValuesReachAllPods(t *testing.T) {
 	pods := renderPods(t,
 		"--set=podSecurityContext.runAsUser=null,podSecurityContext.fsGroup=1000680000,securityContext.readOnlyRootFilesystem=false",
-		"--set=podLabels.team=a,podAnnotations.note=b: #c,priorityClassName=high,image.pullPolicy=Always,resources.limits.cpu=2")
+		"--set=podLabels.team=a,podAnnotations.note=b: #c,priorityClassName=high,image.pullPolicy=Always")
 	for name, pod := range pods {
 		for want, path := range map[any][]string{
 			nil:        {"spec", "securityContext", "runAsUser"},
@@ -56,7 +56,6 @@ func TestTheUsualValuesReachAllPods(t *testing.T) {
 			"b: #c":    {"metadata", "annotations", "note"},
 			"high":     {"spec", "priorityClassName"},
 			"Always":   {"spec", "containers", "imagePullPolicy"},
-			2:          {"spec", "containers", "resources", "limits", "cpu"},
 		} {
 			if got := at(pod, path...); got != want {
 				t.Errorf("%s, %v: got %v, want %v", name, path, got, want)
@@ -77,6 +76,28 @@ func TestTheValuesForJobsLeaveTheNodesAlone(t *testing.T) {
 		got := fmt.Sprintln(at(pod, "metadata", "labels", "mesh"), at(pod, "metadata", "annotations", "mesh"), at(resources, "requests", "cpu"), at(resources, "limits", "cpu"))
 		if want := "out out 10m 50m\n"; got != want {
 			t.Errorf("%s: got %q, want %q", name, got, want)
+		}
+	}
+}
+
+func TestJobsGetASmallCPULimitIfTheNodesHaveOne(t *testing.T) {
+	// The request and the limit of a hook, and then of a backup.
+	for values, want := range map[string]string{
+		"replicas=3":                "[10m <nil> 100m <nil>]",
+		"resources.limits.cpu=2":    "[10m 100m 100m 500m]",
+		"resources.limits.cpu=0.25": "[10m 100m 100m 250m]",
+		"resources.limits.cpu=50m":  "[10m 50m 10m 50m]",
+		"resources.limits.cpu=2,jobs.resources.requests.cpu=1": "[1 1000m 1 1000m]",
+		"resources.limits.cpu=2,jobs.resources.limits.cpu=3":   "[10m 3 10m 3]",
+	} {
+		pods := renderPods(t, "--set="+values)
+		var got []any
+		for _, name := range []string{"hook", "backup"} {
+			resources := at(pods[name], "spec", "containers", "resources")
+			got = append(got, at(resources, "requests", "cpu"), at(resources, "limits", "cpu"))
+		}
+		if fmt.Sprint(got) != want {
+			t.Errorf("%s: got %v, want %s", values, got, want)
 		}
 	}
 }

@@ -67,12 +67,14 @@ func TestManifestsAreRenderedFromTheChart(t *testing.T) {
 
 func TestRenderingMakesNoSecretAndIsRepeatable(t *testing.T) {
 	const all = "--set=backup.enabled=true,serviceMonitor.enabled=true,alerts.enabled=true,networkPolicy.enabled=true"
-	first, err := render(t, all)
-	must(t, err)
-	second, err := render(t, all, "--is-upgrade")
-	must(t, err)
-	if first != second || strings.Contains(first, "kind: Secret") {
-		t.Errorf("first:\n%s\nsecond:\n%s", first, second)
+	for _, mode := range []string{"--is-upgrade=false", "--is-upgrade"} {
+		first, err := render(t, all, mode)
+		must(t, err)
+		second, err := render(t, all, mode)
+		must(t, err)
+		if first != second || strings.Contains(first, "kind: Secret") {
+			t.Errorf("first:\n%s\nsecond:\n%s", first, second)
+		}
 	}
 }
 

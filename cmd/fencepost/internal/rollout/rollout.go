@@ -29,7 +29,7 @@ type Plan struct {
 	TLS      certs.Files
 	Timeout  time.Duration
 	Stable   time.Duration // how long no node may have restarted
-	Applied  bool          // it is a rollback to the revision that runs, so it restarts no pod
+	Applied  bool          // it is a rollback to the pod template that runs, so it restarts no pod
 }
 
 // Check returns an error unless the cluster keeps its quorum while Kubernetes carries out the plan.
