@@ -122,8 +122,8 @@ func (b boundDriver) Driver() driver.Driver { return b }
 func (b boundDriver) Open(string) (driver.Conn, error) { return b.Connect(context.Background()) }
 
 func (b boundDriver) Connect(ctx context.Context) (driver.Conn, error) {
-	if err := b.scope.Admit(); err != nil {
-		return nil, err
+	if b.scope.Admit() != nil {
+		return endedConn{b.scope}, nil
 	}
 	conn, err := b.lender.lend(ctx)
 	if err != nil {

@@ -64,11 +64,11 @@ func (c *boundConn) Close() error {
 }
 
 // checkIdle returns an error unless the connection is ready for a call outside a transaction.
-func (c *boundConn) checkIdle() error {
+func (c *boundConn) checkIdle(queries ...string) error {
 	if c.single != nil && c.single.borrowed.isReading() {
 		return errRowsOpen
 	}
-	return c.scope.Admit()
+	return c.scope.Admit(queries...)
 }
 
 // onLiveConn makes a call that changes nothing. If that finds a newly borrowed connection dead, it takes another.
@@ -125,8 +125,8 @@ func (c *boundConn) BeginTx(ctx context.Context, options driver.TxOptions) (driv
 	return tx, nil
 }
 
-func (c *boundConn) begin(ctx context.Context, options driver.TxOptions, autoCommit bool) (*boundTx, error) {
-	err := c.checkIdle()
+func (c *boundConn) begin(ctx context.Context, options driver.TxOptions, autoCommit bool, queries ...string) (*boundTx, error) {
+	err := c.checkIdle(queries...)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func (c *boundConn) begin(ctx context.Context, options driver.TxOptions, autoCom
 		return tx.borrowed, err
 	}
 	if autoCommit {
-		tx.guarded, err = c.scope.BeginAutoCommit(ctx, begin)
+		tx.guarded, err = c.scope.BeginAutoCommit(ctx, begin, queries...)
 	} else {
 		tx.guarded, err = c.scope.Begin(ctx, begin, options.ReadOnly)
 	}
@@ -157,7 +157,7 @@ func (c *boundConn) begin(ctx context.Context, options driver.TxOptions, autoCom
 func (c *boundConn) start(ctx context.Context, queries ...string) (tx *boundTx, err error) {
 	tx = c.open
 	if tx == nil {
-		tx, err = c.begin(ctx, driver.TxOptions{}, true)
+		tx, err = c.begin(ctx, driver.TxOptions{}, true, queries...)
 		if err != nil {
 			return nil, err
 		}

@@ -27,12 +27,13 @@ func (c *boundConn) PrepareContext(ctx context.Context, query string) (driver.St
 	}
 	if tx := c.open; tx != nil {
 		if err := tx.guarded.Before(ctx); err != nil {
+			_ = c.scope.Admit(query) // only to note a refused clean-up
 			return nil, err
 		}
 		_, err := inTransaction(ctx, tx.borrowed, func() (any, error) { return nil, prepare() })
 		return s, tx.finish(ctx, err)
 	}
-	if err := c.checkIdle(); err != nil {
+	if err := c.checkIdle(query); err != nil {
 		return nil, err
 	}
 	return s, c.onLiveConn(ctx, prepare)

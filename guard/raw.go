@@ -18,6 +18,8 @@ func Raw(ctx context.Context, conn *sql.Conn, f func(driverConn any) error) erro
 			return bound.raw(ctx, f)
 		case resettableConn:
 			return bound.raw(ctx, f)
+		case endedConn:
+			return bound.scope.Admit()
 		}
 		return f(driverConn)
 	})

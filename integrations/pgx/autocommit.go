@@ -18,7 +18,7 @@ func (p *Pool) autoCommit(ctx context.Context, queries []string, call func(*driv
 	guarded, err := p.scope.BeginAutoCommit(ctx, func(ctx context.Context) (_ fencing.DriverTx, err error) {
 		driver, err = acquire(ctx, p.pool, pgx.TxOptions{})
 		return driver, err
-	})
+	}, queries...)
 	if err != nil {
 		return err
 	}

@@ -139,6 +139,21 @@ func TestEveryCallIsFenced(t *testing.T) {
 	defer setup.Close(t.Context())
 	must(setup.Exec(t.Context(), must(guard.Postgres.Schema())))
 
+	t.Run("a refused RESET resets the pool once", func(t *testing.T) {
+		b := newBench(t, url)
+		refuse := func(statement string) (session int) {
+			_, err := b.fenced.Exec(b.ctx, statement)
+			b.want(err, guard.ErrStale)
+			b.want(b.pool.QueryRow(b.ctx, "SELECT pg_backend_pid()").Scan(&session), nil)
+			return session
+		}
+		must(b.fenced.Exec(b.ctx, insert, 1))
+		b.replace()
+		sessions := []int{refuse("SELECT 1"), refuse("RESET ALL"), refuse("RESET ALL")}
+		if sessions[0] == sessions[1] || sessions[1] != sessions[2] {
+			t.Errorf("got the sessions %v, want a new one after the first RESET only", sessions)
+		}
+	})
 	for name, write := range writes {
 		t.Run(name+"/on the pool", func(t *testing.T) {
 			b := newBench(t, url)

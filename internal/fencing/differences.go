@@ -32,7 +32,7 @@ func (needsTransactionError) SQLState() string { return "25P01" }
 
 // checkAlone checks a text that PostgreSQL gets in auto-commit mode. Several statements form a transaction of their own.
 func checkAlone(text string) error {
-	if isPlainStatement(text) || !strings.ContainsAny(text, " \t\r\n") { // pgx also takes a prepared statement's name
+	if isPlainStatement(text) || !strings.ContainsAny(text, " \t\r\n*") { // pgx also takes a prepared statement's name
 		return nil
 	}
 	all := slices.Collect(statements(text, true))
@@ -70,6 +70,7 @@ const (
 
 // diagnosticsIn returns those that the first statement of a text reads.
 func diagnosticsIn(text string) (read diagnostics) {
+	text = withoutComments(text, false)
 	var previous string
 	for rest := text; rest != "" && rest[0] != ';'; {
 		length, isWord := nextToken(rest, false)
@@ -79,7 +80,8 @@ func diagnosticsIn(text string) (read diagnostics) {
 		if !isWord {
 			continue
 		}
-		isCall := strings.HasPrefix(strings.TrimLeft(rest, " "), "()")
+		arguments, opens := strings.CutPrefix(strings.TrimSpace(rest), "(")
+		isCall := opens && strings.HasPrefix(strings.TrimSpace(arguments), ")")
 		isVariable := strings.HasSuffix(before, "@@") || isOneOf(previous, "SESSION") && strings.HasSuffix(before, "@@"+previous+".")
 		switch {
 		case isOneOf(previous, "SHOW") && isOneOf(word, "WARNINGS", "ERRORS", "COUNT") && !strings.ContainsAny(before, ",.`"),

@@ -195,7 +195,8 @@ func (s *Scope) Begin(ctx context.Context, begin BeginFunc, readOnly bool) (*Tx,
 }
 
 // BeginAutoCommit begins the transaction of one statement in auto-commit mode, which ends with Finish.
-func (s *Scope) BeginAutoCommit(ctx context.Context, begin BeginFunc) (*Tx, error) {
+func (s *Scope) BeginAutoCommit(ctx context.Context, begin BeginFunc, queries ...string) (*Tx, error) {
+	s.noteQueries(queries)
 	return s.begin(ctx, begin, Tx{fenceQueried: true, autoCommit: true})
 }
 

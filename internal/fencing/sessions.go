@@ -9,7 +9,8 @@ import (
 // advisory lock, and undo that later. Once the fence has refused a statement, that clean-up may not have run.
 type sessions struct {
 	discardUsed func()      // Config.Discard
-	changed     atomic.Bool // the job may have changed a session since the last discard
+	used        atomic.Bool // the job has sent a statement since the last discard
+	changed     atomic.Bool // the job may have changed a session, or has tried to undo that
 	refused     atomic.Bool // the fence has refused a statement of a job that may go on, and still needs its sessions
 	discarding  sync.Mutex  // held across the I/O, so that no refusal is reported while the pool still offers them
 }
@@ -17,7 +18,7 @@ type sessions struct {
 func (s *sessions) discard() {
 	s.discarding.Lock()
 	defer s.discarding.Unlock()
-	if s.changed.Swap(false) && s.discardUsed != nil {
+	if s.changed.Load() && s.used.Swap(false) && s.discardUsed != nil {
 		s.discardUsed()
 	}
 }
@@ -31,12 +32,25 @@ func (t *Tx) noteRefusal() {
 func (t *Tx) Refused() bool { return t.refused && t.scope.sessions.changed.Load() }
 
 // NoteSessionChange records that the job may leave settings or locks, as it can through the driver's own connection.
-func (t *Tx) NoteSessionChange() { t.scope.sessions.changed.Store(true) }
+func (t *Tx) NoteSessionChange() {
+	t.scope.sessions.used.Store(true)
+	t.scope.sessions.changed.Store(true)
+}
+
+// noteQueries comes before anything can refuse them: a RESET may be the only sign of a setting that a function has made.
+func (s *Scope) noteQueries(queries []string) {
+	for _, query := range queries {
+		if !s.sessions.changed.Load() && changesSession(query, s.isPostgres()) {
+			s.sessions.changed.Store(true)
+		}
+	}
+}
 
 // Admit is Err for a call of the job, which the error refuses. It then discards the job's connections.
-func (s *Scope) Admit() error {
+func (s *Scope) Admit(queries ...string) error {
 	err := s.Err()
 	if err != nil {
+		s.noteQueries(queries)
 		s.sessions.discard()
 	}
 	return err

@@ -3,6 +3,7 @@ package fencing
 import (
 	"encoding/json"
 	"os"
+	"strings"
 	"testing"
 )
 
@@ -12,6 +13,7 @@ func TestAChangeToTheSessionIsFoundAsInAllLanguages(t *testing.T) {
 		t.Fatal(err)
 	}
 	var file struct {
+		Gaps  []string
 		Cases []struct {
 			Text, Dialect string
 			Changes       bool
@@ -21,8 +23,24 @@ func TestAChangeToTheSessionIsFoundAsInAllLanguages(t *testing.T) {
 		t.Fatalf("read %d cases: %v", len(file.Cases), err)
 	}
 	for _, test := range file.Cases {
-		if got := changesSession(test.Text, test.Dialect == "postgres"); got != test.Changes {
-			t.Errorf("%q: got %v, want %v", test.Text, got, test.Changes)
+		texts := []string{test.Text}
+		for _, gap := range file.Gaps {
+			spread := gap + strings.ReplaceAll(test.Text, " ", gap) + gap
+			texts = append(texts, strings.ToUpper(spread), strings.ToLower(spread))
 		}
+		for _, text := range texts {
+			if got := changesSession(text, test.Dialect == "postgres"); got != test.Changes {
+				t.Errorf("%q: got %v, want %v", text, got, test.Changes)
+			}
+		}
+	}
+}
+
+func TestCommentsHideNoOtherStatement(t *testing.T) {
+	if got := diagnosticsIn("/* a, b */ SHOW WARNINGS") | diagnosticsIn("SELECT ROW_COUNT/**/(\n)"); got != warnings|rowCount {
+		t.Errorf("got the diagnostics %b", got)
+	}
+	if checkAlone("LOCK/**/t") == nil {
+		t.Error("a LOCK is allowed outside a transaction")
 	}
 }

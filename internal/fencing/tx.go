@@ -45,17 +45,17 @@ type Tx struct {
 // Before returns an error if the statements must not be sent. The transaction is then rolled back,
 // unless it is the program's own, and the statement only asks about the previous one.
 func (t *Tx) Before(ctx context.Context, queries ...string) error {
-	for _, query := range queries {
-		if changesSession(query, t.scope.isPostgres()) {
-			t.NoteSessionChange()
-		}
-	}
+	t.scope.noteQueries(queries)
+	ended := t.scope.Admit()
 	if t.failure != nil {
 		t.noteRefusal()
 		return t.failure
 	}
-	if err := t.scope.Admit(); err != nil {
-		return t.abort(ctx, err)
+	if ended != nil {
+		return t.abort(ctx, ended)
+	}
+	if len(queries) > 0 {
+		t.scope.sessions.used.Store(true)
 	}
 	t.queries = queries
 	t.wasIdle = time.Since(t.lastUsed) > longIdle

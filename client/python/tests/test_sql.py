@@ -12,7 +12,8 @@ import sys
 import unittest
 
 from fencepost import GuardSetupError, Lease, LeaseLost, StaleToken, fenced, refusal
-from fencepost._sql.effects import changes_session
+from fencepost._sql.effects import only_reads
+from fencepost._sql.sessiontext import changes_session
 from fencepost._sql.statements import Kind, classify, lock_or_snapshot
 
 from .servers import ROOT
@@ -103,10 +104,18 @@ class StatementsTest(unittest.TestCase):
                 self.assertIn(case["verdict"], VERDICTS[kind], f"{case['text']!r} with mysql={mysql}")
 
     def test_a_change_to_the_session_is_found_as_in_all_languages(self) -> None:
-        cases = json.loads(STATEMENTS.with_name("sessions.json").read_text())["cases"]
-        self.assertTrue(cases)
-        for case in cases:
-            self.assertEqual(changes_session(case["text"], case["dialect"] == "mysql"), case["changes"], case["text"])
+        file = json.loads(STATEMENTS.with_name("sessions.json").read_bytes())
+        self.assertTrue(file["cases"])
+        for case in file["cases"]:
+            spread = [gap + case["text"].replace(" ", gap) + gap for gap in file["gaps"]]
+            for text in case["text"], *map(str.upper, spread), *map(str.lower, spread):
+                self.assertEqual(changes_session(text, case["dialect"] == "mysql"), case["changes"], text)
+
+    def test_comments_dont_decide_whether_a_query_only_reads(self) -> None:
+        for mysql in False, True:
+            self.assertTrue(only_reads("/* for update */ SELECT a FROM t", mysql))
+            self.assertFalse(only_reads("SELECT pay -- count\n(7)", mysql))
+        self.assertFalse(only_reads("SELECT 'a\\', '#', pay(7)", mysql=True))
 
     def test_a_lock_before_the_snapshot_is_found_as_in_all_languages(self) -> None:
         cases = json.loads(LOCKS.read_bytes())["cases"]

@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { changesSession, firstAccess, type Kind, kindOf } from "../src/postgres/sqltext.js";
+import { changesSession } from "../src/postgres/sessiontext.js";
+import { firstAccess, type Kind, kindOf, mayAllowWrites, mustRunBare } from "../src/postgres/sqltext.js";
 
 /** See testdata/sql/README.md. */
 const VERDICTS: Record<Kind, string[]> = {
@@ -35,11 +36,20 @@ test("a LOCK before the snapshot is found as in all languages", () => {
 
 test("a change to the session is found as in all languages", () => {
   const file = readFileSync(join(__dirname, "../../../../testdata/sql/sessions.json"), "utf8");
-  const { cases } = JSON.parse(file) as { cases: { text: string; dialect: string; changes: boolean }[] };
+  const { gaps, cases } = JSON.parse(file) as { gaps: string[]; cases: { text: string; dialect: string; changes: boolean }[] };
   assert.notEqual(cases.length, 0);
   for (const { text, dialect, changes } of cases) {
-    if (dialect === "postgres") assert.equal(changesSession(text), changes, text);
+    if (dialect !== "postgres") continue;
+    const spread = gaps.map((gap) => gap + text.replaceAll(" ", gap) + gap);
+    for (const variant of [text, ...spread.flatMap((one) => [one.toUpperCase(), one.toLowerCase()])]) {
+      assert.equal(changesSession(variant), changes, variant);
+    }
   }
+});
+
+test("a word in a comment is no option", () => {
+  assert.equal(mustRunBare("DECLARE c CURSOR /* with hold */ FOR SELECT 1"), true);
+  assert.equal(mayAllowWrites("SELECT 1 -- read write"), false);
 });
 
 test("long queries are recognized", () => {

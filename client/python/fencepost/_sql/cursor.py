@@ -12,7 +12,7 @@ from typing import Any
 from . import batch, effects
 from .fence import CannotFence, Fence
 from .refusal import is_from_driver
-from .statements import Kind, classify, classify_batch, first_words
+from .statements import Kind, classify, classify_batch, first_words, without_comments
 from .transaction import caller
 
 _BATCH_PARAMETERS = "vars_list", "args", "seq_of_parameters"  # the drivers' names for the rows of executemany
@@ -122,7 +122,7 @@ class FencedCursor:
         call = functools.partial(method, *arguments, **options)
         result = None
         text = arguments[0] if name == "execute" and arguments and isinstance(arguments[0], str) else name
-        if not fence.applies() or fence.is_handed_back() and effects.only_reads(text):
+        if not fence.applies() or fence.is_handed_back() and effects.only_reads(text, fence.link.mysql):
             fence.note_unfenced_use(caller())
             self._note(text)
             result = call()
@@ -180,7 +180,7 @@ class FencedCursor:
     def _note(self, sql: str) -> None:
         """Precedes each statement."""
         vars(self)["_results"] = ()
-        if self._fence.has_only_read() and (not effects.only_reads(sql) or self._is_server_side()):
+        if self._fence.has_only_read() and (not effects.only_reads(sql, self._fence.link.mysql) or self._is_server_side()):
             self._fence.note_more_than_reading()
 
     def _goes_unguarded(self, name: str, sql: str) -> bool:
@@ -216,6 +216,7 @@ class FencedCursor:
             return Kind.UNFENCEABLE
         if self._fence.failure():
             return Kind.PLAIN  # which gets that failure
+        sql = without_comments(sql, mysql=True)
         name = re.escape(self._fence.in_turn(self._fence.link.value, "SELECT DATABASE() LIMIT 1"))
         return classify(re.sub(rf"""(?i:\bUSE\b)\s*([`"]?){name}\1(?=[\s;/#]|$)""", "DO 0", sql, flags=re.ASCII), mysql=True)
 

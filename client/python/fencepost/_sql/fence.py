@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from .._errors import Error, GuardSetupError, StaleToken, log
 from .._runtime.clock import monotonic
-from . import diagnosis, effects
+from . import diagnosis, sessiontext
 from . import scope as _scope
 from .discard import is_tainted
 from .link import Link
@@ -356,7 +356,7 @@ class Fence(abc.ABC):
             scope.note_refusal()
 
     def _note_session_change(self, transaction: Transaction, sql: str) -> None:
-        if effects.changes_session(sql, self.link.mysql):
+        if sessiontext.changes_session(sql, self.link.mysql):
             for scope in transaction.scopes:
                 scope.connections.add(self.link.driver)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 import functools
 import re
+from collections.abc import Iterator
 
 _MAX_CACHED_LENGTH = 4096
 _MAX_WORDS = 8  # of a statement, which is enough to tell its kind
@@ -45,6 +46,7 @@ _MYSQL_TOKEN = re.compile(
     | [\w$]+ | .""",
     re.VERBOSE | re.DOTALL,
 )
+_NOT_IN_NAME = re.compile(r"\W")
 _COMMENT_EDGE = re.compile(r"/\*|\*/")
 
 # The first pattern that matches the start of a statement decides. Each word is followed by one space.
@@ -114,6 +116,37 @@ def first_words(sql: str, mysql: bool) -> list[str]:
 def mysql_words(sql: str) -> str:
     """All words of a text, without comments and quoted text."""
     return "".join(_word(token.group()) + " " for token in _MYSQL_TOKEN.finditer(sql) if token.lastgroup != "skip")
+
+
+def without_comments(sql: str, mysql: bool) -> str:
+    """It keeps them if MySQL's sql_mode decides where the strings end."""
+    if mysql and "\\" in sql or not any(sign in sql for sign in ("/*", "--", "#")):
+        return sql
+    return "".join(_tokens(sql, mysql))
+
+
+def normalize(sql: str, mysql: bool) -> str:
+    """The form of a text that testdata/sql/README.md describes."""
+    words = []
+    for token in _tokens(sql, mysql):
+        if token[0] in '"`':
+            words.append('"' + _NOT_IN_NAME.sub("", token))
+        elif token[-1] == "'" or token[0] == "$":
+            words.append("'")
+        elif token != " ":
+            words.append(token)
+    return " ".join(words).replace(" . ", ".").upper() + " "
+
+
+def _tokens(sql: str, mysql: bool) -> Iterator[str]:
+    """A comment or white space comes as one space."""
+    pattern = _MYSQL_TOKEN if mysql else _POSTGRES_TOKEN
+    position = 0
+    while token := pattern.match(sql, position):
+        position = token.end()
+        if token.lastgroup == "comment":
+            position = _end_of_nested_comment(sql, position)
+        yield " " if token.lastgroup in ("skip", "comment") else token.group()
 
 
 def _lock_or_snapshot(sql: str) -> First:

@@ -104,6 +104,16 @@ class LeftoversTest(DatabaseTest):
                 self.assert_discards(program, self.take_over)
                 self.assert_discards(program, lambda lease: self.server.revoke(lease.name))
 
+    @only(lambda database: database.postgres)
+    def test_a_comment_hides_no_call(self) -> None:
+        create = "CREATE OR REPLACE FUNCTION set_tenant(int) RETURNS void LANGUAGE sql AS 'SET search_path = tenant, public'"
+        self.clean_up = "SELECT 1"
+        program = self.start(Django)
+        program.run(lambda: program.ask(create))
+        for comment in "/* name */ ", "-- name\n":
+            self.set_tenant = comment + "SELECT set_tenant(7)"
+            self.assert_discards(program, self.take_over)
+
     def assert_keeps(self, program: Program, lose: Callable[[Lease], object]) -> None:
         def job() -> None:
             program.ask(INSERT % "'a'")

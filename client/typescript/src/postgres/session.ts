@@ -4,7 +4,8 @@ import { emitWithin } from "./callbacks.js";
 import { Connection } from "./connection.js";
 import { type Client, ignore, type Send } from "./driver.js";
 import { type Fence, fencesInScope, type Participant, type Pool, UNFENCED, within } from "./fence.js";
-import { changesSession, mustRunBare } from "./sqltext.js";
+import { changesSession } from "./sessiontext.js";
+import { mustRunBare } from "./sqltext.js";
 import { type Sendable, type Statement, statementOf } from "./statement.js";
 import { Transaction } from "./transaction.js";
 

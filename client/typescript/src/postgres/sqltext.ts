@@ -25,21 +25,7 @@ const QUOTED = String.raw`[Ee]'(?:[^'\\]+|\\.|'')*'?|'[^']*'?|"[^"]*"?`;
 const DOLLAR_QUOTED = String.raw`(?<tag>\$(?:[A-Za-z_\u0080-\uffff][\w\u0080-\uffff]*)?\$).*?(?:\k<tag>|$)`;
 const WORD = String.raw`(?<word>[A-Za-z_\u0080-\uffff][\w$\u0080-\uffff]*)`;
 const TOKEN = new RegExp([COMMENT, QUOTED, DOLLAR_QUOTED, WORD, ";"].join("|"), "gs");
-
-const ON_ROWS = new RegExp(
-  "^(select|insert|update|delete|merge|with|values|table|copy|truncate|show|explain|notify|lock|" +
-    "declare|fetch|move|close|begin|start|commit|end|rollback|savepoint|release|set transaction|set constraints|set local) ",
-);
-const BUILT_IN =
-  "pg_|current_|txid_|gen_random_|fencepost|" +
-  String.raw`(nextval|currval|lastval|now|clock_timestamp|version|cast|coalesce|unnest|generate_series|set_config)\b`;
-const ONLY_CALLS = new RegExp(String.raw`^\s*select\s+(\*\s+from\s+)?(?!${BUILT_IN})[\w."]+\s*\((?!.*\bfrom\b)`, "is");
-const SESSION_STATE = /\b(pg_(try_)?advisory_(un)?lock\w*\s*\(|set_config\s*\((?![^()]*,\s*true\s*\))|into\s+temp(orary)?\s|with\s+hold\b)/i;
-
-/** Whether a query may leave a setting or a lock beyond its transaction, or is meant to undo one. See testdata/sql/README.md. */
-export function changesSession(text: string | undefined): boolean {
-  return text === undefined || SESSION_STATE.test(text) || ONLY_CALLS.test(text) || !starts(text).every((start) => ON_ROWS.test(start));
-}
+const ANY_TOKEN = new RegExp([COMMENT, QUOTED, DOLLAR_QUOTED, WORD, String.raw`\S`].join("|"), "gs");
 
 export function kindOf(text: string | undefined): Kind {
   if (text === undefined) return "other";
@@ -57,7 +43,7 @@ export function kindOf(text: string | undefined): Kind {
 export function mustRunBare(text = ""): boolean {
   const [first = "", ...rest] = starts(text);
   if (rest.length > 0) return false;
-  return /^(discard all|lock|savepoint|release) /.test(first) || (first.startsWith("declare ") && !/\bhold\b/i.test(text));
+  return /^(discard all|lock|savepoint|release) /.test(first) || (first.startsWith("declare ") && !/\bhold\b/i.test(normalize(text)));
 }
 
 /** Tells what comes first in a query: a LOCK, or a statement that takes the transaction's snapshot. */
@@ -69,11 +55,11 @@ export function firstAccess(text: string): "lock" | "snapshot" | "neither" {
 
 /** Whether a query may make a read-only transaction writable, which PostgreSQL allows until the snapshot is taken. */
 export function mayAllowWrites(text: string): boolean {
-  return /\b(write|transaction_read_only)\b/i.test(text);
+  return /\b(write|transaction_read_only)\b/i.test(tokens(text).join(" "));
 }
 
 /** The first words of each statement in lower case, without comments and quoted text. */
-function starts(text: string): string[] {
+export function starts(text: string): string[] {
   const lastSemicolon = text.lastIndexOf(";");
   let words: string[] = [];
   const statements = [words];
@@ -91,6 +77,26 @@ function starts(text: string): string[] {
     }
   }
   return statements.filter((found) => found.length > 0).map((found) => `${found.join(" ")} `);
+}
+
+/** The form of a text that testdata/sql/README.md describes. */
+export function normalize(text: string): string {
+  const words = tokens(text).map((token) => {
+    if (token.startsWith('"')) return `"${token.replace(/\W/g, "")}`;
+    return token.endsWith("'") || token.startsWith("$") ? "'" : token;
+  });
+  return `${words.join(" ").replaceAll(" . ", ".").toUpperCase()} `;
+}
+
+/** All but comments and white space. */
+function tokens(text: string): string[] {
+  const found = [];
+  ANY_TOKEN.lastIndex = 0;
+  for (let token = ANY_TOKEN.exec(text); token; token = ANY_TOKEN.exec(text)) {
+    if (token[0] === "/*") ANY_TOKEN.lastIndex = endOfComment(text, ANY_TOKEN.lastIndex);
+    else if (!token[0].startsWith("--")) found.push(token[0]);
+  }
+  return found;
 }
 
 /** Comments nest. */

@@ -42,6 +42,19 @@ for (const [name, withPool] of Object.entries(POOLS)) {
     }),
   );
 
+  job(`${name} discards a connection after a call behind comments`, { stale: true }, ({ scope, pool, replace }) =>
+    withPool(pool, async (db, query) => {
+      await admin.query("CREATE OR REPLACE FUNCTION set_tenant(int) RETURNS void LANGUAGE sql AS 'SET search_path = tenant'");
+      const work = async () => {
+        await query("-- name\n/* name */ SELECT set_tenant(7)");
+        await replace();
+        await query("SELECT 1");
+      };
+      await assert.rejects(scope(work, db), StaleTokenError);
+      await assertClean(query);
+    }),
+  );
+
   job(`${name} discards a connection whose clean-up comes after the scope`, {}, ({ scope, pool }) =>
     withPool(pool, async (db, query) => {
       const cleanUp = await scope(() => query(ENTER).then(() => AsyncResource.bind(() => query(LEAVE))), db);

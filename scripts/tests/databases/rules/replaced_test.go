@@ -33,6 +33,7 @@ func TestGoCalls(t *testing.T) {
 			s := shop.NewStore(t, d)
 			cases := append(replacedCases(), boundCases()...)
 			cases = append(cases, leftoverCases()...)
+			cases = append(cases, tenantCases()...)
 			if s.IsMySQL() {
 				cases = append(cases, boundMySQLCases()...)
 			}

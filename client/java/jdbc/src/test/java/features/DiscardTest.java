@@ -123,6 +123,17 @@ class DiscardTest {
     }
 
     @Test
+    void aCommentHidesNoCall() throws SQLException {
+        fence.close();
+        fence = dataSource.fence(lease);
+        String call = Databases.isPostgres(url) ? "setseed(0.5)" : "GET_LOCK/**/('tenant', 0)";
+        new JdbcTemplate(dataSource).execute("-- name\n/* name */ SELECT " + call);
+        FENCEPOST.revoke("payroll");
+        assertCleanUpRefused();
+        assertDiscarded();
+    }
+
+    @Test
     void aConnectionInThePoolIsClosedAfterALoss() throws SQLException {
         FENCEPOST.revoke("payroll");
         assertCleanUpRefused();

@@ -214,7 +214,7 @@ class JdbcTest extends FencedJob {
         connection.setCatalog("shop");
         connection.setSchema("ignored");
         statement.execute("USE shop");
-        statement.execute("use `shop`;");
+        statement.execute("/* name */ use `shop`;");
         assertThatThrownBy(() -> statement.execute("USE mysql")).hasMessageContaining("can't be fenced");
         assertThatThrownBy(() -> connection.setCatalog("mysql")).hasMessageContaining("can't be fenced");
         assertThat(connection.getCatalog()).isEqualTo("shop");

@@ -173,6 +173,7 @@ class RoutingTest {
 
     @ParameterizedTest
     @ValueSource(strings = {"setSchema", "bound", "read-only", "SET LOCAL search_path = north", "SET search_path = north",
+        "/* name */ SET LOCAL SCHEMA /* of the tenant */ 'north'",
         "SELECT set_config('search_path', 'north', true)", "SET LOCAL search_path = north; SET LOCAL work_mem = '8MB'"})
     void withOneConnectionIfTheTransactionBeginsWithItsSettings(String how) throws SQLException {
         assumeTrue(postgres, "the fence refuses USE");

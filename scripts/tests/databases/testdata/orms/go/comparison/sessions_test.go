@@ -101,6 +101,7 @@ func TestUseWorksOnlyForTheCurrentDatabase(t *testing.T) {
 		w := newWorld(t)
 		db := open(w, 1)
 		w.want(db.exec("USE " + w.database))
+		w.want(db.exec("/* name */ USE " + w.database))
 		w.want(db.exec("use `" + w.database + "`;"))
 		w.want(db.exec("USE information_schema"), "original pool")
 		w.want(db.exec("USE "+w.database+"; COMMIT"), "original pool")

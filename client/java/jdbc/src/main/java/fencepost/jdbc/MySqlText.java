@@ -24,13 +24,15 @@ final class MySqlText {
 
     /** Tells whether the text only changes the session. That begins no transaction, so the job can still set its isolation level. */
     static boolean configuresSession(List<String> texts) {
-        return SqlTokens.isSingle(texts) && SET.matcher(texts.get(0)).lookingAt()
-                && !BEYOND_SESSION.matcher(texts.get(0)).find() && !readsDiagnostics(texts);
+        // With a backslash, sql_mode decides where a string ends, so what looks like a comment may be code.
+        List<String> code = texts.stream().map(text -> text.contains("\\") ? text : SqlTokens.withoutComments(text, Dialect.MYSQL)).toList();
+        return SqlTokens.isSingle(code) && SET.matcher(code.get(0)).lookingAt()
+                && !BEYOND_SESSION.matcher(code.get(0)).find() && !readsDiagnostics(code);
     }
 
     /** Returns the name in a lone USE, or else null. */
     static String usedDatabase(List<String> texts) {
-        Matcher use = USE.matcher(texts.size() == 1 ? texts.get(0) : "");
+        Matcher use = USE.matcher(texts.size() == 1 ? SqlTokens.withoutComments(texts.get(0), Dialect.MYSQL) : "");
         return use.matches() ? use.group(1).replace("`", "") : null;
     }
 

@@ -20,7 +20,7 @@ final class PostgresText {
             case "LOCK", "SAVEPOINT", "RELEASE" -> true;
             case "ROLLBACK" -> words.contains("TO");
             case "SET" -> words.indexOf("LOCAL") == 1 || words.indexOf("CONSTRAINTS") == 1;
-            case "DECLARE" -> !HOLD.matcher(text).find();
+            case "DECLARE" -> !HOLD.matcher(SqlTokens.withoutComments(text, Dialect.POSTGRES)).find();
             default -> false;
         });
     }

@@ -10,7 +10,7 @@ import java.util.regex.Pattern;
 /** The settings with which a transaction of PostgreSQL has begun. While it has done nothing else, it can be rolled back and repeated. */
 final class Preamble {
     private static final int MAX_STEPS = 32;
-    private static final String SET_CONFIG = "(?i)\\s*SELECT\\s+(pg_catalog\\.)?set_config\\(\\s*";
+    private static final String SET_CONFIG = "(?i)\\s*SELECT\\s+(pg_catalog\\.)?set_config\\s*\\(\\s*";
     private static final Pattern SETTING =
             Pattern.compile("(?i)(\\s*SET\\s[^;?]*+[\\s;]*+)++|" + SET_CONFIG + "('[^']*'\\s*,\\s*){2}(true|false)\\s*\\)[\\s;]*");
     private static final Pattern BOUND_PATH = Pattern.compile(SET_CONFIG + "'search_path'\\s*,\\s*\\?\\s*,\\s*true\\s*\\)[\\s;]*");
@@ -44,7 +44,7 @@ final class Preamble {
 
     /** Notes a call of the job. Its statement may be closed by the time of the repetition, so this keeps the text. */
     void add(Connection driver, List<String> texts, Effect effect, SqlCall<?> call) {
-        String text = repeatable && texts.size() == 1 ? texts.get(0) : "";
+        String text = repeatable && texts.size() == 1 ? SqlTokens.withoutComments(texts.get(0), Dialect.POSTGRES) : "";
         if (texts.isEmpty() && effect == Effect.CONFIGURES) {
             add(path -> call.call());
         } else if (SETTING.matcher(text).matches()) {

@@ -4,10 +4,12 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
 import java.util.function.IntPredicate;
+import java.util.regex.Pattern;
 
 /** Splits a text of SQL into statements and words. It skips comments and whatever is quoted. */
 final class SqlTokens {
     private static final int WORDS_KEPT = 5;
+    private static final Pattern NOT_IN_NAME = Pattern.compile("\\W");
 
     private final String text;
     private final boolean postgres;
@@ -42,6 +44,44 @@ final class SqlTokens {
             at = Math.max(end, at + 1);
         }
         return code.toString();
+    }
+
+    /** Puts a space in the place of each comment. */
+    static String withoutComments(String text, Dialect dialect) {
+        boolean mayHaveOne = text.contains("/*") || text.contains("--") || text.contains("#");
+        return mayHaveOne ? String.join("", new SqlTokens(text, dialect).tokens()) : text;
+    }
+
+    /** Returns the form of a text that testdata/sql/README.md describes. */
+    static String normalize(String text, Dialect dialect) {
+        StringBuilder code = new StringBuilder();
+        for (String token : new SqlTokens(text, dialect).tokens()) {
+            if (token.startsWith("\"") || token.startsWith("`")) {
+                code.append('"').append(NOT_IN_NAME.matcher(token).replaceAll("")).append(' ');
+            } else if (token.endsWith("'") || token.startsWith("$")) {
+                code.append("' ");
+            } else if (!token.isBlank()) {
+                code.append(token).append(' ');
+            }
+        }
+        return code.toString().replace(" . ", ".").toUpperCase(Locale.ROOT);
+    }
+
+    /** Returns each word, quoted text and other character. A comment comes as a space. */
+    private List<String> tokens() {
+        List<String> tokens = new ArrayList<>();
+        int at = 0;
+        while (at < text.length()) {
+            char first = text.charAt(at);
+            int end = postgres ? skipPostgres(at) : skipMySql(at);
+            boolean comment = end > at && "-/#".indexOf(first) >= 0;
+            if (end == at) {
+                end = isLetter(first) ? span(at, c -> isLetter(c) || isDigit(c) || c == '$') : Math.max(at + 1, span(at, SqlTokens::isDigit));
+            }
+            tokens.add(comment ? " " : text.substring(at, end));
+            at = end;
+        }
+        return tokens;
     }
 
     private List<List<String>> split() {

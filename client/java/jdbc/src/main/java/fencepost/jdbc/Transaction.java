@@ -92,7 +92,7 @@ final class Transaction {
         }
         untouched = false;
         if (begun && dialect == Dialect.POSTGRES) {
-            moved |= effect == Effect.CONFIGURES || texts.stream().anyMatch(MAY_CHANGE_SCHEMA.asPredicate());
+            moved |= effect == Effect.CONFIGURES || mentions(texts, MAY_CHANGE_SCHEMA);
         }
         if (effect == Effect.MAY_END) {
             guarded = false;
@@ -131,6 +131,10 @@ final class Transaction {
         } catch (SQLException e) {
             throw abortGuard(e);
         }
+    }
+
+    private boolean mentions(List<String> texts, Pattern pattern) {
+        return texts.stream().anyMatch(text -> pattern.matcher(SqlTokens.withoutComments(text, dialect)).find());
     }
 
     private void followSchema() throws SQLException {
@@ -185,7 +189,7 @@ final class Transaction {
 
     /** A read-only transaction needs no guard, so its snapshot can wait for the job's first query. */
     private boolean staysReadOnly(List<String> texts) throws SQLException {
-        if (!readOnly || begun || texts.stream().anyMatch(MAY_ALLOW_WRITES.asPredicate())) {
+        if (!readOnly || begun || mentions(texts, MAY_ALLOW_WRITES)) {
             return false;
         }
         return !exposed || server.isReadOnly();

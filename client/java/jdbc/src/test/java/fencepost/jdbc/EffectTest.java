@@ -20,11 +20,15 @@ import org.junit.jupiter.api.Test;
 class EffectTest {
     private static final Path CASES = Path.of("../../../testdata/sql");
 
-    /** Uses the client's JSON parser by reflection, because it is not exported to this module. */
     private static List<?> readCases(String file) throws IOException, ReflectiveOperationException {
+        return readList(file, "cases");
+    }
+
+    /** Uses the client's JSON parser by reflection, because it is not exported to this module. */
+    private static List<?> readList(String file, String name) throws IOException, ReflectiveOperationException {
         Class<?> parser = Class.forName("fencepost.client.internal.json.Document");
         Object document = parser.getMethod("parse", String.class).invoke(null, Files.readString(CASES.resolve(file)));
-        return (List<?>) parser.getMethod("list", String.class).invoke(document, "cases");
+        return (List<?>) parser.getMethod("list", String.class).invoke(document, name);
     }
 
     /** See testdata/sql/README.md. */
@@ -73,12 +77,19 @@ class EffectTest {
     @Test
     void aChangeToTheSessionIsFoundAsInAllLanguages() throws IOException, ReflectiveOperationException {
         List<?> cases = readCases("sessions.json");
+        List<?> gaps = readList("sessions.json", "gaps");
         assertFalse(cases.isEmpty());
         for (Object item : cases) {
             Map<?, ?> fields = (Map<?, ?>) item;
             String text = (String) fields.get("text");
             Dialect dialect = fields.get("dialect").equals("postgres") ? Dialect.POSTGRES : Dialect.MYSQL;
             assertEquals(fields.get("changes"), SessionText.changesSession(text, dialect), text);
+            for (Object gap : gaps) {
+                String spread = gap + text.replace(" ", (String) gap) + gap;
+                for (String variant : List.of(spread.toUpperCase(Locale.ROOT), spread.toLowerCase(Locale.ROOT))) {
+                    assertEquals(fields.get("changes"), SessionText.changesSession(variant, dialect), variant);
+                }
+            }
         }
     }
 

@@ -1,0 +1,21 @@
+package guard
+
+import (
+	"context"
+	"database/sql/driver"
+
+	"fencepost/internal/fencing"
+)
+
+// An endedConn is a connection of a handle whose scope has ended. It refuses every call.
+// Connect could refuse sooner, but it doesn't see the statement, which may be the job's clean-up.
+type endedConn struct{ scope *fencing.Scope }
+
+// Prepare also gets the statements of Exec and Query.
+func (c endedConn) Prepare(query string) (driver.Stmt, error) { return nil, c.scope.Admit(query) }
+
+func (c endedConn) BeginTx(context.Context, driver.TxOptions) (driver.Tx, error) { return c.Begin() }
+
+func (c endedConn) Begin() (driver.Tx, error)  { return nil, c.scope.Admit() }
+func (c endedConn) Ping(context.Context) error { return c.scope.Admit() }
+func (c endedConn) Close() error               { return nil }

@@ -1,0 +1,71 @@
+package rules
+
+import (
+	"fencepost/guard"
+	"fencepost/scripts/tests/databases/internal/must"
+	"fencepost/scripts/tests/databases/internal/shop"
+)
+
+// A tenantJob chooses a tenant with a function, loses its lease, and tries to leave the tenant.
+type tenantJob struct {
+	enter  string
+	resets bool
+}
+
+func tenantCases() (cases []goCase) {
+	for name, job := range map[string]tenantJob{
+		"a call behind a comment": {enter: "/* name */ SELECT enter@(7)"},
+		"a call as sqlc sends it": {enter: "-- name: Enter :exec\nSELECT enter@(7)\n"},
+		"a refused RESET":         {enter: "SELECT enter@(7) FROM @", resets: true},
+	} {
+		cases = append(cases, goCase{"the next request has no tenant after " + name, "patient", job.check})
+	}
+	return append(cases, goCase{"a Conn of an ended handle refuses every call", "patient", func(p *shop.Shop) {
+		held := lease(p)
+		handle := bind(p, p.DB, held)
+		held.ReportStale()
+		conn := must.Get(handle.Conn(p.Ctx))
+		defer conn.Close()
+		_, err := conn.BeginTx(p.Ctx, nil)
+		for _, err := range []error{err, conn.PingContext(p.Ctx), p.Exec(conn, addOne), guard.Raw(p.Ctx, conn, func(any) error { return nil })} {
+			p.Want(err, errLeaseLost.Error())
+		}
+	}})
+}
+
+func (job tenantJob) check(p *shop.Shop) {
+	if p.Dialect != guard.Postgres {
+		p.T.Skip("the function is written for PostgreSQL")
+	}
+	p.Own("CREATE FUNCTION enter@(int) RETURNS text LANGUAGE sql AS $$ SELECT set_config('app.tenant', $1::text, false) $$")
+	const inTenant = "SELECT count(*) WHERE current_setting('app.tenant', true) = '7'"
+	leave := addOne
+	if job.resets {
+		leave = "RESET app.tenant"
+	}
+	p.DB.SQL.SetMaxOpenConns(1)
+	for _, how := range []string{"lost", "lost on a Conn", "replaced"} {
+		held := lease(p)
+		handle := bind(p, p.DB, held)
+		p.Want(p.Exec(handle, job.enter), "")
+		if p.Number(p.DB.SQL, inTenant) != 1 {
+			p.T.Fatal("the job has entered no tenant")
+		}
+		switch how {
+		case "lost":
+			held.ReportStale()
+			p.Want(p.Exec(handle, leave), "lost")
+		case "lost on a Conn":
+			conn := must.Get(handle.Conn(p.Ctx))
+			held.ReportStale()
+			p.Want(p.Exec(conn, leave), "lost")
+			conn.Close()
+		case "replaced":
+			p.Begin(p.Call("@", 11), "COMMIT")
+			wantStale(p, p.Exec(handle, leave))
+		}
+		if p.Number(p.DB.SQL, inTenant) != 0 {
+			p.T.Errorf("%s: the next request runs in the job's tenant", how)
+		}
+	}
+}
