@@ -25,7 +25,8 @@ final class MySqlText {
     /** Tells whether the text only changes the session. That begins no transaction, so the job can still set its isolation level. */
     static boolean configuresSession(List<String> texts) {
         // With a backslash, sql_mode decides where a string ends, so what looks like a comment may be code.
-        List<String> code = texts.stream().map(text -> text.contains("\\") ? text : SqlTokens.withoutComments(text, Dialect.MYSQL)).toList();
+        List<String> code = texts.stream()
+                .map(text -> text.contains("\\") ? text : SqlTokens.withoutComments(text, Dialect.MYSQL)).toList();
         return SqlTokens.isSingle(code) && SET.matcher(code.get(0)).lookingAt()
                 && !BEYOND_SESSION.matcher(code.get(0)).find() && !readsDiagnostics(code);
     }

@@ -75,8 +75,10 @@ final class SqlTokens {
             char first = text.charAt(at);
             int end = postgres ? skipPostgres(at) : skipMySql(at);
             boolean comment = end > at && "-/#".indexOf(first) >= 0;
-            if (end == at) {
-                end = isLetter(first) ? span(at, c -> isLetter(c) || isDigit(c) || c == '$') : Math.max(at + 1, span(at, SqlTokens::isDigit));
+            if (end == at && isLetter(first)) {
+                end = span(at, c -> isLetter(c) || isDigit(c) || c == '$');
+            } else if (end == at) {
+                end = Math.max(at + 1, span(at, SqlTokens::isDigit));
             }
             tokens.add(comment ? " " : text.substring(at, end));
             at = end;
