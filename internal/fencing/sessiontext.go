@@ -11,9 +11,17 @@ import (
 var (
 	onRows = regexp.MustCompile(`^(SELECT|INSERT|UPDATE|DELETE|MERGE|REPLACE|WITH|VALUES|TABLE|COPY|LOAD|TRUNCATE|SHOW|EXPLAIN|USE|NOTIFY|LOCK|` +
 		`DECLARE|FETCH|MOVE|CLOSE|BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET TRANSACTION|SET CONSTRAINTS)\b`)
-	builtIn = regexp.MustCompile(`^(SELECT|VALUES|FROM|WHERE|AND|OR|NOT|IN|ANY|ALL|EXISTS|AS|UNION|CASE|WHEN|THEN|ELSE|ARRAY|ROW|CAST|COALESCE|NULLIF|GREATEST|LEAST|EXTRACT|` +
-		`NEXTVAL|CURRVAL|LASTVAL|SETVAL|LAST_INSERT_ID|ROW_COUNT|FOUND_ROWS|NOW|CLOCK_TIMESTAMP|UUID|VERSION|DATABASE|CONNECTION_ID|SLEEP|` +
-		`UNNEST|GENERATE_SERIES|SET_CONFIG|(PG_CATALOG\.|FENCEPOST)\S*|(PG_|CURRENT_|TXID_|GEN_RANDOM_|JSONB?_|TO_JSON)\w*)$`)
+	builtIn = regexp.MustCompile(`^(SELECT|DISTINCT|VALUES|FROM|JOIN|ON|USING|WHERE|BY|LIMIT|OFFSET|UNION|EXCEPT|INTERSECT|AS|MATERIALIZED|` +
+		`AND|OR|NOT|IN|ANY|ALL|EXISTS|BETWEEN|I?LIKE|CASE|WHEN|THEN|ELSE|ARRAY|ROW|INTERVAL|ZONE|VARYING|` +
+		`CAST|CONVERT|COALESCE|NULLIF|IF|IFNULL|GREATEST|LEAST|COUNT|SUM|MIN|MAX|AVG|ROUND|TRUNC|FLOOR|CEIL(ING)?|ABS|MOD|POWER|RAND(OM)?|` +
+		`HASHTEXT(EXTENDED)?|MD5|SHA[0-9]+|CRC32|(EN|DE)CODE|(UN)?HEX|LOWER|UPPER|(CHAR_)?LENGTH|CONCAT(_WS)?|FORMAT|` +
+		`LEFT|RIGHT|SUBSTR(ING)?|[BLR]?TRIM|[LR]PAD|REPLACE|SPLIT_PART|STRING_(AGG|TO_ARRAY|TO_TABLE)|` +
+		`NOW|AGE|EXTRACT|TIMEZONE|DATE(DIFF|_ADD|_SUB|_PART|_TRUNC|_FORMAT)?|TIMESTAMPDIFF|MAKE_(INTERVAL|DATE|TIME|TIMESTAMP(TZ)?)|` +
+		`(CLOCK|STATEMENT|TRANSACTION|UNIX|UTC)_TIMESTAMP|TO_(CHAR|DATE|NUMBER|TIMESTAMP|REGCLASS|JSONB?)|` +
+		`JSONB?_(AGG|EXTRACT|(BUILD_)?(OBJECT|ARRAY)|(EACH|ARRAY_ELEMENTS)(_TEXT)?|(TO|POPULATE)_RECORD(SET)?|TABLE)|(ROW|ARRAY)_TO_JSON|` +
+		`ARRAY_(AGG|LENGTH|TO_STRING)|CARDINALITY|UNNEST|GENERATE_SERIES|NEXTVAL|CURRVAL|LASTVAL|SETVAL|GEN_RANDOM_(UUID|BYTES)|` +
+		`LAST_INSERT_ID|ROW_COUNT|FOUND_ROWS|UUID|VERSION|DATABASE|CONNECTION_ID|SLEEP|SET_CONFIG|` +
+		`CURRENT_(SETTING|DATABASE|SCHEMAS?|QUERY|USER|ROLE|DATE|TIME|TIMESTAMP)|(PG_CATALOG\.|FENCEPOST)\S*|(PG_|TXID_)\w*)$`)
 	sessionState = regexp.MustCompile(`\b(SET_CONFIG|PG_(TRY_)?ADVISORY_(UN)?LOCK\w*|GET_LOCK|RELEASE_LOCK|RELEASE_ALL_LOCKS) \(|` +
 		`@ \S+ : =|\bINTO (@|(LOCAL |GLOBAL )?TEMP(ORARY)?) |\bCURSOR WITH HOLD\b`)
 	lookalikes   = regexp.MustCompile(`SET_CONFIG \([^()]*, TRUE \)|\b(INSERT|MERGE|REPLACE|IGNORE) INTO\b`)
@@ -50,40 +58,43 @@ func callsWithoutTable(statement string) bool {
 	if !isOneOf(verb, "SELECT", "VALUES", "WITH") {
 		return false
 	}
-	type parentheses struct{ query, table, call bool }
-	open := []parentheses{{}}
-	words := strings.Fields("; " + statement)
-	for i := 1; i < len(words) && !open[0].table; i++ {
-		inner := &open[len(open)-1]
-		switch words[i] {
-		case "(":
-			open = append(open, parentheses{})
-		case ")":
-			open = open[:max(1, len(open)-1)]
-			if inner.call && !inner.table {
-				open[len(open)-1].call = true
-			}
-		case "SELECT":
-			inner.query = true
-		case "INSERT", "UPDATE", "DELETE", "MERGE", "JOIN":
-			inner.table = true
-		case "FROM":
-			if inner.query && words[i-1] != "DISTINCT" && wordAt(words, i+1) != "DUAL" && !isUnknownCall(words, i+1) {
-				inner.table = true
-			}
-		default:
-			inner.call = inner.call || isUnknownCall(words, i)
+	words := strings.Fields("; ; ; " + statement + " ; ;")
+	notTables := map[string]bool{"DUAL": true}
+	calls, inFrom := false, false
+	for i := 3; i < len(words)-2; i++ {
+		before, word, after := words[i-1], words[i], words[i+1]
+		switch {
+		case !isLetter(word[0]) && word[0] != '"':
+		case isOneOf(word, "INSERT", "UPDATE", "DELETE", "MERGE") && isOneOf(before, "(", ")"):
+			return false
+		case isOneOf(word, "FROM", "BY") || word == "SELECT" && before != "(":
+			inFrom = word == "FROM" && before != "DISTINCT" && words[i-3] != "EXTRACT"
+		case after == "AS" && isOneOf(words[i+2], "(", "NOT", "MATERIALIZED"):
+			notTables[word] = true
+		case after == "(" && !builtIn.MatchString(word):
+			calls = calls || !isOneOf(before, "AS", ":", ")") // a type or an alias may have parentheses
+			i = closingParenthesis(words, i+1)
+		case (before == "JOIN" || inFrom && isOneOf(before, "FROM", ",")) && !notTables[word]:
+			return false
 		}
 	}
-	return open[0].call && !open[0].table
+	return calls
 }
 
-// isUnknownCall is false after AS and ::, where a type or an alias may have parentheses.
-func isUnknownCall(words []string, i int) bool {
-	if wordAt(words, i+1) != "(" || isOneOf(words[i-1], "AS", ":") {
-		return false
+func closingParenthesis(words []string, opening int) int {
+	depth := 0
+	for i := opening; i < len(words); i++ {
+		switch words[i] {
+		case "(":
+			depth++
+		case ")":
+			depth--
+		}
+		if depth == 0 {
+			return i
+		}
 	}
-	return (isLetter(words[i][0]) || words[i][0] == '"') && !builtIn.MatchString(words[i])
+	return len(words)
 }
 
 // usesCurrentDatabase reports whether a text is a USE that does nothing.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import functools
 import re
 
@@ -15,9 +14,17 @@ _ON_ROWS = re.compile(
     r"DECLARE|FETCH|MOVE|CLOSE|BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET TRANSACTION|SET CONSTRAINTS) "
 )
 _BUILT_IN = re.compile(
-    r"SELECT|VALUES|FROM|WHERE|AND|OR|NOT|IN|ANY|ALL|EXISTS|AS|UNION|CASE|WHEN|THEN|ELSE|ARRAY|ROW|CAST|COALESCE|NULLIF|GREATEST|LEAST|EXTRACT|"
-    r"NEXTVAL|CURRVAL|LASTVAL|SETVAL|LAST_INSERT_ID|ROW_COUNT|FOUND_ROWS|NOW|CLOCK_TIMESTAMP|UUID|VERSION|DATABASE|CONNECTION_ID|SLEEP|"
-    r"UNNEST|GENERATE_SERIES|SET_CONFIG|(PG_CATALOG\.|FENCEPOST)\S*|(PG_|CURRENT_|TXID_|GEN_RANDOM_|JSONB?_|TO_JSON)\w*"
+    r"SELECT|DISTINCT|VALUES|FROM|JOIN|ON|USING|WHERE|BY|LIMIT|OFFSET|UNION|EXCEPT|INTERSECT|AS|MATERIALIZED|"
+    r"AND|OR|NOT|IN|ANY|ALL|EXISTS|BETWEEN|I?LIKE|CASE|WHEN|THEN|ELSE|ARRAY|ROW|INTERVAL|ZONE|VARYING|"
+    r"CAST|CONVERT|COALESCE|NULLIF|IF|IFNULL|GREATEST|LEAST|COUNT|SUM|MIN|MAX|AVG|ROUND|TRUNC|FLOOR|CEIL(ING)?|ABS|MOD|POWER|RAND(OM)?|"
+    r"HASHTEXT(EXTENDED)?|MD5|SHA[0-9]+|CRC32|(EN|DE)CODE|(UN)?HEX|LOWER|UPPER|(CHAR_)?LENGTH|CONCAT(_WS)?|FORMAT|"
+    r"LEFT|RIGHT|SUBSTR(ING)?|[BLR]?TRIM|[LR]PAD|REPLACE|SPLIT_PART|STRING_(AGG|TO_ARRAY|TO_TABLE)|"
+    r"NOW|AGE|EXTRACT|TIMEZONE|DATE(DIFF|_ADD|_SUB|_PART|_TRUNC|_FORMAT)?|TIMESTAMPDIFF|MAKE_(INTERVAL|DATE|TIME|TIMESTAMP(TZ)?)|"
+    r"(CLOCK|STATEMENT|TRANSACTION|UNIX|UTC)_TIMESTAMP|TO_(CHAR|DATE|NUMBER|TIMESTAMP|REGCLASS|JSONB?)|"
+    r"JSONB?_(AGG|EXTRACT|(BUILD_)?(OBJECT|ARRAY)|(EACH|ARRAY_ELEMENTS)(_TEXT)?|(TO|POPULATE)_RECORD(SET)?|TABLE)|(ROW|ARRAY)_TO_JSON|"
+    r"ARRAY_(AGG|LENGTH|TO_STRING)|CARDINALITY|UNNEST|GENERATE_SERIES|NEXTVAL|CURRVAL|LASTVAL|SETVAL|GEN_RANDOM_(UUID|BYTES)|"
+    r"LAST_INSERT_ID|ROW_COUNT|FOUND_ROWS|UUID|VERSION|DATABASE|CONNECTION_ID|SLEEP|SET_CONFIG|"
+    r"CURRENT_(SETTING|DATABASE|SCHEMAS?|QUERY|USER|ROLE|DATE|TIME|TIMESTAMP)|(PG_CATALOG\.|FENCEPOST)\S*|(PG_|TXID_)\w*"
 )
 _SESSION_STATE = re.compile(
     r"\b(SET_CONFIG|PG_(TRY_)?ADVISORY_(UN)?LOCK\w*|GET_LOCK|RELEASE_LOCK|RELEASE_ALL_LOCKS) \(|"
@@ -26,13 +33,6 @@ _SESSION_STATE = re.compile(
 _LOOKALIKES = re.compile(r"SET_CONFIG \([^()]*, TRUE \)|\b(INSERT|MERGE|REPLACE|IGNORE) INTO\b")
 _QUERY = re.compile(r"[ (]*(SELECT|VALUES|WITH) ")
 _NAME = re.compile(r'[^\W\d]|"')
-
-
-@dataclasses.dataclass
-class _Parentheses:
-    query: bool = False
-    table: bool = False
-    call: bool = False
 
 
 def changes_session(sql: str, mysql: bool) -> bool:
@@ -58,31 +58,35 @@ def _calls_without_table(statement: str) -> bool:
     """Whether a normalized statement is a query of no table that calls an unknown function."""
     if not _QUERY.match(statement):
         return False
-    stack = [_Parentheses()]
-    words = ["", *statement.split(), "", ""]
-    for i in range(1, len(words) - 2):
-        inner = stack[-1]
-        if words[i] == "(":
-            stack.append(_Parentheses())
-        elif words[i] == ")" and len(stack) > 1:
-            stack.pop()
-            stack[-1].call |= inner.call and not inner.table
-        elif words[i] == "SELECT":
-            inner.query = True
-        elif words[i] in ("INSERT", "UPDATE", "DELETE", "MERGE", "JOIN"):
-            inner.table = True
-        elif words[i] == "FROM":
-            inner.table |= inner.query and words[i - 1] != "DISTINCT" and words[i + 1] != "DUAL" and not _is_unknown_call(words, i + 1)
-        else:
-            inner.call |= _is_unknown_call(words, i)
-        if stack[0].table:
+    words = f"; ; ; {statement} ; ;".split()
+    not_tables = {"DUAL"}
+    calls = in_from = False
+    skip_to = 0
+    for i in range(3, len(words) - 2):
+        before, word, after = words[i - 1 : i + 2]
+        if i < skip_to or not _NAME.match(word):
+            continue
+        if word in ("INSERT", "UPDATE", "DELETE", "MERGE") and before in ("(", ")"):
             return False
-    return stack[0].call
+        if word in ("FROM", "BY") or word == "SELECT" and before != "(":
+            in_from = word == "FROM" and before != "DISTINCT" and words[i - 3] != "EXTRACT"
+        elif after == "AS" and words[i + 2] in ("(", "NOT", "MATERIALIZED"):
+            not_tables.add(word)
+        elif after == "(" and not _BUILT_IN.fullmatch(word):
+            calls |= before not in ("AS", ":", ")")  # a type or an alias may have parentheses
+            skip_to = _closing_parenthesis(words, i + 1)
+        elif (before == "JOIN" or in_from and before in ("FROM", ",")) and word not in not_tables:
+            return False
+    return calls
 
 
-def _is_unknown_call(words: list[str], i: int) -> bool:
-    """After AS and ::, a type or an alias may have parentheses."""
-    return words[i + 1] == "(" and words[i - 1] not in ("AS", ":") and bool(_NAME.match(words[i])) and not _BUILT_IN.fullmatch(words[i])
+def _closing_parenthesis(words: list[str], opening: int) -> int:
+    depth = 0
+    for i in range(opening, len(words)):
+        depth += (words[i] == "(") - (words[i] == ")")
+        if depth == 0:
+            return i
+    return len(words)
 
 
 _changes_session_cached = functools.lru_cache(maxsize=1024)(_changes_session)
