@@ -122,7 +122,10 @@ func (b boundDriver) Driver() driver.Driver { return b }
 func (b boundDriver) Open(string) (driver.Conn, error) { return b.Connect(context.Background()) }
 
 func (b boundDriver) Connect(ctx context.Context) (driver.Conn, error) {
-	if b.scope.Admit() != nil {
+	if err := b.scope.Admit(); err != nil {
+		if calledByDBConn() {
+			return nil, err
+		}
 		return endedConn{b.scope}, nil
 	}
 	conn, err := b.lender.lend(ctx)

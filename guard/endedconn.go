@@ -3,6 +3,7 @@ package guard
 import (
 	"context"
 	"database/sql/driver"
+	"runtime"
 
 	"fencepost/internal/fencing"
 )
@@ -19,3 +20,23 @@ func (c endedConn) BeginTx(context.Context, driver.TxOptions) (driver.Tx, error)
 func (c endedConn) Begin() (driver.Tx, error)  { return nil, c.scope.Admit() }
 func (c endedConn) Ping(context.Context) error { return c.scope.Admit() }
 func (c endedConn) Close() error               { return nil }
+
+// IsValid keeps it out of the handle's idle connections, where DB.Conn would find it.
+func (c endedConn) IsValid() bool { return false }
+
+// calledByDBConn reports whether the program is asking for a connection, rather than sending a statement.
+// database/sql calls Connect alike for both, so only the call stack tells them apart.
+func calledByDBConn() bool {
+	var callers [32]uintptr
+	count := runtime.Callers(0, callers[:])
+	frames := runtime.CallersFrames(callers[:count])
+	for {
+		frame, more := frames.Next()
+		if frame.Function == "database/sql.(*DB).Conn" {
+			return true
+		}
+		if !more {
+			return false
+		}
+	}
+}

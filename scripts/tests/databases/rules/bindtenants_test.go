@@ -20,17 +20,31 @@ func tenantCases() (cases []goCase) {
 	} {
 		cases = append(cases, goCase{"the next request has no tenant after " + name, "patient", job.check})
 	}
-	return append(cases, goCase{"a Conn of an ended handle refuses every call", "patient", func(p *shop.Shop) {
-		held := lease(p)
-		handle := bind(p, p.DB, held)
-		held.ReportStale()
-		conn := must.Get(handle.Conn(p.Ctx))
-		defer conn.Close()
-		_, err := conn.BeginTx(p.Ctx, nil)
-		for _, err := range []error{err, conn.PingContext(p.Ctx), p.Exec(conn, addOne), guard.Raw(p.Ctx, conn, func(any) error { return nil })} {
-			p.Want(err, errLeaseLost.Error())
-		}
-	}})
+	return append(cases, goCase{"an ended handle gives no Conn, and the caller keeps its tenant", "patient", endedHandle})
+}
+
+func endedHandle(p *shop.Shop) {
+	enter, read := "SET app.tenant = 7", "SELECT current_setting('app.tenant')::int"
+	if p.Dialect != guard.Postgres {
+		enter, read = "SET div_precision_increment = 7", "SELECT length(1 / 3) - 2"
+	}
+	p.DB.SQL.SetMaxOpenConns(1)
+	p.Want(p.Exec(p.DB.SQL, enter), "")
+	held := lease(p)
+	handle := bind(p, p.DB, held)
+	p.Want(p.Exec(handle, addOne), "")
+	handle.SetMaxIdleConns(1)
+	held.ReportStale()
+
+	p.Want(p.Exec(handle, addOne), errLeaseLost.Error())
+	p.Want(handle.PingContext(p.Ctx), errLeaseLost.Error())
+	_, err := handle.BeginTx(p.Ctx, nil)
+	p.Want(err, errLeaseLost.Error())
+	_, err = handle.Conn(p.Ctx)
+	p.Want(err, errLeaseLost.Error())
+	if got := p.Number(p.DB.SQL, read); got != 7 {
+		p.T.Errorf("the caller's setting is %d, want 7", got)
+	}
 }
 
 func (job tenantJob) check(p *shop.Shop) {
