@@ -154,16 +154,11 @@ storageClassName: {{ quote . }}
       {{- end }}
 {{- end }}
 
-{{- /* It changes with the nodes' pod template and replicas. */}}
-{{- define "fencepost.nodesHash" -}}
-{{ include (print .Template.BasePath "/nodes.yaml") . | sha256sum }}
-{{- end }}
-
 {{- define "fencepost.checkArgs" -}}
 [--timeout={{ int .Values.check.timeoutSeconds }}s, --stable-for={{ int .Values.check.stableSeconds }}s]
 {{- end }}
 
-{{- /* The spec of a hook's Job. It takes a dict: top, args, whether the Secrets are optional, and whether it precedes a rollback. */}}
+{{- /* The spec of a hook's Job. It takes a dict: top, args, whether the Secrets are optional, and for a rollback, the id of its revision. */}}
 {{- define "fencepost.hook" -}}
 {{- $top := .top -}}
 backoffLimit: 0
@@ -184,18 +179,17 @@ template:
           - --replicas={{ $top.Values.replicas }}
           - --auth-file=/etc/fencepost/auth.yaml
           {{- toYaml .args | nindent 10 }}
-        {{- if .rollback }}
+        {{- if .revision }}
         envFrom:
           - configMapRef: {name: {{ include "fencepost.name" $top }}-revision, optional: true}
           - configMapRef: {name: {{ include "fencepost.name" $top }}-finished, optional: true}
         {{- end }}
-        {{- if or .rollback $top.Values.tls.enabled }}
+        {{- if or .revision $top.Values.tls.enabled }}
         env:
         {{- end }}
-          {{- if .rollback }}
+          {{- if .revision }}
           {{- /* The hook compares these two. They are variables, because an older image would refuse new flags. */}}
-          {{- $hash := include "fencepost.nodesHash" $top }}
-          - {name: CHART_REVISION, value: "{{ $hash }},{{ $hash }}"}
+          - {name: CHART_REVISION, value: "{{ .revision }},{{ .revision }}"}
           - {name: CHART_APPLIED_REVISION, value: "$(CHART_APPLIED_REVISION),$(CHART_FINISHED_REVISION)"}
           {{- end }}
           {{- if $top.Values.tls.enabled }}

@@ -2,15 +2,22 @@
 {{- /*
 After a refused upgrade, --atomic rolls back to what still runs. If the check refused that, Helm would leave the release
 pending. A rollback renders no template, so two records tell its check what runs. If they differ, Helm was stopped halfway.
-They have a hash, because Helm reuses the numbers of revisions, and helm-diff doesn't know them.
+No template sees what a post-renderer does to the pods, so each revision has its own id.
 */}}
+{{- $id := "" }}
+{{- if include "fencepost.connected" . }}
+{{- $id = lookup "v1" "ConfigMap" .Release.Namespace (print $name "-revision") | dig "data" "CHART_APPLIED_REVISION" "" }}
+{{- /* An upgrade to revision 1 is only a preview, such as helm-diff's. It keeps the id, and so shows no difference. */}}
+{{- if or .Release.IsInstall (gt .Release.Revision 1) }}
+{{- $id = print $id "/" .Release.Revision | sha256sum }}{{/* Helm may reuse the number */}}
+{{- end }}
 # Helm writes this before it changes the StatefulSet.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-revision
 data:
-  CHART_APPLIED_REVISION: {{ include "fencepost.nodesHash" . | quote }}
+  CHART_APPLIED_REVISION: {{ quote $id }}
 ---
 # Helm writes this after it has changed the StatefulSet.
 apiVersion: v1
@@ -20,7 +27,8 @@ metadata:
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
 data:
-  CHART_FINISHED_REVISION: {{ include "fencepost.nodesHash" . | quote }}
+  CHART_FINISHED_REVISION: {{ quote $id }}
+{{- end }}
 {{- if .Values.check.enabled }}
 ---
 # Refuses a rollback that could lose the quorum.
@@ -34,5 +42,5 @@ metadata:
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   {{- $args := include "fencepost.checkArgs" . | fromYamlArray }}
-  {{- include "fencepost.hook" (dict "top" . "args" $args "optional" true "rollback" true) | nindent 2 }}
+  {{- include "fencepost.hook" (dict "top" . "args" $args "optional" true "revision" $id) | nindent 2 }}
 {{- end }}

@@ -52,7 +52,7 @@ func TestChart(t *testing.T) {
 	t.Parallel()
 	scenarios := map[string]func(*operator){
 		"routine": routineSteps, "disasters": disasters, "one": oneNode, "rendered": renderedOnly, "manifests": manifestsOverOldRelease,
-		"pipeline": pipeline, "attempts": repeatedAttempts, "subchart": subchart, "killed": killedUpgrade, "quota": tightQuota,
+		"pipeline": pipeline, "attempts": repeatedAttempts, "subchart": subchart, "killed": killedUpgrade, "quota": tightQuota, "patched": postRendered,
 	}
 	var upgrades []string
 	for _, release := range chartReleases {
@@ -60,7 +60,7 @@ func TestChart(t *testing.T) {
 		upgrades = append(upgrades, release.scenario())
 	}
 	newest := len(upgrades) - 1
-	others := append([]string{"disasters", "one", "rendered", "manifests", "pipeline", "attempts", "subchart", "killed", "quota"}, upgrades[:newest]...)
+	others := append([]string{"disasters", "one", "rendered", "manifests", "pipeline", "attempts", "subchart", "killed", "quota", "patched"}, upgrades[:newest]...)
 	chosen := append([]string{"routine", upgrades[newest]}, testtools.Sample(others)...)
 	if !testnet.IsChild() {
 		testtools.Need(t, "helm", "openssl", "curl", "nsenter", "chroot", "git")

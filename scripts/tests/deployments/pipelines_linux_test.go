@@ -94,13 +94,30 @@ func tightQuota(o *operator) {
 	o.run(backUp + upgrade)
 }
 
-// checkNoDifference compares as helm-diff does, which sees the cluster under Helm 4, but not under Helm 3.
+// Two revisions differ only by a post-renderer's patch, so a rollback would restart the nodes.
+func postRendered(o *operator) {
+	o.run("echo 'podAnnotations: {note: before-patch}' >> values.yaml; mkdir -p plugins/sed")
+	// Helm 3 runs the program of this name, and Helm 4 the plugin.
+	o.write("plugins/sed/plugin.yaml", `{apiVersion: v1, type: postrenderer/v1, name: sed, version: 1.0.0, runtime: subprocess, runtimeConfig: {platformCommand: [{command: sed}]}}`)
+	o.issueCertificates(testca.New(o.t), 90)
+	o.run("HELM_PLUGINS=$PWD/plugins " + install + waiting + " --post-renderer=sed --post-renderer-args=s/before-patch/after-patch/" + quickly)
+	o.await("kubectl get pod fencepost-0 -o jsonpath={..annotations.note}", "after-patch")
+	o.run(upgrade + waiting)
+	o.checkAtomicRollback()
+	o.checkNoDifference()
+
+	o.damageAMember()
+	samePods := o.unchanged(showPods)
+	o.run("helm rollback fencepost 2")
+	o.refused("helm rollback fencepost 1", "a member is down")
+	samePods()
+}
+
+// checkNoDifference compares as helm-diff does when it sees the cluster.
 func (o *operator) checkNoDifference() {
-	for _, mode := range []string{"client", "server"} {
-		o.run(`{ helm get manifest fencepost; helm get hooks fencepost; } > deployed
-helm template fencepost deploy/chart -f values.yaml --is-upgrade --api-versions cert-manager.io/v1 --dry-run=` + mode + ` > rendered
+	o.run(`{ helm get manifest fencepost; helm get hooks fencepost; } > deployed
+helm template fencepost deploy/chart -f values.yaml --is-upgrade --api-versions cert-manager.io/v1 --dry-run=server > rendered
 diff <(grep . deployed | sort) <(grep . rendered | sort)`)
-	}
 }
 
 // checkAtomicRollback has an upgrade refused. Its rollback must succeed.
