@@ -16,12 +16,12 @@ func TestGuardSQL(t *testing.T) {
 		code         int
 		begins, part string
 	}{
-		{"--dialect postgres --protect west.orders:tenant", 0, "BEGIN;", `protect('"west"."orders"', 'tenant')`},
+		{"--dialect postgres --protect west.orders:tenant", 0, "BEGIN;", `('protect', '"west"."orders"', 'tenant')`},
 		{"--dialect postgres --plain --takeover-timeout 1m", 0, "-- Refuses", "60s"},
 		{"--dialect mysql --protect orders:tenant", 0, "-- Refuses", "CONCAT('orders/', NEW.`tenant`)"},
-		{"--dialect postgres --unprotect west.orders", 0, "BEGIN;", `unprotect('"west"."orders"')`},
+		{"--dialect postgres --unprotect west.orders", 0, "BEGIN;", `('unprotect', '"west"."orders"', NULL)`},
 		{"--dialect postgres --remove", 0, "BEGIN;", "DROP VIEW fencepost.status"},
-		{"--dialect postgres --remove --unprotect orders", 0, "BEGIN;", `unprotect('"orders"')`},
+		{"--dialect postgres --remove --unprotect orders", 0, "BEGIN;", `('unprotect', '"orders"', NULL)`},
 		{"--dialect sqlite --remove --plain", 0, "-- Removes", "DROP VIEW"},
 		// A pipeline's exit code is that of the database's command line, so that has to fail too.
 		{"--dialect postgres --protect a-b", 2, failing, ""},
