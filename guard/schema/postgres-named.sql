@@ -8,31 +8,26 @@ DECLARE
   -- An earlier statement's locks can't be released.
   has_locks boolean := EXISTS (SELECT FROM pg_locks JOIN fencepost.tables t ON t.relation = pg_locks.relation
     WHERE pid = pg_backend_pid() AND mode IN ('ShareRowExclusiveLock', 'AccessExclusiveLock'));
-  patience  interval := '0';
-  due       timestamptz;
+  waits     int := 0;
   step      record;
   busy      regclass;
   blocked   boolean;
 BEGIN
   PERFORM pg_advisory_xact_lock(hashtextextended('fencepost set-up', 0));
   FOR attempt IN 1..200 LOOP
-    -- Tables that are written without a pause are never free at once. So later attempts let short transactions
-    -- finish, but give way before a job that they hold up looks for a deadlock.
-    IF attempt > 10 THEN
-      patience := least(current_setting('deadlock_timeout')::interval, '1s') / 2;
-    END IF;
-    due := clock_timestamp() + patience;
+    EXIT WHEN waits = 50; -- each wait holds up the writers of a table
     BEGIN
       IF busy IS NOT NULL AND NOT has_locks THEN
         BEGIN
           EXECUTE format('LOCK ONLY %s IN %s MODE', busy, CASE step.action WHEN 'protect' THEN 'SHARE ROW EXCLUSIVE' ELSE 'ACCESS EXCLUSIVE' END);
+          waits := waits + 1;
         EXCEPTION WHEN insufficient_privilege OR wrong_object_type OR undefined_table THEN -- then the attempts poll
         END;
       END IF;
+      PERFORM set_config('lock_timeout', '1', true); -- CREATE TRIGGER has no NOWAIT
       FOR step IN SELECT action, name::regclass AS target, by_column FROM (VALUES
         {tables}
       ) named (action, name, by_column) LOOP
-        PERFORM set_config('lock_timeout', greatest(1, date_part('epoch', due - clock_timestamp()) * 1000)::int::text, true);
         IF step.action = 'protect' THEN
           PERFORM fencepost.protect(step.target, step.by_column::name);
         ELSE
@@ -51,12 +46,14 @@ BEGIN
       WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND granted AND pid IS DISTINCT FROM pg_backend_pid()
         AND relation IN (SELECT fencepost.family(fencepost.root(step.target))) AND mode <> 'SIReadLock'
         AND (step.action = 'unprotect' OR mode NOT IN ('AccessShareLock', 'RowShareLock'))
-      ORDER BY 2 DESC NULLS LAST, random() LIMIT 1;
+      -- A parent's lock also frees the partitions that are written through it.
+      ORDER BY 2 DESC NULLS LAST, (attempt % 2 = 1 AND relation = fencepost.root(step.target)) DESC, random() LIMIT 1;
     IF blocked THEN
       RAISE EXCEPTION 'a session that uses % waits for a lock that this transaction took earlier', busy USING ERRCODE = 'lock_not_available',
         HINT = 'Run the set-up again, in a transaction of its own. In Go, join its parts with Script or Plain.';
     END IF;
   END LOOP;
-  RAISE EXCEPTION 'the set-up could not lock its tables in 200 attempts: % was busy', step.target USING ERRCODE = 'lock_not_available',
-    HINT = 'Name one table at a time, or pause the jobs.';
+  RAISE EXCEPTION 'the set-up never found all its tables free at once: % was busy', step.target USING ERRCODE = 'lock_not_available',
+    HINT = CASE WHEN has_locks THEN 'Run the set-up in a transaction of its own, or pause the jobs. In Go, join its parts with Script or Plain.'
+      ELSE 'Run the set-up once for each table. If one table fails on its own, pause the jobs that write it or its partitions.' END;
 END $$;

@@ -28,7 +28,7 @@ func setUpOf(p *shop.Shop, tables ...string) string {
 	return text
 }
 
-// startSetUp returns once the set-up has ended, or waits for a lock.
+// startSetUp returns once the set-up has ended, or has met a busy table.
 func startSetUp(p *shop.Shop, text string) <-chan error {
 	keeper := p.Connect("keeper")
 	done := make(chan error, 1)
@@ -37,7 +37,8 @@ func startSetUp(p *shop.Shop, text string) <-chan error {
 		done <- err
 	}()
 	poll.Eventually(p.T, "the set-up waits", func() bool {
-		return len(done) > 0 || p.Number(p.Observer, "SELECT count(*) FROM pg_locks WHERE waitstart < clock_timestamp() - interval '100ms'") > 0
+		return len(done) > 0 || p.Number(keeper, `SELECT count(*) FROM pg_locks JOIN pg_stat_activity USING (pid)
+			WHERE waitstart < clock_timestamp() - interval '100ms' OR wait_event = 'PgSleep'`) > 0
 	})
 	return done
 }
@@ -96,12 +97,49 @@ func TestCompatSetUpBesideAJob(t *testing.T) {
 		p.Want(p.Exec(job, "COMMIT"), "")
 		p.SetUp("SET lock_timeout = '1h';" + setUpOf(p, "@") + "DO $$ BEGIN ASSERT current_setting('lock_timeout') = '1h'; END $$;")
 	})
-	run("tables that are never free", func(p *shop.Shop) {
-		for resource, write := range map[string]string{"@": shop.AddToFirst, "by@/1": addToFirstPart, "by@/2": addToSecondPart} {
-			defer keepWriting(p, resource, write)()
+	run("tables that are never free at once", func(p *shop.Shop) {
+		p.Client(`\connect `+p.Database+"\n"+forbidWaitingDDL, "")
+		p.Want(besideAlternatingJobs(p, p.Dialect.Plain(setUpOf(p, "@", "by@"))), "free at once")
+
+		defer keepWriting(p, "@", shop.AddToFirst)()
+		defer keepWriting(p, "by@/1", "INSERT INTO by@ VALUES (1)")()
+		defer keepWriting(p, "by@/2", "INSERT INTO by@ VALUES (2)")()
+		p.SetUp(setUpOf(p, "@"))
+		p.SetUp(setUpOf(p, "by@"))
+		if got := p.Number(p.Observer, repaired); got != 4 {
+			p.T.Errorf("%d tables are repaired, want 4", got)
 		}
-		p.SetUp(setUpOf(p, "@", "by@"))
 	})
+	run("a repeated set-up waits for no writer", func(p *shop.Shop) {
+		p.SetUp(setUpOf(p, "@", "by@"))
+		job := p.Begin(p.Call("@", 2), p.Call("by@/1", 2), shop.AddToFirst, addToFirstPart)
+		p.SetUp(setUpOf(p, "@", "by@"))
+		p.Want(p.Exec(job, "COMMIT"), "")
+	})
+}
+
+const forbidWaitingDDL = `CREATE FUNCTION forbid_waiting() RETURNS event_trigger LANGUAGE plpgsql AS $$
+BEGIN ASSERT current_setting('lock_timeout') = '1ms', 'a change of a table may wait'; END $$;
+CREATE EVENT TRIGGER forbid_waiting ON ddl_command_start WHEN TAG IN ('ALTER TABLE', 'CREATE TRIGGER') EXECUTE FUNCTION forbid_waiting()`
+
+// besideAlternatingJobs frees the table that the set-up waits for, but only once the other one is busy.
+func besideAlternatingJobs(p *shop.Shop, text string) error {
+	tables := []string{"first@", "@"}
+	lock := func(i int) string { return "LOCK " + tables[i] + " IN ROW EXCLUSIVE MODE" }
+	jobs := []shop.Executor{p.Begin(lock(0)), p.Begin()}
+	done := startSetUp(p, text)
+	for busy := 0; len(done) == 0; busy = 1 - busy {
+		poll.Eventually(p.T, "the set-up waits, and has locked no table", func() bool {
+			return len(done) > 0 || p.Number(p.Observer, `SELECT count(*) FROM (SELECT FROM pg_locks
+				WHERE mode = 'ShareRowExclusiveLock' HAVING bool_and(NOT granted)) waiting`) > 0
+		})
+		p.Want(p.Exec(jobs[1-busy], lock(1-busy)), "")
+		p.Want(p.Exec(jobs[busy], "COMMIT AND CHAIN"), "")
+	}
+	for _, job := range jobs {
+		p.Want(p.Exec(job, "COMMIT"), "")
+	}
+	return <-done
 }
 
 // keepWriting runs one short transaction after another.
