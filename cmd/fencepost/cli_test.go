@@ -157,7 +157,7 @@ func TestCommandsPrint(t *testing.T) {
 		{name: "--version", args: []string{"--version"}, want: []string{"fencepost version "}},
 		{name: "completion", args: []string{"completion", "bash"}, want: []string{"__start_fencepost"}},
 		{name: "help", args: []string{"help"}, want: []string{"FENCEPOST_<FLAG>", "acquire", "server"}},
-		{name: "guard", args: []string{"guard", "sql", "--dialect", "postgres", "--protect", "orders", "--outbox"}, want: []string{"fencepost_guard(resource", `protect('"orders"'`, "fencepost_outbox"}},
+		{name: "guard", args: []string{"guard", "sql", "--dialect", "postgres", "--protect", "orders", "--outbox"}, want: []string{"fencepost_guard(resource", `('protect', '"orders"'`, "fencepost_outbox"}},
 		{name: "exit codes", args: []string{"help", "exit-codes"}, want: []string{"4  unknown"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
