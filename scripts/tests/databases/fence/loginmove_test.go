@@ -17,7 +17,7 @@ func moveInOneCommand(d database) {
 
 	former.Close(d.t.Context())
 	d.awaitNoSession("jobs")
-	d.asAdmin().run(setUp(move))
+	d.equal(d.asAdmin().run(setUp(move)), "")
 	d.refuses("jobs", options, "must log in as web")
 	d.open("jobs", "")
 	d.asAdmin().run(setUp(move))
@@ -38,10 +38,10 @@ func moveAfterFreeing(d database) {
 	reconnected.Close(d.t.Context())
 	d.awaitNoSession("jobs")
 
-	d.open("jobs", options).do("DISCARD ALL") // the guide states this limit: the move can't find this session
+	d.open("jobs", options).do("DISCARD ALL") // the guide states this limit: the move can't tell this session from the next
 	harmless := d.open("jobs", "")
 	d.asAdmin().run(setUp("--unprotect-login jobs"))
-	d.asAdmin().run(setUp("--protect-login web=@@"))
+	d.contains(d.asAdmin().run(setUp("--protect-login web=@@")), "login jobs has connected since it was freed")
 	d.as("web").run(fenced + insert)
 	harmless.do("INSERT INTO orders VALUES (1)")
 }

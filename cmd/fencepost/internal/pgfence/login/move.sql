@@ -21,4 +21,9 @@
             RAISE object_in_use USING MESSAGE = format('a prepared transaction may be that of a former holder of lease %s', wanted.lease),
               HINT = format('Have its transaction manager finish it, or run as an administrator: ROLLBACK PREPARED %L', blocker);
           END IF;
+          -- DISCARD ALL releases the lock. Such a session looks like that of any program that uses the freed login.
+          IF EXISTS (SELECT FROM pg_stat_activity WHERE usesysid = former AND datid = this_database) THEN
+            RAISE WARNING 'login % has connected since it was freed, and those sessions can still write', previous->>'name' USING HINT = format(
+              'End any of a former holder before you start the job. To see them, run: SELECT * FROM pg_stat_activity WHERE usesysid = %s', former);
+          END IF;
         END;
