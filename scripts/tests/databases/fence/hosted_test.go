@@ -51,6 +51,7 @@ func TestLoginFenceWithoutASuperuser(t *testing.T) {
 			"a member of the administrator":   memberOfAdministrator,
 			"who may free a login":            whoMayFree,
 			"the scripts of 0.5.0":            releasedScriptsFailLoudly,
+			"a dump of 0.5.0":                 restoreOverListedLogin,
 			"the same OIDs on another server": func(d database) { sameOIDsElsewhere(d, bin) },
 		} {
 			t.Run(name, func(t *testing.T) { check(server.create(t)) })
@@ -87,6 +88,16 @@ func releasedScriptsFailLoudly(d database) {
 	d.admin("REVOKE SET ON PARAMETER fencepost.login_lease FROM hosted")
 	d.admin(releasedUnprotect("jobs")) // the guide states this limit: nothing can refuse a superuser's command
 	d.refuses("jobs", "", "token_required")
+}
+
+func restoreOverListedLogin(d database) {
+	d.admin("GRANT SET ON PARAMETER fencepost.login_lease TO hosted")
+	d.open(hosted, "").do(releasedProtect("web", "other"))
+	d.admin("REVOKE SET ON PARAMETER fencepost.login_lease FROM hosted")
+	d.asAdmin().run("pg_dump -Fc -f @@.dump")
+	d.protect().asAdmin().run("pg_restore --clean -d @@ @@.dump")
+	d.refuses("web", "", "token_required")
+	d.wantRepair("is not protected")
 }
 
 // The other server has no role jobs, and an unrelated role has its OID.

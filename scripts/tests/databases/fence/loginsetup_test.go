@@ -51,7 +51,7 @@ func renamedAndDropped(d database) {
 
 func damagedFence(d database) {
 	d.refuses(d.administrator, d.protect().takeOver(), "must log in as jobs")
-	for _, part := range []string{"TABLE fencepost_login.tokens", "FUNCTION fencepost_login.logins", "FUNCTION fencepost_login.bindings"} {
+	for _, part := range []string{"TABLE fencepost_login.tokens", "FUNCTION fencepost_login.logins"} {
 		d.admin("DROP " + part)
 		d.open("web", "")
 		d.refuses("jobs", "", "FATAL")

@@ -85,11 +85,16 @@ func freedByRelease(d database) {
 }
 
 func restoreOverUpgrade(d database) {
-	const restore = "pg_restore --clean --single-transaction -d @@ @@.dump"
-	d.asAdmin().run("pg_dump -Fc -f @@.dump")
-	d.protect().asAdmin().fails(restore, "fencepost_login.bindings")
-	d.admin("DROP FUNCTION fencepost_login.bindings") // as the guide says
-	d.asAdmin().run(restore)
-	d.refuses("jobs", "", "token_required")
+	const restore = "pg_restore --clean -d @@ "
+	former := d.takeOver()
+	d.takeOver()
+	d.asAdmin().run("pg_dump -Fc -f @@.old")
+	d.protect().asAdmin().run("pg_dump -Fc -f @@.new")
+	for _, dump := range []string{"@@.old", "@@.new", "@@.old"} {
+		d.asAdmin().run(restore + dump)
+		d.refuses("jobs", "", "token_required")
+		d.refuses("jobs", former, "stale_token")
+		d.run(fenced + insert)
+	}
 	d.protect().run(fenced + insert)
 }

@@ -1,15 +1,3 @@
-  CREATE OR REPLACE FUNCTION fencepost_login.logins() RETURNS TABLE (login name, lease text)
-  LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
-    SELECT pg_get_userbyid(setrole), substr(setting, strpos(setting, '=') + 1)
-    FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting
-    WHERE datname = current_database() AND starts_with(setting, 'fencepost.login_lease=')
-    UNION ALL
-    SELECT rolname, key FROM fencepost_login.bindings() stored, jsonb_each(stored->'leases'), pg_get_userbyid((value->>'role')::oid) rolname
-    WHERE value->>'state' = 'listed' AND to_regrole(quote_ident(rolname)) IS NOT NULL
-      AND (stored->>'database')::oid = (SELECT oid FROM pg_database WHERE datname = current_database())
-      AND (rolname = value->>'name' OR (stored->>'function')::oid = 'fencepost_login.bindings'::regproc::oid)
-  $$;
-
   -- A session is in pg_stat_activity before this takes its snapshot. So either it sees a new token, or evict sees it.
   -- The roles and leases are written into its body. So other connections are quick and need nothing else
   -- of this schema, and an administrator can connect to repair it.
@@ -38,8 +26,9 @@
     END IF;
     -- At these levels, the snapshot may be from before a move. A function's definition is always the newest.
     IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
-      IF (fencepost_login.bindings()->'leases'->the_lease->>'role')::oid <> to_regrole(quote_ident(session_user))
-        AND (SELECT strpos(pg_get_functiondef(oid), prosrc) = 0 FROM pg_proc WHERE oid = 'fencepost_login.bindings'::regproc)
+      IF (SELECT strpos(definition, prosrc) = 0
+          AND (split_part(definition, '$json$', 2)::jsonb->'leases'->the_lease->>'role')::oid <> to_regrole(quote_ident(session_user))
+        FROM pg_proc, pg_get_functiondef(oid) definition WHERE oid = 'fencepost_login.logins'::regproc)
       THEN
         RAISE EXCEPTION 'wrong_lease: lease % has moved to another login', the_lease USING ERRCODE = 'LF002';
       END IF;
@@ -146,4 +135,4 @@
       HINT = format('Have its transaction manager finish it, or run as an administrator: ROLLBACK PREPARED %L', blocker.gid);
   END $$;
 
-  GRANT EXECUTE ON FUNCTION fencepost_login.bindings, fencepost_login.logins, fencepost_login.raise, fencepost_login.evict TO PUBLIC;
+  GRANT EXECUTE ON FUNCTION fencepost_login.logins, fencepost_login.raise, fencepost_login.evict TO PUBLIC;

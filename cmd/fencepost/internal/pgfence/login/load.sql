@@ -3,7 +3,7 @@
   --   listed   The entry alone binds it, because the administrator may not store that setting.
   --   freed    It is bound no more. freed_at and pids tell which sessions it had then.
   DECLARE
-    keeper oid := (SELECT oid FROM pg_proc WHERE pronamespace = to_regnamespace('fencepost_login') AND proname = 'bindings');
+    keeper oid := (SELECT oid FROM pg_proc WHERE pronamespace = to_regnamespace('fencepost_login') AND proname = 'logins');
     -- The function is read, not called: it may be another role's code.
     stored jsonb := nullif(split_part(pg_get_functiondef(keeper), '$json$', 2), '');
   BEGIN

@@ -3,7 +3,7 @@
 {load.sql}
 {unprotect.sql}
   -- In another administrator's schema, this creates nothing: that one could not replace it.
-  IF may_change AND (other_owner IS NULL OR to_regprocedure('fencepost_login.bindings()') IS NOT NULL) THEN
+  IF may_change AND (other_owner IS NULL OR to_regprocedure('fencepost_login.logins()') IS NOT NULL) THEN
 {store.sql}
   END IF;
   IF may_change AND other_owner IS NULL THEN

@@ -15,20 +15,12 @@
   END IF;
 
   -- The set-up of 0.5.0 installs functions that know no listed logins. Then it inserts a token, which this refuses.
-  IF EXISTS (SELECT FROM jsonb_each(bindings) WHERE value->>'state' = 'listed') THEN
-    CREATE OR REPLACE FUNCTION fencepost_login.no_downgrade() RETURNS trigger
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-    BEGIN
-      IF strpos(pg_get_functiondef('fencepost_login.logins'::regproc), 'bindings()') = 0
-        AND EXISTS (SELECT FROM jsonb_each(fencepost_login.bindings()->'leases') WHERE value->>'state' = 'listed')
-      THEN
-        RAISE EXCEPTION 'this set-up would free the logins that a newer one has protected' USING HINT = 'Use the newer fencepost.';
-      END IF;
-      RETURN NULL;
-    END $$;
-    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'fencepost_login.tokens'::regclass AND tgname = 'no_downgrade') THEN
-      CREATE TRIGGER no_downgrade BEFORE INSERT ON fencepost_login.tokens EXECUTE FUNCTION fencepost_login.no_downgrade();
-    END IF;
+  -- A trigger would need a new function, which would keep a dump of 0.5.0 from dropping the schema.
+  IF EXISTS (SELECT FROM jsonb_each(bindings) WHERE value->>'state' = 'listed')
+    AND NOT EXISTS (SELECT FROM pg_constraint WHERE conrelid = 'fencepost_login.tokens'::regclass AND conname = 'this set-up would free the logins: use a newer fencepost')
+  THEN
+    ALTER TABLE fencepost_login.tokens ADD CONSTRAINT "this set-up would free the logins: use a newer fencepost"
+      CHECK (strpos(pg_get_functiondef(to_regproc('fencepost_login.logins')), '$json$') > 0);
   END IF;
 
   INSERT INTO fencepost_login.tokens (lease)
