@@ -27,7 +27,7 @@
     -- At these levels, the snapshot may be from before a move. A function's definition is always the newest.
     IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
       IF (SELECT strpos(definition, prosrc) = 0
-          AND (split_part(definition, '$json$', 2)::jsonb->'leases'->the_lease->>'role')::oid <> to_regrole(quote_ident(session_user))
+          AND (nullif(split_part(definition, '$json$', 2), '')::jsonb->'leases'->the_lease->>'role')::oid <> to_regrole(quote_ident(session_user))
         FROM pg_proc, pg_get_functiondef(oid) definition WHERE oid = 'fencepost_login.logins'::regproc)
       THEN
         RAISE EXCEPTION 'wrong_lease: lease % has moved to another login', the_lease USING ERRCODE = 'LF002';
