@@ -171,12 +171,13 @@ func (j *job) kill() {
 // asyncpg ignores PGOPTIONS. It is refused, unless it gets them as the guide shows.
 func TestTheGuidesLineForAsyncpg(t *testing.T) {
 	t.Parallel()
+	python := tools.Python(t) // the installation must not count towards the shop's deadline
 	s := newSite(shop.NewStore(t, guard.Postgres).Shop(t, "patient"), startNode(t))
 	s.Protect("@", "")
 	documented := regexp.MustCompile("asyncpg.connect\\([^`]*").FindString(checkout.Read(t, loginGuide))
 	for connect, want := range map[string]string{documented: "", "asyncpg.connect()": "token_required"} {
 		program := fmt.Sprintf("import asyncio, asyncpg, os\nasync def main(): await (await %s).execute(%q)\nasyncio.run(main())", connect, s.SQL(shop.AddToFirst))
-		l := s.lock("--fence @", tools.Python(t), "-c", program)
+		l := s.lock("--fence @", python, "-c", program)
 		if (l.Exit() == 0) != (want == "") || !strings.Contains(l.Stderr.String(), want) {
 			t.Errorf("%s: got %q, want %q", connect, l.Stderr, want)
 		}
