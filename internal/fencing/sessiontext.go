@@ -58,11 +58,13 @@ func callsWithoutTable(statement string) bool {
 	if !isOneOf(verb, "SELECT", "VALUES", "WITH") {
 		return false
 	}
-	words := strings.Fields("; ; ; " + statement + " ; ;")
+	words := strings.Fields("; ; ; " + statement + " ; ;") // padded, so that the loop can look three words back and two ahead
 	notTables := map[string]bool{"DUAL": true}
 	calls, inFrom := false, false
 	for i := 3; i < len(words)-2; i++ {
-		before, word, after := words[i-1], words[i], words[i+1]
+		before := words[i-1]
+		word := words[i]
+		after := words[i+1]
 		switch {
 		case !isLetter(word[0]) && word[0] != '"':
 		case isOneOf(word, "INSERT", "UPDATE", "DELETE", "MERGE") && isOneOf(before, "(", ")"):

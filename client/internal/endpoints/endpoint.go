@@ -81,7 +81,7 @@ func (e *Endpoint) Cluster(ctx context.Context) (*wire.Cluster, error) {
 	return decodeMembers(body)
 }
 
-// decodeMembers skips what only operators need, which would cost a poll more than a whole renewal.
+// decodeMembers decodes only the fields that the client uses, since the whole status is slow to decode.
 func decodeMembers(body []byte) (*wire.Cluster, error) {
 	var list struct {
 		ClusterID string `json:"cluster_id"`

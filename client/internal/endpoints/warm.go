@@ -97,13 +97,13 @@ func (s *Set) ping(ctx context.Context, e *Endpoint, countsFor time.Duration) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		e.pinging = false
-		if !errors.Is(err, transport.ErrNoIdleConnection) {
+		if err != nil && !errors.Is(err, transport.ErrNoIdleConnection) {
 			e.failedPings++
 		}
 		if err == nil {
 			e.failedPings = 0
 			e.heardAt = time.Now()
-			if countsFor > 0 && s.answers == answersBefore { // else its silence is over
+			if countsFor > 0 && s.answers == answersBefore { // a late answer must not count for the next call
 				s.checkedUntil = e.heardAt.Add(countsFor)
 				s.checkedLeader = resp.Header.Get(wire.HeaderLeader)
 			}

@@ -88,7 +88,8 @@ func plainTree(tree any, path string) any {
 	switch v := tree.(type) {
 	case map[string]any:
 		for name, member := range v {
-			if v[name] = plainTree(member, path+"/"+name); member == nil {
+			v[name] = plainTree(member, path+"/"+name)
+			if member == nil {
 				delete(v, name)
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	"fencepost/internal/peers"
 )
 
-// A former leader has the renewals of all clients, and hardly a connection to its successor. If they queued
+// A former leader still gets all renewals, but has few connections to its successor. If the renewals queued
 // for TLS handshakes, all would be overdue before they are answered. So it refuses the excess at once.
 // The refusal names the leader, to which the clients keep a connection of their own.
 // Other followers refuse nothing, so a client without that connection needs no handshake.

@@ -99,7 +99,7 @@ class Chore(Connection):
             with contextlib.suppress(NetworkError), contextlib.closing(self):
                 if self.reuse():
                     await self.get("/livez")
-                    if self._pool.answers == answers_before:  # else its silence is over
+                    if self._pool.answers == answers_before:  # a late answer must not count for the next call
                         self._pool.checked_at = monotonic()
 
         self._pool.start_chore(self.driver, None, work)
