@@ -114,9 +114,9 @@ func (c *leaderCommits) advance(at time.Time) time.Time {
 // LeaderCommits returns the first and the highest commit index that a leader has announced since
 // this node started, or zeros.
 func (t *Transport) LeaderCommits() (first, latest uint64) {
-	t.commits.mu.Lock()
-	defer t.commits.mu.Unlock()
-	return t.commits.first, t.commits.latest
+	t.receiver.commits.mu.Lock()
+	defer t.receiver.commits.mu.Unlock()
+	return t.receiver.commits.first, t.receiver.commits.latest
 }
 
 // CurrentAt returns the latest time up to which this node is known to have applied all that was
@@ -126,7 +126,7 @@ func (t *Transport) LeaderCommits() (first, latest uint64) {
 // the state has the log up to an index.
 func (t *Transport) CurrentAt(ledTerm uint64, applied func(index uint64) bool) time.Time {
 	if ledTerm != 0 {
-		return t.commits.advance(t.router.quorum.confirmed(ledTerm).at)
+		return t.receiver.commits.advance(t.router.quorum.confirmed(ledTerm).at)
 	}
-	return t.commits.advance(t.commits.latestApplied(applied))
+	return t.receiver.commits.advance(t.receiver.commits.latestApplied(applied))
 }

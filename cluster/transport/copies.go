@@ -12,14 +12,11 @@ import (
 // entries to catch up, and Raft counts every answer that it gets. So a copy marks its answers, and
 // the leader holds them back until a majority without copies has given the same answer.
 
-// copyNote marks the answers of a node that knows that it is a copy. Older leaders ignore it.
-const copyNote = "copy"
-
 var errOnlyACopy = errors.New("a copy has answered, and no majority without it")
 
 // markedIfCopy returns an append whose answer is marked if this node is a copy.
-func (f heartbeatFilter) markedIfCopy(rpc raft.RPC) raft.RPC {
-	if _, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || f.router.abstains() == nil {
+func (rc *receiver) markedIfCopy(rpc raft.RPC) raft.RPC {
+	if _, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || rc.node.abstains() == nil {
 		return rpc
 	}
 	answers := make(chan raft.RPCResponse, 1)
@@ -29,17 +26,13 @@ func (f heartbeatFilter) markedIfCopy(rpc raft.RPC) raft.RPC {
 		select {
 		case answer := <-answers:
 			if resp, ok := answer.Response.(*raft.AppendEntriesResponse); ok {
-				resp.RPCHeader = f.router.headerWith([]byte(copyNote))
+				resp.RPCHeader = rc.router.headerWith([]byte(copyNote))
 			}
 			rpc.Respond(answer.Response, answer.Error)
-		case <-f.closed:
+		case <-rc.closed:
 		}
 	}()
 	return marked
-}
-
-func isOfCopy(answer *raft.AppendEntriesResponse) bool {
-	return string(noteOf(answer.RPCHeader)) == copyNote
 }
 
 // copyFilter keeps the answers of copies from deciding anything for a leader.

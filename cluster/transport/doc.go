@@ -1,26 +1,48 @@
 // Package transport is Raft's way to the other nodes.
 //
-// Open makes the Connections of a cluster's members. Only they get through to Raft: each
-// connection begins with TLS, if the cluster uses it (tls.go), and with the cluster's id
-// (greetings.go).
+// Open makes the Connections of a cluster's members. Only they get through to Raft:
+//
+//	connections.go who may connect
+//	tls.go         a connection begins with TLS, if the cluster uses it
+//	greetings.go   then comes the cluster's id
+//	secret.go      then both sides prove that they know the secret
+//	rotation.go    open connections follow a change of the secret
+//	pools.go       outgoing connections, which are dropped if they lead to the wrong node
 //
 // New puts a Transport between Raft and these Connections, or the network of a simulation. It
-// changes what hashicorp/raft sends and takes where that alone would be unsafe or slow:
+// changes what hashicorp/raft sends and takes where that alone would be unsafe or slow.
 //
-//	connections.go who may connect; secret.go how both sides prove that they know the secret
-//	rotation.go    open connections follow a change of the secret
-//	terms.go       messages of absurd terms are refused
-//	routes.go      messages go to where a member is now, and only its own answers count
-//	heartbeats.go  which heartbeats may overtake other messages
-//	transport.go   commits are announced only once the leader has them on its disk, and nodes that
-//	               come back are sent at once what they lack; followers.go how far each of them is
+// # Sending
+//
+// A request passes these layers from top to bottom, and its answer from bottom to top:
+//
+//	pipeline.go    appends to a distant follower overlap
 //	deposed.go     a leader that has stepped down, or is about to, sends nothing
-//	pipeline.go    when appends to a follower overlap; overlaps.go how the follower takes them
-//	quorum.go      which answers confirm that this node still leads; confirm.go asks for them
+//	transport.go   Transport splits large appends, and retries without Raft's backoff
+//	votes.go       voteRetrier: a vote may take longer than the network's timeout
+//	transport.go   commitLimiter announces only commits that are on a majority's disks
+//	terms.go       termLimiter refuses answers of absurd terms
+//	copies.go      the answer of a copy of a member's data decides nothing
+//	routes.go      router sends to where a member is now, and counts only its own answers
+//
+// Beside these layers:
+//
+//	followers.go   how far each follower is
+//	quorum.go      which answers confirm that this node still leads
+//	confirm.go     extra heartbeats, which ask for such answers
+//	notes.go       what both directions add to a header's address
+//
+// # Receiving
+//
+// The function receive in receiver.go lists the steps of every incoming message. In their order, they use:
+//
+//	terms.go       requests of absurd terms are refused
+//	routes.go      where a candidate says it is
+//	probes.go      which process has an id, and may take part in elections
 //	commits.go     how far this node is behind its leader
-//	votes.go       a vote may take longer than the network's timeout
-//	pools.go       outgoing connections, which are dropped if they lead to the wrong node
-//	incoming.go    appends and vote requests that the library would refuse for ever
 //	late.go        snapshots and calls for an election that are no longer current
 //	snapshots.go   a snapshot whose sender has stopped is given up
+//	rewrite.go     appends and vote requests that the library would refuse for ever
+//	copies.go      a copy marks its answers
+//	overlaps.go    overlapping appends don't queue up before a slow disk
 package transport

@@ -44,16 +44,17 @@ func attacked(t *testing.T, hold chan struct{}) (r *raft.Raft, o *storage.Store,
 		return tr
 	}
 	lt, nt, ft := mk(), mk(), mk()
-	for _, p := range []*raft.NetworkTransport{nt, ft} {
+	for id, p := range map[string]*raft.NetworkTransport{"N": nt, "F": ft} {
+		own := raft.RPCHeader{ID: []byte(id)}
 		go func() {
 			for rpc := range p.Consumer() {
 				switch c := rpc.Command.(type) {
 				case *raft.AppendEntriesRequest:
-					rpc.Respond(&raft.AppendEntriesResponse{Term: c.Term, Success: true, LastLog: c.PrevLogEntry + uint64(len(c.Entries))}, nil)
+					rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: own, Term: c.Term, Success: true, LastLog: c.PrevLogEntry + uint64(len(c.Entries))}, nil)
 				case *raft.RequestVoteRequest:
-					rpc.Respond(&raft.RequestVoteResponse{Term: c.Term, Granted: true}, nil)
+					rpc.Respond(&raft.RequestVoteResponse{RPCHeader: own, Term: c.Term, Granted: true}, nil)
 				case *raft.RequestPreVoteRequest:
-					rpc.Respond(&raft.RequestPreVoteResponse{Term: c.Term, Granted: true}, nil)
+					rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: own, Term: c.Term, Granted: true}, nil)
 				}
 			}
 		}()
@@ -68,13 +69,13 @@ func attacked(t *testing.T, hold chan struct{}) (r *raft.Raft, o *storage.Store,
 		t.Fatal(err)
 	}
 	var at atomic.Pointer[raft.Raft]
-	var trans Network = lateVote{lt, hold}
-	v := newHeartbeatFilter(termLimiter{trans, time.Now}, newRouter(trans, Node{}), Node{HandleHeartbeat: func(term uint64, handle func()) bool {
-		return o.HandleHeartbeat(term, func() bool { r := at.Load(); return r != nil && r.State() == raft.Follower }, handle)
-	}})
-	t.Cleanup(func() { v.Close() })
-	trans = v
-	r, err := raft.NewRaft(c, nullFSM{}, o, o, snaps, commitLimiter{trans, o.CommitLimit})
+	follows := func() bool { return at.Load() != nil && at.Load().State() == raft.Follower }
+	transport := New(t.Context(), lateVote{lt, hold}, Node{
+		ID: "L", Raft: at.Load, Now: time.Now, CommitLimit: o.CommitLimit,
+		Leads:           func(uint64, raft.ServerID) bool { return false },
+		HandleHeartbeat: func(term uint64, handle func()) bool { return o.HandleHeartbeat(term, follows, handle) },
+	})
+	r, err := raft.NewRaft(c, nullFSM{}, o, o, snaps, transport)
 	at.Store(r)
 	if err != nil {
 		t.Fatal(err)

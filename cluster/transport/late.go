@@ -14,35 +14,32 @@ import (
 
 // TCP still delivers a request after its sender has given up and gone on. hashicorp/raft v1.7.3
 // takes a snapshot or a call for an election without asking whether it is still current.
-//
-// Snapshots, entries and calls for an election all come from the one goroutine that receives
-// messages. So no other leader's message changes the log between a check here and Raft's handler.
 
 // awaitRaft returns Raft once it has started and has finished the last snapshot. An append that
-// was adjusted before that could put old entries, and their members, behind the snapshot.
+// was rewritten before that could put old entries, and their members, behind the snapshot.
 // It returns nil if the transport is closed first.
-func (f heartbeatFilter) awaitRaft() *raft.Raft {
-	for f.node.Raft() == nil {
+func (rc *receiver) awaitRaft() *raft.Raft {
+	for rc.node.Raft() == nil {
 		select {
 		case <-time.After(contactLook):
-		case <-f.closed:
+		case <-rc.closed:
 			return nil
 		}
 	}
 	select {
-	case f.installing <- struct{}{}:
-		<-f.installing
-		return f.node.Raft()
-	case <-f.closed:
+	case rc.installing <- struct{}{}:
+		<-rc.installing
+		return rc.node.Raft()
+	case <-rc.closed:
 		return nil
 	}
 }
 
 // passSnapshot gives Raft a snapshot only if this node lacks its last entry. Raft would put the
 // state and the members back to the snapshot's, whatever has followed in the log.
-func (f heartbeatFilter) passSnapshot(r *raft.Raft, rpc raft.RPC, snapshot *raft.InstallSnapshotRequest) {
+func (rc *receiver) passSnapshot(r *raft.Raft, rpc raft.RPC, snapshot *raft.InstallSnapshotRequest) {
 	// Raft answers this after all earlier messages. It also makes a candidate follow the sender.
-	compared, ok := f.ask(raft.RPC{Command: skipApplied(*appendAfter(snapshot), r.AppliedIndex())})
+	compared, ok := rc.ask(raft.RPC{Command: skipApplied(*appendAfter(snapshot), r.AppliedIndex())})
 	if !ok {
 		return
 	}
@@ -57,11 +54,11 @@ func (f heartbeatFilter) passSnapshot(r *raft.Raft, rpc raft.RPC, snapshot *raft
 		go skipSnapshot(rpc, raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: log.Term, Success: current}})
 		return
 	}
-	rpc = f.withIdleTimeout(rpc)
-	f.installing <- struct{}{}
+	rpc = rc.withIdleTimeout(rpc)
+	rc.installing <- struct{}{}
 	go func() { // probes are answered meanwhile
-		answer, ok := f.ask(rpc)
-		<-f.installing
+		answer, ok := rc.ask(rpc)
+		<-rc.installing
 		if ok {
 			rpc.RespChan <- answer
 		}
@@ -74,40 +71,27 @@ func skipSnapshot(rpc raft.RPC, answer raft.RPCResponse) {
 	rpc.RespChan <- answer
 }
 
-// ask gives Raft a message, and returns its answer, or false if the transport is closed first.
-func (f heartbeatFilter) ask(rpc raft.RPC) (raft.RPCResponse, bool) {
-	answers := make(chan raft.RPCResponse, 1)
-	rpc.RespChan = answers
-	f.deliver(rpc)
-	select {
-	case answer := <-answers:
-		return answer, true
-	case <-f.closed:
-		return raft.RPCResponse{}, false
-	}
-}
-
 // passTimeoutNow gives Raft a call for an election, which carries no term, only if this node is a
 // voter that follows the sender. A former leader's call would depose a working leader.
 //
 // A node that gets the call as a candidate takes entries without ending its election. It would
 // count the votes of new members towards the majority of the old ones. Raft may become a
 // candidate just after the check, so further entries wait until the term or the election is over.
-func (f heartbeatFilter) passTimeoutNow(r *raft.Raft, rpc raft.RPC, call *raft.TimeoutNowRequest) {
+func (rc *receiver) passTimeoutNow(r *raft.Raft, rpc raft.RPC, call *raft.TimeoutNowRequest) {
 	_, leader := r.LeaderWithID()
 	votes := slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
-		return s.ID == f.node.ID && s.Suffrage == raft.Voter
+		return s.ID == rc.node.ID && s.Suffrage == raft.Voter
 	})
 	if !votes || r.State() != raft.Follower || string(leader) != string(call.ID) {
 		rpc.Respond(nil, raft.ErrLeadershipLost)
 		return
 	}
-	if f.node.RefusesHandOver != nil && f.node.RefusesHandOver() {
+	if rc.node.RefusesHandOver != nil && rc.node.RefusesHandOver() {
 		rpc.Respond(nil, errors.New("this node must not lead"))
 		return
 	}
 	term := r.CurrentTerm()
-	answer, ok := f.ask(rpc)
+	answer, ok := rc.ask(rpc)
 	if !ok {
 		return
 	}

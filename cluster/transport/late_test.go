@@ -18,8 +18,8 @@ import (
 	"fencepost/scripts/testkit/testtools"
 )
 
-// A receiver is a real Raft behind the real transport, on TCP. The test plays its leader, n1.
-type receiver struct {
+// A testFollower is a real Raft behind the real transport, on TCP. The test plays its leader, n1.
+type testFollower struct {
 	nullFSM
 	t        *testing.T
 	raft     *raft.Raft
@@ -31,14 +31,14 @@ type receiver struct {
 	busy     sync.Mutex // holds up a restore
 }
 
-func (f *receiver) Restore(io.ReadCloser) error {
+func (f *testFollower) Restore(io.ReadCloser) error {
 	f.restores.Add(1)
 	f.busy.Lock()
 	defer f.busy.Unlock()
 	return nil
 }
 
-func newReceiver(t *testing.T) *receiver {
+func newTestFollower(t *testing.T) *testFollower {
 	open := func() Network {
 		address := fmt.Sprint("127.0.0.1:", testtools.Ports(t, 1)[0])
 		network, err := Open(address, Options{ClusterID: strings.Repeat("7", 32), Advertise: address, Timeout: time.Minute, Log: hclog.NewNullLogger()})
@@ -49,7 +49,7 @@ func newReceiver(t *testing.T) *receiver {
 		return network
 	}
 	network := open()
-	f := &receiver{t: t, leader: open(), address: network.LocalAddr(), term: 2}
+	f := &testFollower{t: t, leader: open(), address: network.LocalAddr(), term: 2}
 	memory := raft.NewInmemStore()
 	store := storage.New(memory, memory, raft.NewInmemSnapshotStore(), nil, storage.Options{Exit: func(why string) { t.Error(why) }, Log: hclog.NewNullLogger()})
 	var running atomic.Pointer[raft.Raft]
@@ -75,7 +75,7 @@ func newReceiver(t *testing.T) *receiver {
 	return f
 }
 
-func (f *receiver) header() raft.RPCHeader {
+func (f *testFollower) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n1"), Addr: []byte(f.leader.LocalAddr())}
 }
 
@@ -89,7 +89,7 @@ func encodedVoters(count int) []byte {
 }
 
 // appendMembers sends one change of the members for each number of voters.
-func (f *receiver) appendMembers(after, commit uint64, voters ...int) {
+func (f *testFollower) appendMembers(after, commit uint64, voters ...int) {
 	q := &raft.AppendEntriesRequest{RPCHeader: f.header(), Term: f.term, PrevLogEntry: after, PrevLogTerm: f.term, LeaderCommitIndex: commit}
 	for i, count := range voters {
 		q.Entries = append(q.Entries, &raft.Log{Index: after + 1 + uint64(i), Term: f.term, Type: raft.LogConfiguration, Data: encodedVoters(count)})
@@ -100,7 +100,7 @@ func (f *receiver) appendMembers(after, commit uint64, voters ...int) {
 	}
 }
 
-func (f *receiver) snapshot(index uint64, voters int) {
+func (f *testFollower) snapshot(index uint64, voters int) {
 	data := strings.Repeat("x", 400_000)
 	q := &raft.InstallSnapshotRequest{
 		RPCHeader: f.header(), SnapshotVersion: 1, Term: f.term, LastLogIndex: index, LastLogTerm: f.term,
@@ -114,7 +114,7 @@ func (f *receiver) snapshot(index uint64, voters int) {
 }
 
 // whileInstalling lets a message arrive while Raft restores a snapshot.
-func (f *receiver) whileInstalling(index uint64, voters int, send func()) {
+func (f *testFollower) whileInstalling(index uint64, voters int, send func()) {
 	var senders sync.WaitGroup
 	defer senders.Wait()
 	f.busy.Lock()
@@ -129,39 +129,39 @@ func (f *receiver) whileInstalling(index uint64, voters int, send func()) {
 func TestP9_NoLateMessageUndoesEntries(t *testing.T) {
 	type state struct{ voters, applied, restores int }
 	for name, c := range map[string]struct {
-		send func(*receiver)
+		send func(*testFollower)
 		want state
 	}{
-		"the first copy of a snapshot comes after the node has caught up": {func(f *receiver) {
+		"the first copy of a snapshot comes after the node has caught up": {func(f *testFollower) {
 			f.snapshot(10, 3)
 			f.appendMembers(10, 12, 4, 5)
 			f.snapshot(10, 3)
 		}, state{5, 12, 1}},
-		"the entries after the snapshot are not applied yet": {func(f *receiver) {
+		"the entries after the snapshot are not applied yet": {func(f *testFollower) {
 			f.snapshot(10, 3)
 			f.appendMembers(10, 10, 4)
 			f.snapshot(10, 3)
 		}, state{4, 10, 1}},
-		"its own last entry is stored, and not applied yet": {func(f *receiver) {
+		"its own last entry is stored, and not applied yet": {func(f *testFollower) {
 			f.appendMembers(0, 1, 2, 3, 4, 5)
 			f.snapshot(2, 3)
 		}, state{5, 1, 0}},
-		"an older snapshot waits behind a newer one": {func(f *receiver) {
+		"an older snapshot waits behind a newer one": {func(f *testFollower) {
 			f.whileInstalling(20, 5, func() { f.snapshot(10, 3) })
 		}, state{5, 20, 1}},
-		"a newer snapshot waits behind an older one": {func(f *receiver) {
+		"a newer snapshot waits behind an older one": {func(f *testFollower) {
 			f.whileInstalling(10, 3, func() { f.snapshot(20, 5) })
 		}, state{5, 20, 2}},
-		"an old append waits behind a snapshot": {func(f *receiver) {
+		"an old append waits behind a snapshot": {func(f *testFollower) {
 			f.appendMembers(0, 1, 2)
 			f.whileInstalling(20, 5, func() { f.appendMembers(1, 1, 3) })
 		}, state{5, 20, 1}},
-		"a former leader's snapshot": {func(f *receiver) {
+		"a former leader's snapshot": {func(f *testFollower) {
 			f.appendMembers(0, 1, 5)
 			f.term--
 			f.snapshot(10, 3)
 		}, state{5, 1, 0}},
-		"a divergent log is replaced": {func(f *receiver) {
+		"a divergent log is replaced": {func(f *testFollower) {
 			f.appendMembers(0, 1, 3, 3, 2)
 			f.term++
 			f.snapshot(2, 4)
@@ -169,7 +169,7 @@ func TestP9_NoLateMessageUndoesEntries(t *testing.T) {
 		}, state{5, 3, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newReceiver(t)
+			f := newTestFollower(t)
 			c.send(f)
 			got := state{len(f.raft.GetConfiguration().Configuration().Servers), int(f.raft.AppliedIndex()), int(f.restores.Load())}
 			if got != c.want {
@@ -180,7 +180,7 @@ func TestP9_NoLateMessageUndoesEntries(t *testing.T) {
 }
 
 func TestP9_OnlyAVoterThatFollowsTheSenderTakesACallForAnElection(t *testing.T) {
-	f := newReceiver(t)
+	f := newTestFollower(t)
 	call := func() error {
 		return f.leader.TimeoutNow("n3", f.address, &raft.TimeoutNowRequest{RPCHeader: f.header()}, new(raft.TimeoutNowResponse))
 	}

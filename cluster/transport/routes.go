@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -95,18 +94,6 @@ func (r *router) LocalAddr() raft.ServerAddress {
 	return r.Network.LocalAddr()
 }
 
-// DecodePeer undoes withID.
-func (r *router) DecodePeer(b []byte) raft.ServerAddress {
-	address, _, _ := bytes.Cut(b, []byte(" "))
-	return r.Network.DecodePeer(address)
-}
-
-// withID adds a candidate's id to its address. The library records a vote under the address
-// alone, and gives it again to whoever has that address in the same term.
-func withID(candidate raft.RPCHeader) []byte {
-	return bytes.Join([][]byte{candidate.Addr, candidate.ID}, []byte(" "))
-}
-
 func (r *router) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	to = r.route(id, to)
 	sent := r.quorum.stamp()
@@ -127,7 +114,7 @@ func (r *router) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *ra
 // RequestVote counts a vote only for the node that gave it. A candidate may also reach a wiped
 // node at the address of its former self.
 func (r *router) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if r.abstains() != nil {
+	if r.node.abstains() != nil {
 		return nil // not granted; Raft would log an error at every attempt
 	}
 	to = r.route(id, to)
@@ -137,7 +124,7 @@ func (r *router) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft
 }
 
 func (r *router) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if r.abstains() != nil {
+	if r.node.abstains() != nil {
 		return nil
 	}
 	to = r.route(id, to)
@@ -165,24 +152,6 @@ func appendAfter(s *raft.InstallSnapshotRequest) *raft.AppendEntriesRequest {
 
 func (r *router) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	return r.Network.TimeoutNow(id, r.route(id, to), args, resp)
-}
-
-// answerOwn answers a message that this node has sent itself, because it has taken over the
-// addressee's address. The library would step down as leader at its own heartbeat.
-func (r *router) answerOwn(rpc raft.RPC) (answered bool) {
-	q, ok := rpc.Command.(raft.WithRPCHeader)
-	if !ok || r.node.ID == "" || string(q.GetRPCHeader().ID) != string(r.node.ID) {
-		return false
-	}
-	switch own := q.GetRPCHeader(); q.(type) {
-	case *raft.AppendEntriesRequest:
-		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: own}, nil)
-	case *raft.RequestPreVoteRequest:
-		rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: own}, nil)
-	default:
-		rpc.Respond(nil, ErrWrongNode)
-	}
-	return true
 }
 
 // noteCandidate remembers where a candidate says it is. One that has moved may know this node's

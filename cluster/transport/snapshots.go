@@ -8,10 +8,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// withIdleTimeout makes an incoming snapshot fail when no data arrives for idle. Raft reads it on
+// withIdleTimeout makes an incoming snapshot fail when no data arrives for SnapshotIdle. Raft reads it on
 // its main goroutine, without a deadline. So a leader that freezes or is cut off in the middle would
 // keep this node from voting for the next one.
-func withIdleTimeout(rpc raft.RPC, idle time.Duration, closed <-chan struct{}) raft.RPC {
+func (rc *receiver) withIdleTimeout(rpc raft.RPC) raft.RPC {
+	idle := rc.node.SnapshotIdle
+	if rpc.Reader == nil || idle == 0 {
+		return rpc
+	}
 	r, w := net.Pipe()
 	answer := make(chan raft.RPCResponse, 1)
 	drained := make(chan struct{})
@@ -27,7 +31,7 @@ func withIdleTimeout(rpc raft.RPC, idle time.Duration, closed <-chan struct{}) r
 			r.Close()
 			<-drained // after the answer, the connection is read for the next message
 			rpc.RespChan <- a
-		case <-closed:
+		case <-rc.closed:
 			r.Close()
 		}
 	}()

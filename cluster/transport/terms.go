@@ -26,15 +26,15 @@ func TermLimit(now time.Time) uint64 {
 	return firstTerms + termsPerSecond*uint64(max(seconds, 0))
 }
 
-// termLimiter refuses messages whose term is beyond the limit of the moment.
+// termLimiter refuses answers whose term is beyond the limit of the moment.
 type termLimiter struct {
 	Network
 	now func() time.Time
 }
 
-// check looks at a request or an answer.
-func (t termLimiter) check(message any) error {
-	if term, limit := latestTerm(message), TermLimit(t.now()); term > limit {
+// checkTermLimit looks at a request or an answer.
+func checkTermLimit(message any, now time.Time) error {
+	if term, limit := latestTerm(message), TermLimit(now); term > limit {
 		return fmt.Errorf("refused a message of term %d: no cluster can have had more than %d elections by now", term, limit)
 	}
 	return nil
@@ -72,7 +72,7 @@ func (t termLimiter) answer(err error, message any) error {
 	if err != nil {
 		return err
 	}
-	return t.check(message)
+	return checkTermLimit(message, t.now())
 }
 
 func (t termLimiter) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {

@@ -50,6 +50,14 @@ func (n Node) runningRaft() *raft.Raft {
 	return n.Raft()
 }
 
+// currentTerm is 0 while Raft starts.
+func (n Node) currentTerm() uint64 {
+	if r := n.runningRaft(); r != nil {
+		return r.CurrentTerm()
+	}
+	return 0
+}
+
 // CaughtUp is how many entries a node may lack and still count as up to date.
 const CaughtUp = 100
 
@@ -83,7 +91,7 @@ type Transport struct {
 	node      Node
 	router    *router
 	followers followers
-	commits   *leaderCommits
+	receiver  *receiver
 	abstains  atomic.Int32 // calls of Abstain that are not resumed
 	extra     *extraHeartbeats
 	resigned  atomic.Pointer[resignation]
@@ -97,14 +105,29 @@ type resignation struct {
 // New makes the transport of a node. Its work ends with ctx.
 func New(ctx context.Context, network Network, n Node) *Transport {
 	router := newRouter(network, n)
-	checked := newHeartbeatFilter(termLimiter{router, n.Now}, router, n)
+	checked := termLimiter{router, n.Now}
 	limited := commitLimiter{checked, n.CommitLimit}
-	t := &Transport{Network: voteRetrier{limited, ctx, n}, ctx: ctx, node: n, router: router, commits: checked.commits}
+	t := &Transport{Network: voteRetrier{limited, ctx, n}, ctx: ctx, node: n, router: router, receiver: newReceiver(router, n)}
 	t.resigned.Store(new(resignation))
 	router.copies.pause = t.pause
 	t.extra = &extraHeartbeats{router: router, maySend: t.maySend, wake: make(chan struct{}, 1), inFlight: map[raft.ServerID]int{}}
 	go t.extra.run(ctx)
+	go t.receiver.run(network)
 	return t
+}
+
+// Consumer implements raft.Transport.
+func (t *Transport) Consumer() <-chan raft.RPC { return t.receiver.inbox }
+
+// SetHeartbeatHandler implements raft.Transport.
+func (t *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
+	t.Network.SetHeartbeatHandler(func(rpc raft.RPC) { t.receiver.receiveHeartbeat(rpc, handle) })
+}
+
+// Close stops receiving, and closes the network.
+func (t *Transport) Close() error {
+	t.receiver.close()
+	return t.Network.Close()
 }
 
 // Resign ends this node's leadership of a term, even if Raft's main goroutine is stuck: it stops

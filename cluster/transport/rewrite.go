@@ -6,10 +6,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// adjust rewrites a request that the Raft algorithm accepts, but that hashicorp/raft v1.7.3 would
+// rewrite changes a request that the Raft algorithm accepts, but that hashicorp/raft v1.7.3 would
 // refuse for ever. It returns a copy: an in-memory transport shares the original with the sender.
 // deliver gives Raft a message ahead of this one.
-func adjust(r *raft.Raft, request any, deliver func(raft.RPC)) any {
+func rewrite(r *raft.Raft, request any, deliver func(raft.RPC)) any {
 	switch q := request.(type) {
 	case *raft.AppendEntriesRequest:
 		return skipApplied(*q, r.AppliedIndex())
