@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/logcheck"
 	"fencepost/cluster/internal/pipeline"
 	"fencepost/cluster/storage"
 	"fencepost/cluster/transport"
@@ -111,11 +112,14 @@ func (noPeers) RoundTrip(*http.Request) (*http.Response, error) {
 	return nil, errors.New("no other node's API can be reached")
 }
 
-// OpenOn starts a node of a cluster on stand-ins. The caller must Close it, and then
-// the transport.
+// OpenOn starts a node of a cluster on stand-ins. Like Open, it refuses a log whose term, snapshot
+// and entries do not fit together. The caller must Close the node, and then the transport.
 func OpenOn(cfg Config, s StandIns) (*Node, error) {
 	if cfg.Exit == nil {
 		return nil, fmt.Errorf("%w: Exit is not set", ErrConfig)
+	}
+	if err := logcheck.CheckStores(s.Logs, s.Stable, s.Snapshots); err != nil {
+		return nil, fmt.Errorf("check the stored log: %w", err)
 	}
 	n := newNode(cfg, cmp.Or[http.RoundTripper](s.Peers, noPeers{}))
 	n.identity.id = datadir.Identity{Name: cfg.Name, ID: s.ID, ClusterID: s.ClusterID}

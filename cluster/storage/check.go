@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 
+	"fencepost/cluster/internal/logcheck"
 	"fencepost/fsm"
 )
 
@@ -19,17 +20,13 @@ func checkStored(f *storedFiles) error {
 	if err := s.read(); err != nil {
 		return adviseWipe(err)
 	}
-	newest := s.info.Snapshot.Term
-	if s.info.Last > 0 {
-		l, err := s.at(s.last)
-		if err != nil {
-			return adviseWipe(err)
-		}
-		newest = max(newest, l.Term)
+	log := logcheck.Log{
+		Term: s.info.CurrentTerm, VotedInTerm: s.info.VotedInTerm,
+		SnapshotIndex: s.snapshot.Index, SnapshotTerm: s.snapshot.Term,
+		First: s.first, Last: s.last, Entry: s.at,
 	}
-	if term := s.info.CurrentTerm; term < newest || term < s.info.VotedInTerm {
-		return adviseWipe(fmt.Errorf("the log in %s is damaged: it is in term %d, has entries of term %d, and has voted in term %d",
-			f.dir, term, newest, s.info.VotedInTerm))
+	if err := log.Check(); err != nil {
+		return adviseWipe(fmt.Errorf("the log in %s is damaged: %w", f.dir, err))
 	}
 	for _, d := range s.snapshot.damaged {
 		if err := os.RemoveAll(d.path); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/logcheck"
 	"fencepost/fsm"
 	"fencepost/fsm/fsmpb"
 )
@@ -239,8 +240,8 @@ func (s *StoredLog) read() (err error) {
 			return d.damage
 		}
 	}
-	if first > 1 && snapshot.Index+1 < first {
-		return fmt.Errorf("the log begins at entry %d, and no snapshot reaches so far: data directory %s is not whole", first, f.dir)
+	if err := logcheck.NoGap(snapshot.Index, first); err != nil {
+		return fmt.Errorf("%w: data directory %s is not whole", err, f.dir)
 	}
 	var restores []restoring
 	if first, restores, err = s.scan(first, last, snapshot); err != nil {
