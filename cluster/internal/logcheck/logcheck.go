@@ -22,18 +22,31 @@ func (l Log) Check() error {
 	if err := NoGap(l.SnapshotIndex, l.First); err != nil {
 		return err
 	}
-	newest := l.SnapshotTerm
+	if l.Term < l.VotedInTerm {
+		return fmt.Errorf("its term is damaged: it is in term %d, but has voted in term %d", l.Term, l.VotedInTerm)
+	}
+	if l.Term < l.SnapshotTerm {
+		return l.laterTermError("a snapshot", l.SnapshotTerm)
+	}
 	for index := l.SnapshotIndex + 1; index <= l.Last; index++ {
 		entry, err := l.Entry(index)
 		if err != nil {
 			return err
 		}
-		newest = max(newest, entry.Term)
-	}
-	if l.Term < newest || l.Term < l.VotedInTerm {
-		return fmt.Errorf("it is in term %d, has entries of term %d, and has voted in term %d", l.Term, newest, l.VotedInTerm)
+		if l.Term < entry.Term {
+			return l.laterTermError("entries", entry.Term)
+		}
 	}
 	return nil
+}
+
+// laterTermError refuses data of a term that the node has not entered. Raising the node's term would be
+// unsafe for either cause. A lost term may be above all in the log, so the node could vote twice in it.
+// And a deposed leader may have joined its old log to its successor's. Raft compares only the end of
+// a log, so no leader would replace the uncommitted entries before the joint.
+func (l Log) laterTermError(what string, term uint64) error {
+	return fmt.Errorf("it is in term %d, but has %s of term %d. Either its term and vote were lost, "+
+		"or a former leader of version 0.5.0 or older sent it data that may be wrong", l.Term, what, term)
 }
 
 // NoGap returns an error if entries are missing between the snapshot and the first entry of the log.
