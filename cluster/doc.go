@@ -21,29 +21,29 @@
 //
 // A node's life:
 //
-//	config.go      settings, their defaults and what they must satisfy; names.go waits for its addresses to resolve
+//	config.go      settings, their defaults and what they must satisfy; resolve.go waits for its addresses to resolve
 //	node.go        wire the parts, open, serve, close; lifecycle.go who the node is, and how far it has come
-//	parts.go       what Raft stands on: disk and network, or what a simulation has instead
+//	standins.go       what Raft stands on: disk and network, or what a simulation has instead
 //	compaction.go  snapshots, and how much of the log stays behind them
-//	fitness.go     when a node should not lead (its disk is full, a certificate expires), and gives way
+//	yieldunfit.go     when a node should not lead (its disk is full, a certificate expires), and gives way
 //	slowdisk.go    reporting a slow disk, and committing without it
 //	timeouts.go    the default timeout, and those that follow from it
 //	status.go      what a node knows of itself and of the others; metrics.go what it tells Prometheus
-//	observer.go    logs members that answer again, and counts changes of leader
+//	raftevents.go    logs members that answer again, and counts changes of leader
 //
 // Members:
 //
 //	formation.go   finding a cluster, or making one; registration.go keeps this node's record up to date
 //	members.go     who is in the cluster; joining it; promotion
 //	memberlists.go finds a node whose member list differs from the leader's
-//	peers.go       what the peer monitor (internal/peers) gets from a node; problems.go why there is no leader
+//	peers.go       what the peer monitor (internal/peers) gets from a node; noleader.go why there is no leader
 //	moves.go       what a member must prove before its new addresses are recorded
-//	locate.go      which process speaks for a member; processes.go what a probe tells of one
-//	copies.go      a copy of a member's data stays out of elections; witness.go finds a clone with the same addresses
+//	locate.go      which process speaks for a member; probes.go what a probe tells of one
+//	copies.go      a copy of a member's data stays out of elections; clones.go finds a clone with the same addresses
 //	addresses.go   a leader that nobody reaches hands over; notices.go what the status says of a member
 //	remove.go      leaving it, and how a node finds out
 //	transfer.go    handing leadership over
-//	stall.go       a leader that cannot commit resigns
+//	yieldstall.go       a leader that cannot commit resigns
 //	upgrade.go     which commands all members understand
 //
 // Requests:

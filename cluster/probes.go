@@ -69,7 +69,7 @@ type probeNote struct {
 	// Copy is the process.Boot of a process that is a copy, and Why the evidence.
 	Copy string `json:"copy,omitempty"`
 	Why  string `json:"why,omitempty"`
-	// FindTwin asks whether another process answers at the sender's recorded address (witness.go).
+	// FindTwin asks whether another process answers at the sender's recorded address (clones.go).
 	FindTwin bool `json:"find_twin,omitempty"`
 }
 
