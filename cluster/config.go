@@ -204,3 +204,12 @@ func (c *Config) broken(err error) {
 	c.Logger.Error("this replica cannot continue", "error", err)
 	c.Exit(err.Error())
 }
+
+// warnOfOpenPort says once what anybody can do who reaches a Raft port without TLS.
+func (c *Config) warnOfOpenPort() {
+	host, _, err := net.SplitHostPort(c.RaftAddr)
+	if ip := net.ParseIP(host); err != nil || c.RaftTLS != nil || host == "localhost" || ip != nil && ip.IsLoopback() {
+		return
+	}
+	c.Logger.Warn("Raft listens without TLS: whoever reaches this port can change everything; keep it in a network that you trust, or see --raft-tls-cert", "raft", c.RaftAddr)
+}

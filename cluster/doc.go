@@ -21,39 +21,66 @@
 //
 // A node's life:
 //
-//	config.go      settings, their defaults and what they must satisfy; resolve.go waits for its addresses to resolve
-//	node.go        wire the parts, open, serve, close; lifecycle.go who the node is, and how far it has come
-//	standins.go       what Raft stands on: disk and network, or what a simulation has instead
-//	compaction.go  snapshots, and how much of the log stays behind them
-//	yieldunfit.go     when a node should not lead (its disk is full, a certificate expires), and gives way
-//	slowdisk.go    reporting a slow disk, and committing without it
-//	timeouts.go    the default timeout, and those that follow from it
-//	status.go      what a node knows of itself and of the others; metrics.go what it tells Prometheus
-//	raftevents.go    logs members that answer again, and counts changes of leader
+//	config.go            settings, their defaults and what they must satisfy
+//	timeouts.go          the default timeout, and those that follow from it
+//	raftconfig.go        the settings that Raft is given
+//	node.go              wire the parts, open, serve, close
+//	lifecycle.go         who the node is, and how far it has come
+//	resolve.go           waiting for its own addresses to resolve
+//	standins.go          what a simulation has in place of disk, network and clock
+//	compaction.go        snapshots, and how much of the log stays behind them
+//	slowdisk.go          reporting a slow disk, and committing without it
+//
+// Leading:
+//
+//	leadership.go        whether this node leads
+//	leader.go            what it does then
+//	transfer.go          handing leadership over
+//	yieldstall.go        a leader that cannot commit resigns
+//	yieldslow.go         a leader with a very slow disk hands over
+//	yieldunfit.go        so does one with a full disk or an expiring certificate
+//	yieldunreachable.go  and one that nobody reaches
 //
 // Members:
 //
-//	formation.go   finding a cluster, or making one; registration.go keeps this node's record up to date
-//	members.go     who is in the cluster; joining it; promotion
-//	memberlists.go finds a node whose member list differs from the leader's
-//	peers.go       what the peer monitor (internal/peers) gets from a node; noleader.go why there is no leader
-//	moves.go       what a member must prove before its new addresses are recorded
-//	locate.go      which process speaks for a member; probes.go what a probe tells of one
-//	copies.go      a copy of a member's data stays out of elections; clones.go finds a clone with the same addresses
-//	addresses.go   a leader that nobody reaches hands over; notices.go what the status says of a member
-//	remove.go      leaving it, and how a node finds out
-//	transfer.go    handing leadership over
-//	yieldstall.go       a leader that cannot commit resigns
-//	upgrade.go     which commands all members understand
+//	formation.go         finding a cluster, or making one
+//	registration.go      keeping this node's record up to date
+//	members.go           who is in the cluster; joining it; promotion
+//	remove.go            leaving it, and how a node finds out
+//	memberlists.go       finding a node whose member list differs from the leader's
+//	peers.go             what the peer monitor (internal/peers) gets from a node
+//	addresses.go         what is wrong with this node's own addresses
+//	moves.go             what a member must prove before its new addresses are recorded
+//	locate.go            which process speaks for a member
+//	probes.go            what a probe tells of a process
+//	copies.go            a copy of a member's data stays out of elections
+//	clones.go            finding a copy that has the same addresses
+//
+// Versions:
+//
+//	upgrade.go           which commands all members understand
+//	logformat.go         keeping out nodes that are older than the cluster's log format
+//	oldnodes.go          the nodes that were refused for that
+//	deprecated.go        former names, and options that travel in a context
 //
 // Requests:
 //
-//	requests.go    acquire, renew, release, cancel and write
-//	propose.go     a command on its way through the log
-//	quota.go       what the leader refuses because the cluster is full, and how it counts memory
-//	limits.go      each limit, its use and its way out; what a node reports of limits and files
-//	reads.go       linearizable and stale reads
-//	leadership.go  whether this node leads; leader.go what it does then
-//	watch.go       watchers of events (package feed)
-//	restore.go     taking a backup, and putting one in the place of what is served; restoreroom.go whether it fits
+//	requests.go          acquire, renew, release, cancel and write
+//	admin.go             delete by prefix, unblock, and record a backup
+//	propose.go           a command on its way through the log
+//	quota.go             what the leader refuses because the cluster is full, and how it counts memory
+//	reads.go             linearizable and stale reads
+//	watch.go             watchers of events (package feed)
+//	history.go           what a node remembers of leases after their end
+//	restore.go           taking a backup, and putting one in the place of what is served
+//	restoreroom.go       whether a backup fits
+//
+// Reports:
+//
+//	status.go            what a node knows of itself and of the others
+//	notices.go           what the status says of a member
+//	noleader.go          why there is no leader
+//	limits.go            each limit, its use and its way out; what a node reports of limits and files
+//	metrics.go           what it tells Prometheus
+//	raftevents.go        logging members that answer again, and counting changes of leader
 package cluster

@@ -85,7 +85,7 @@ func (rp *reporter) PeerStatus() PeerStatus {
 	if s.Removed {
 		return f
 	}
-	f.Boot, f.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.addresses.monitor.LeaderCheck())
+	f.Boot, f.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.monitor.LeaderCheck())
 	f.Problem = rp.addresses.problem()
 	if err := rp.copies.Abstains(); err != nil {
 		f.Problem = err.Error()
@@ -110,13 +110,15 @@ func (rp *reporter) PeerStatus() PeerStatus {
 
 // registrar finds a node its cluster, and keeps its record there up to date.
 type registrar struct {
-	cfg      *Config
-	identity *identity
-	life     *lifecycle
-	machine  *machine.Machine
-	peers    peerAPI
-	report   *reporter
-	join     func(context.Context, *fsmpb.Node) error // if this node leads
+	cfg       *Config
+	identity  *identity
+	life      *lifecycle
+	machine   *machine.Machine
+	peers     peerAPI
+	report    *reporter
+	copies    *copyGuard
+	addresses *addresses
+	join      func(context.Context, *fsmpb.Node) error // if this node leads
 
 	recordedAt atomic.Uint64 // the leader's index when it last agreed to this node's record
 }

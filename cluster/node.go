@@ -21,6 +21,7 @@ import (
 	"fencepost/cluster/internal/machine"
 	"fencepost/cluster/internal/waits"
 	"fencepost/cluster/recovery"
+	"fencepost/cluster/storage"
 	"fencepost/cluster/transport"
 	"fencepost/fsm"
 	"fencepost/internal/peers"
@@ -51,6 +52,9 @@ type Node struct {
 	restores                   *restores
 
 	peers     peerAPI
+	monitor   *peers.Monitor
+	addresses *addresses
+	copies    *copyGuard
 	roster    *roster
 	transfers *transfers
 	members   *membership
@@ -131,23 +135,31 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.releases = batch.New(gate.Ending, batch.JoinReleases, p.gate, p.handOver, &p.inFlight, p.appendGap)
 	n.reader = &reader{life: life, machine: m, lead: lead, timeout: cfg.peerTimeout()}
 	n.quotas = &quotas{cfg: cfg, machine: m}
-	n.report = &reporter{cfg: cfg, identity: id, life: life, machine: m, lead: lead, condition: n.quotas.condition, started: time.Now()}
 	notices := new(notices)
-	n.report.addresses, n.report.copies = new(addresses), newCopyGuard(cfg, id, life, notices)
-	n.locator = newLocator(cfg, life, n.report.copies)
+	n.addresses = new(addresses)
+	n.copies = newCopyGuard(cfg, id, life, notices)
+	n.report = &reporter{
+		cfg: cfg, identity: id, life: life, machine: m, lead: lead, copies: n.copies, addresses: n.addresses,
+		condition: n.quotas.condition, started: time.Now(),
+	}
+	n.locator = newLocator(cfg, life, n.copies)
 	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout())}
-	monitor := peers.NewMonitor(peers.Config{
+	n.monitor = peers.NewMonitor(peers.Config{
 		Client: n.peers.Client, View: n.report.peerView, URLs: n.PeerURLs, Probe: n.locator.probeMember, Locate: n.locator.locateMember, Log: cfg.Logger,
 	})
-	n.report.addresses.monitor = monitor
-	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, notices: notices, foundAt: monitor.URLOf}
+	n.addresses.monitor = n.monitor
+	n.report.monitor = n.monitor
+	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, notices: notices, foundAt: n.monitor.URLOf}
 	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: lead, roster: n.roster, atRaft: p.atRaft.Load}
 	n.fitness = &fitness{cfg: cfg, transfers: n.transfers, unfit: make(chan struct{}, 1)}
 	n.members = &membership{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, roster: n.roster, transfers: n.transfers,
 		locator: n.locator, notices: notices, propose: p.propose, read: n.reader.read, changing: make(chan struct{}, 1),
 	}
-	n.registrar = &registrar{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, join: n.members.Join}
+	n.registrar = &registrar{
+		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report,
+		copies: n.copies, addresses: n.addresses, join: n.members.Join,
+	}
 	n.restores = &restores{
 		cfg: cfg, identity: id, life: life, machine: m, lead: lead, propose: p.propose, room: n.quotas.room, askPeer: n.peers.ask,
 		wall: time.Now, backups: make(chan struct{}, backupsAtOnce),
@@ -162,7 +174,7 @@ func (n *Node) start() {
 	n.wg.Go(func() { n.renewals.Run(n.life.closed) })
 	n.wg.Go(func() { n.writes.Run(n.life.closed) })
 	n.wg.Go(func() { n.releases.Run(n.life.closed) })
-	n.wg.Go(func() { n.PeerMonitor().Run(n.life.closed) })
+	n.wg.Go(func() { n.monitor.Run(n.life.closed) })
 	n.wg.Go(func() { tendWatches(n.life.closed, n.machine.Feed, n.checkWatchLag) })
 	if n.cfg.MeasureMemory != nil {
 		n.wg.Go(func() { n.quotas.watchMemory(n.life.closed) })
@@ -173,6 +185,46 @@ func (n *Node) start() {
 	if len(n.cfg.certificates()) > 0 {
 		n.wg.Go(func() { n.fitness.tendCertificates(n.life.closed) })
 	}
+}
+
+// parts are what Raft stands on. Tests bring their own.
+type parts struct {
+	store     *storage.Store
+	transport transport.Network
+	bootstrap []datadir.Server // not empty: form a cluster of these, unless there is a log already
+	close     func() error
+	inspector inspector // nil outside the simulator
+}
+
+func (n *Node) openParts() (*parts, error) {
+	id := n.identity.get()
+	store, err := storage.Open(storage.Options{
+		Dir: n.identity.dir, Identity: id, SaveIdentity: n.identity.become,
+		Exit: n.cfg.Exit, Log: n.cfg.Logger, DiskFull: n.metrics.diskFull, AppendSeconds: n.metrics.append,
+	})
+	if err != nil {
+		return nil, err
+	}
+	network, err := transport.Open(n.cfg.RaftAddr, transport.Options{
+		ClusterID: id.ClusterID, Advertise: n.cfg.advertiseRaft(), Secret: n.cfg.RaftSecret, Secrets: n.cfg.RaftSecrets, TLS: n.cfg.RaftTLS, Timeout: n.cfg.raftTimeout(), Log: n.cfg.Logger.Named("transport"),
+	})
+	if err != nil {
+		return nil, errors.Join(err, store.Close())
+	}
+	// The watchdog outlives everything that may wait for the disk: a node that
+	// hangs while it stops still sends heartbeats.
+	stopWatching := store.Watch(n.cfg.DiskBound, func(why string) {
+		network.StopListening()
+		n.cfg.Exit(why)
+	})
+	return &parts{
+		store: store, transport: network, bootstrap: id.Bootstrap,
+		close: func() error {
+			err := errors.Join(network.Close(), store.Close())
+			stopWatching()
+			return err
+		},
+	}, nil
 }
 
 // join opens the stores of a data directory that is of a cluster, and runs.
@@ -206,9 +258,9 @@ func (n *Node) run(p *parts) error {
 		r := at.Load()
 		return r != nil && r.State() == raft.Follower
 	}
-	n.report.copies.load(p.store)
+	n.copies.load(p.store)
 	peers := transport.New(n.life.closed, p.transport, transport.Node{
-		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.report.copies, n.locator},
+		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.copies, n.locator},
 		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.raftTimeout(),
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
 		RefusesHandOver: n.report.ownListDiffers,
@@ -234,25 +286,40 @@ func (n *Node) run(p *parts) error {
 	observer := newObserver(r)
 	mb := &member{raft: r, transport: peers, store: p.store, notify: notify, backoff: election.NewBackoff(r), close: p.close}
 	n.life.member.Store(mb)
+	n.startLeadingLoops(mb, observer)
+	n.startMembershipLoops(mb)
+	n.startStorageLoops(mb)
+	return nil
+}
+
+// startLeadingLoops starts what follows elections, does a leader's work, and makes a leader give way.
+func (n *Node) startLeadingLoops(mb *member, observer *observer) {
 	work := &leaderWork{cfg: &n.cfg, life: n.life, machine: n.machine, lead: n.lead, proposer: n.proposer, waits: n.waits, tendMembers: n.members.tendMembers}
-	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics}
-	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })
-	n.wg.Go(func() { observer.run(n.life.closed, n.cfg.Logger, n.metrics.leaderChanges.Inc) })
-	n.wg.Go(func() { work.watchCommits(n.life.closed, mb, n.identity.get().ID) })
-	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
-	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
-	n.wg.Go(func() { logSlowDisk(n.life.closed, mb, n.cfg.Logger) })
-	n.wg.Go(func() { n.transfers.yieldIfSlow(n.life.closed, mb) })
 	n.wg.Go(func() { mb.backoff.Run(n.life.closed) })
+	n.wg.Go(func() { observer.run(n.life.closed, n.cfg.Logger, n.metrics.leaderChanges.Inc) })
+	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
+	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })
+	n.wg.Go(func() { work.watchCommits(n.life.closed, mb, n.identity.get().ID) })
+	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
+	n.wg.Go(func() { n.transfers.yieldIfSlow(n.life.closed, mb) })
+	n.wg.Go(func() { n.transfers.yieldIfUnreachable(n.life.closed, mb, n.addresses) })
+}
+
+// startMembershipLoops starts what keeps track of who the members are, and where.
+func (n *Node) startMembershipLoops(mb *member) {
 	n.wg.Go(func() { n.locator.forgetOutdated(n.life.closed, mb) })
 	n.wg.Go(func() { n.roster.checkOwnList(n.life.closed, mb) })
-	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
-	n.wg.Go(func() { n.report.copies.askWitnesses(n.life.closed, mb, n.peers.ShortTimeout) })
-	n.wg.Go(func() { n.transfers.yieldIfUnreachable(n.life.closed, mb, n.report.addresses) })
+	n.wg.Go(func() { n.copies.askWitnesses(n.life.closed, mb, n.peers.ShortTimeout) })
 	if n.identity.dir != nil {
 		n.wg.Go(func() { n.registrar.register(n.life.closed, mb) })
 	}
-	return nil
+}
+
+// startStorageLoops starts what compacts the log and reports a slow disk.
+func (n *Node) startStorageLoops(mb *member) {
+	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics}
+	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
+	n.wg.Go(func() { logSlowDisk(n.life.closed, mb, n.cfg.Logger) })
 }
 
 // Close hands leadership over if it can, ends what is in flight as unknown, and

@@ -32,7 +32,7 @@ func (rp *reporter) electionProblems() []string {
 	if isCopy || rp.life.member.Load() == nil || rp.life.knowsLeader() || rp.life.removed.Load() {
 		return nil
 	}
-	return rp.addresses.monitor.Problems(peers.Settings{
+	return rp.monitor.Problems(peers.Settings{
 		Peers: rp.cfg.Peers, URL: rp.cfg.httpURL(), RaftAddr: rp.cfg.advertiseRaft(),
 		ElectionTime: max(electionExpected, electionsExpected*rp.cfg.Election),
 	})

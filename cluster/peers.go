@@ -19,7 +19,7 @@ import (
 
 // PeerMonitor lets package httpapi share this node's connections to the others, and its findings.
 // Other programs have no use for it.
-func (n *Node) PeerMonitor() *peers.Monitor { return n.report.addresses.monitor }
+func (n *Node) PeerMonitor() *peers.Monitor { return n.monitor }
 
 // peerView is what the monitor needs to know of this node.
 func (rp *reporter) peerView() peers.View {

@@ -24,7 +24,7 @@ func (rg *registrar) register(ctx context.Context, mb *member) {
 		refusal, refused := errors.AsType[joinRefusal](err)
 		if refusal.code == unprovenCode || errors.Is(err, ErrUnproven) {
 			refused = true
-			rg.report.addresses.noteRefusal(addressNotice(rg.cfg.HTTPAddr, rg.cfg.advertiseRaft(), err))
+			rg.addresses.noteRefusal(addressNotice(rg.cfg.HTTPAddr, rg.cfg.advertiseRaft(), err))
 		}
 		switch {
 		case errors.Is(err, ErrRemoved):
@@ -32,7 +32,7 @@ func (rg *registrar) register(ctx context.Context, mb *member) {
 			return
 		case err == nil:
 			pause = tendEvery
-			rg.report.addresses.unrecorded.Store(nil)
+			rg.addresses.unrecorded.Store(nil)
 		case refused && !rg.recorded(mb) && log.due([]string{problem}):
 			rg.cfg.Logger.Warn(problem, "why", err)
 		}
@@ -50,7 +50,7 @@ func (rg *registrar) recorded(mb *member) bool {
 }
 
 func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
-	copies := rg.report.copies
+	copies := rg.copies
 	switch {
 	case rg.recorded(mb) && mb.inTouch() && copies.Abstains() == nil:
 		rg.rememberOthers()

@@ -11,19 +11,9 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/internal/logcheck"
-	"fencepost/cluster/internal/pipeline"
 	"fencepost/cluster/storage"
 	"fencepost/cluster/transport"
 )
-
-// parts are what Raft stands on. Tests bring their own.
-type parts struct {
-	store     *storage.Store
-	transport transport.Network
-	bootstrap []datadir.Server // not empty: form a cluster of these, unless there is a log already
-	close     func() error
-	inspector inspector // nil outside the simulator
-}
 
 // An inspector is how the simulator looks inside a node. OpenOn uses the log store as one, if it has these methods.
 type inspector interface {
@@ -31,60 +21,6 @@ type inspector interface {
 	WrapFSM(raft.FSM) raft.FSM
 	// Started is called with the node's Raft, before that gets any message.
 	Started(*raft.Raft)
-}
-
-func (n *Node) openParts() (*parts, error) {
-	id := n.identity.get()
-	store, err := storage.Open(storage.Options{
-		Dir: n.identity.dir, Identity: id, SaveIdentity: n.identity.become,
-		Exit: n.cfg.Exit, Log: n.cfg.Logger, DiskFull: n.metrics.diskFull, AppendSeconds: n.metrics.append,
-	})
-	if err != nil {
-		return nil, err
-	}
-	network, err := transport.Open(n.cfg.RaftAddr, transport.Options{
-		ClusterID: id.ClusterID, Advertise: n.cfg.advertiseRaft(), Secret: n.cfg.RaftSecret, Secrets: n.cfg.RaftSecrets, TLS: n.cfg.RaftTLS, Timeout: n.cfg.raftTimeout(), Log: n.cfg.Logger.Named("transport"),
-	})
-	if err != nil {
-		return nil, errors.Join(err, store.Close())
-	}
-	// The watchdog outlives everything that may wait for the disk: a node that
-	// hangs while it stops still sends heartbeats.
-	stopWatching := store.Watch(n.cfg.DiskBound, func(why string) {
-		network.StopListening()
-		n.cfg.Exit(why)
-	})
-	return &parts{
-		store: store, transport: network, bootstrap: id.Bootstrap,
-		close: func() error {
-			err := errors.Join(network.Close(), store.Close())
-			stopWatching()
-			return err
-		},
-	}, nil
-}
-
-// maxAppendEntries is how many entries the leader reads for one append to a follower: 64 MiB if
-// every entry has the largest value. All acquisitions that a node admits at once fit into one append.
-const maxAppendEntries = 128
-
-func (n *Node) raftConfig(notify chan bool) *raft.Config {
-	c := raft.DefaultConfig()
-	c.LocalID = raft.ServerID(n.identity.get().ID)
-	c.HeartbeatTimeout = n.cfg.Heartbeat
-	c.ElectionTimeout = n.cfg.Election
-	c.LeaderLeaseTimeout = n.cfg.LeaderLease
-	c.CommitTimeout = n.cfg.Commit
-	c.MaxAppendEntries = maxAppendEntries
-	c.BatchApplyCh = false // with it, shutdown leaves futures unanswered
-	c.ShutdownOnRemove = false
-	c.SnapshotThreshold = 1 << 62 // compact decides
-	c.SnapshotInterval = time.Hour
-	c.TrailingLogs = n.cfg.TrailingEntries
-	c.NotifyCh = notify
-	c.NoLegacyTelemetry = true
-	c.Logger = pipeline.Quiet(n.cfg.Logger.Named("raft"))
-	return c
 }
 
 // StandIns take the place of disk, network and clock in a simulation (scripts/tests/sim).

@@ -13,6 +13,7 @@ import (
 	"fencepost/cluster/internal/machine"
 	"fencepost/fsm"
 	"fencepost/internal/noroom"
+	"fencepost/internal/peers"
 )
 
 // reporter says how a node is doing.
@@ -26,6 +27,7 @@ type reporter struct {
 	started   time.Time
 	copies    *copyGuard
 	addresses *addresses
+	monitor   *peers.Monitor
 
 	otherLists listFindings
 
@@ -107,7 +109,7 @@ func (rp *reporter) Status() Status {
 	}
 	_, leader := mb.raft.LeaderWithID()
 	s.LeaderID = string(leader)
-	s.LeaderURL = cmp.Or(rp.addresses.monitor.LeaderURL(s.LeaderID, s.Term), rp.recordedURL(s.LeaderID))
+	s.LeaderURL = cmp.Or(rp.monitor.LeaderURL(s.LeaderID, s.Term), rp.recordedURL(s.LeaderID))
 	s.LastContact = time.Since(cmp.Or(mb.raft.LastContact(), rp.started)) // it may not have been heard of since then
 	return s
 }

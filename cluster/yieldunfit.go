@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"net"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -103,15 +102,6 @@ func (f *fitness) tendCertificates(ctx context.Context) {
 			await.Signal(f.unfit)
 		}
 	}
-}
-
-// warnOfOpenPort says once what anybody can do who reaches a Raft port without TLS.
-func (c *Config) warnOfOpenPort() {
-	host, _, err := net.SplitHostPort(c.RaftAddr)
-	if ip := net.ParseIP(host); err != nil || c.RaftTLS != nil || host == "localhost" || ip != nil && ip.IsLoopback() {
-		return
-	}
-	c.Logger.Warn("Raft listens without TLS: whoever reaches this port can change everything; keep it in a network that you trust, or see --raft-tls-cert", "raft", c.RaftAddr)
 }
 
 // diskError is why the disk has no room for the log; nil: it has, or m is nil.
