@@ -101,3 +101,77 @@ func TestALeaderThatHasSteppedDownSendsNothing(t *testing.T) {
 		}
 	})
 }
+
+// A replication goroutine stalls in a read of the log, while n3 takes over and replaces the last two entries.
+func TestP9_ADeposedLeaderSendsNothingOfItsSuccessorsLog(t *testing.T) {
+	for name, stallAt := range map[string]uint64{
+		"entries of a later term":          3,
+		"an old entry joined to a new one": 4,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withNode(t, func(t *testing.T, n *scriptedNode) {
+				n.lead() // in term 2, with entry 2
+				n.unreachable.Store(true)
+				n.raft.Apply([]byte("a grant that is never committed"), 0)
+				n.raft.Apply(nil, 0)
+				synctest.Wait()
+				resume := n.log.stallRead(stallAt)
+				time.Sleep(time.Second)
+
+				successor := appendOf(3, 2, 2, 3, 3)
+				successor.ID = []byte("n3")
+				n.wantSuccess(n.send(successor))
+				n.unreachable.Store(false)
+				before := n.appends.Load()
+				if !resume() {
+					t.Fatal("no read has stalled")
+				}
+
+				if sent := n.appends.Load() - before; sent > 0 {
+					t.Errorf("the deposed leader has sent %d appends", sent)
+				}
+			})
+		})
+	}
+}
+
+// The follower has entry 2 of term 2. A released leader of term 3 has been replaced by that of term 4.
+func TestP9_AFollowerRefusesWhatADeposedLeaderHasReadFromItsSuccessorsLog(t *testing.T) {
+	for name, message := range map[string]any{
+		"entries of a later term":                   appendOf(3, 2, 2, 4, 4),
+		"an old entry joined to a new one":          appendOf(3, 2, 2, 3, 4),
+		"an old entry joined to an inherited one":   appendOf(3, 2, 2, 3, 2),
+		"the question that comes before a snapshot": appendOf(3, 9, 4),
+		"a snapshot of a later term":                snapshotOf(3, 9, 4),
+	} {
+		t.Run(name, func(t *testing.T) {
+			withNode(t, func(t *testing.T, n *scriptedNode) {
+				n.wantSuccess(n.send(appendOf(3, 1, 1, 2)))
+
+				if answer := <-n.send(message); !errors.Is(answer.Error, errForeignEntries) {
+					t.Errorf("got %+v", answer)
+				}
+				if last := n.raft.LastIndex(); last != 2 {
+					t.Errorf("the log ends at %d, want 2", last)
+				}
+				n.wantRefusal(n.send(appendOf(4, 4, 4))) // a success would commit the old entry 3
+				n.wantSuccess(n.send(appendOf(4, 2, 2, 4, 4)))
+			})
+		})
+	}
+}
+
+// Otherwise the library would read the data as the connection's next message.
+func TestARefusedSnapshotIsReadToItsEnd(t *testing.T) {
+	own := snapshotOf(2, 9, 2)
+	own.ID = []byte("n1")
+	for _, snapshot := range []*raft.InstallSnapshotRequest{snapshotOf(2, 9, 3), snapshotOf(math.MaxUint64, 9, 2), own} {
+		withNode(t, func(t *testing.T, n *scriptedNode) {
+			data := strings.NewReader(snapshotData)
+			answer := <-n.sendWith(snapshot, data)
+			if answer.Error == nil || data.Len() > 0 {
+				t.Errorf("term %d from %s: got %+v, with %d bytes unread", snapshot.Term, snapshot.ID, answer, data.Len())
+			}
+		})
+	}
+}

@@ -37,6 +37,7 @@
 // The function receive in receiver.go lists the steps of every incoming message. In their order, they use:
 //
 //	terms.go       requests of absurd terms are refused
+//	deposed.go     so is what a deposed leader has read from its successor's log
 //	routes.go      where a candidate says it is
 //	probes.go      which process has an id, and may take part in elections
 //	commits.go     how far this node is behind its leader

@@ -53,9 +53,13 @@ func (rc *receiver) run(network Network) {
 // that leave the log alone use other goroutines: a heartbeat runs on that of its connection
 // (receiveHeartbeat), and a vote request may change goroutines in step 5.
 func (rc *receiver) receive(rpc raft.RPC) {
-	// 1. Refuse an absurd term, before anything is learned from the message.
+	// 1. Refuse impossible terms, before anything is learned from the message.
 	if err := checkTermLimit(rpc.Command, rc.node.Now()); err != nil {
-		rpc.Respond(nil, err)
+		refuse(rpc, err)
+		return
+	}
+	if err := checkLogTerms(rpc.Command); err != nil {
+		refuse(rpc, err)
 		return
 	}
 	// 2. Note a candidate's address, even if a later step refuses the candidate.
@@ -139,7 +143,7 @@ func (rc *receiver) answerOwn(rpc raft.RPC) (answered bool) {
 	case *raft.RequestPreVoteRequest:
 		rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: own}, nil)
 	default:
-		rpc.Respond(nil, ErrWrongNode)
+		refuse(rpc, ErrWrongNode)
 	}
 	return true
 }
@@ -172,6 +176,15 @@ func (rc *receiver) admit(rpc raft.RPC, next func()) {
 		}
 		next()
 	})
+}
+
+// refuse answers a message, which may be a snapshot, with an error.
+func refuse(rpc raft.RPC, err error) {
+	if rpc.Reader != nil {
+		go skipSnapshot(rpc, raft.RPCResponse{Error: err})
+		return
+	}
+	rpc.Respond(nil, err)
 }
 
 // deliver gives a message to Raft's main goroutine.
