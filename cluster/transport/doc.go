@@ -40,6 +40,7 @@
 //	deposed.go     so is what a deposed leader has read from its successor's log
 //	routes.go      where a candidate says it is
 //	probes.go      which process has an id, and may take part in elections
+//	order.go       overlapping appends are put in order
 //	commits.go     how far this node is behind its leader
 //	late.go        snapshots and calls for an election that are no longer current
 //	snapshots.go   a snapshot whose sender has stopped is given up

@@ -25,12 +25,12 @@ type follower struct {
 	appends latency.Recent // how long it took to acknowledge entries, retries included
 
 	heartbeats    latency.Floor // the round trip, without a flush
-	takesOverlaps bool          // see overlapNote
+	ordersAppends bool          // see orderingAddress
 }
 
 func (f *follower) noteHeartbeat(at raft.ServerAddress, resp *raft.AppendEntriesResponse, took time.Duration) {
 	f.heartbeats.Add(took)
-	f.takesOverlaps = hasOverlapNote(resp.RPCHeader)
+	f.ordersAppends = ordersAppends(resp)
 	f.heard = time.Now()
 	f.addr = at
 	f.silent = false

@@ -11,10 +11,16 @@ import (
 const (
 	// copyNote marks the answers of a node that knows that it is a copy. Older leaders ignore it.
 	copyNote = "copy"
-	// overlapNote marks an overlapping append. In the answer to a heartbeat, it says that the node takes
-	// those. Older nodes and copies don't say so, and get one append at a time.
+	// overlapNote marks an overlapping append.
 	overlapNote = "overlap"
 )
+
+// orderingAddress says in the answer to a heartbeat that the node puts overlapping appends in order.
+// Older nodes and copies don't say so, and get one append at a time.
+//
+// The word stands in place of the address, which no release reads there. Leaders up to 0.5.0 compare
+// the whole note, and go on sending overlapping appends that repeat entries, and so never have to wait.
+const orderingAddress = "ordered " + overlapNote
 
 func (r *router) headerWith(note []byte) raft.RPCHeader {
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.node.ID), Addr: []byte(r.LocalAddr())}
@@ -45,11 +51,13 @@ func isOfCopy(answer *raft.AppendEntriesResponse) bool {
 	return string(noteOf(answer.RPCHeader)) == copyNote
 }
 
-func hasOverlapNote(header raft.RPCHeader) bool { return string(noteOf(header)) == overlapNote }
+func ordersAppends(answer *raft.AppendEntriesResponse) bool {
+	return string(answer.Addr) == orderingAddress
+}
 
 func isOverlapping(message any) bool {
 	a, ok := message.(*raft.AppendEntriesRequest)
-	return ok && hasOverlapNote(a.RPCHeader)
+	return ok && string(noteOf(a.RPCHeader)) == overlapNote
 }
 
 func withoutOverlapNote(args *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {

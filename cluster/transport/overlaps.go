@@ -13,14 +13,14 @@ import (
 // overlapPatience is how long overlapping appends wait for Raft's main goroutine, one after the other.
 const overlapPatience = 40 * time.Millisecond
 
-// answerHeartbeat lets Raft handle a heartbeat, and adds the note to its answer.
+// answerHeartbeat lets Raft handle a heartbeat, and announces in the answer that this node orders appends.
 func (rc *receiver) answerHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 	answers := make(chan raft.RPCResponse, 1)
 	handle(raft.RPC{Command: rpc.Command, RespChan: answers})
 	select {
 	case answer := <-answers:
 		if resp, ok := answer.Response.(*raft.AppendEntriesResponse); ok {
-			resp.Addr = rc.router.headerWith([]byte(overlapNote)).Addr
+			resp.Addr = []byte(orderingAddress)
 		}
 		rpc.Respond(answer.Response, answer.Error)
 	default: // Raft has shut down
@@ -32,6 +32,7 @@ func (rc *receiver) deliverOverlapping(rpc raft.RPC) {
 	select {
 	case rc.inbox <- rpc:
 		rc.waited.Store(0)
+		rc.order.noteDelivered(rpc.Command)
 		return
 	default:
 	}
@@ -39,8 +40,21 @@ func (rc *receiver) deliverOverlapping(rpc raft.RPC) {
 	defer func() { rc.waited.Add(int64(time.Since(began))) }()
 	select {
 	case rc.inbox <- rpc:
+		rc.order.noteDelivered(rpc.Command)
 	case <-rc.closed:
 	case <-time.After(overlapPatience - time.Duration(rc.waited.Load())):
-		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: rc.router.headerWith(nil), NoRetryBackoff: true}, nil)
+		rc.refuseOverlapping(rpc)
 	}
+}
+
+func (rc *receiver) holdOrRefuse(early raft.RPC) {
+	if !rc.order.hold(early) {
+		rc.refuseOverlapping(early)
+	}
+}
+
+// refuseOverlapping ends the leader's pipeline. Unlike Raft's own refusal, it logs no warning.
+func (rc *receiver) refuseOverlapping(rpc raft.RPC) {
+	rc.order.broken.Store(true)
+	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: rc.router.headerWith(nil), NoRetryBackoff: true}, nil)
 }

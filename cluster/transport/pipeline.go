@@ -22,7 +22,7 @@ func (f follower) appendGap() time.Duration {
 	roundTrip := f.heartbeats.Min()
 	took, known := f.appends.Median()
 	flush := took - roundTrip
-	if !known || !f.takesOverlaps || f.silent || roundTrip < minRoundTrip || flush > min(roundTrip, overlapPatience) {
+	if !known || !f.ordersAppends || f.silent || roundTrip < minRoundTrip || flush > min(roundTrip, overlapPatience) {
 		return 0
 	}
 	return max(took/pipeline.Depth, flush)

@@ -14,14 +14,14 @@ import (
 type distantNode struct {
 	announced
 	roundTrip, flush time.Duration
-	id, note         string
+	id, address      string
 	term             uint64
 }
 
 func (n *distantNode) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	time.Sleep(n.roundTrip + n.flush*time.Duration(len(q.Entries)))
 	n.commit = q.LeaderCommitIndex
-	*r = raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ID: []byte(n.id), Addr: []byte("f:1 " + n.note)}, Term: max(1, n.term), Success: true}
+	*r = raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ID: []byte(n.id), Addr: []byte(n.address)}, Term: max(1, n.term), Success: true}
 	return nil
 }
 
@@ -48,10 +48,11 @@ func TestOnlyDistantFollowersWithQuickDisksGetAPipeline(t *testing.T) {
 		node distantNode
 		want bool
 	}{
-		"another zone":        {distantNode{roundTrip: 2 * ms, flush: ms, note: overlapNote}, true},
-		"the same rack":       {distantNode{roundTrip: ms / 5, flush: ms / 10, note: overlapNote}, false},
-		"the disk dominates":  {distantNode{roundTrip: 2 * ms, flush: 5 * ms, note: overlapNote}, false},
-		"far, and a slow one": {distantNode{roundTrip: 200 * ms, flush: 80 * ms, note: overlapNote}, false},
+		"another zone":        {distantNode{roundTrip: 2 * ms, flush: ms, address: orderingAddress}, true},
+		"the same rack":       {distantNode{roundTrip: ms / 5, flush: ms / 10, address: orderingAddress}, false},
+		"the disk dominates":  {distantNode{roundTrip: 2 * ms, flush: 5 * ms, address: orderingAddress}, false},
+		"far, and a slow one": {distantNode{roundTrip: 200 * ms, flush: 80 * ms, address: orderingAddress}, false},
+		"version 0.5.0":       {distantNode{roundTrip: 100 * ms, flush: ms, address: "f:1 overlap"}, false},
 		"an older release":    {distantNode{roundTrip: 100 * ms, flush: ms}, false},
 	} {
 		bubble.Test(t, func(t *testing.T) {
@@ -74,12 +75,12 @@ func TestP9_PipelinedAppendsPassEveryCheck(t *testing.T) {
 	}{
 		"nothing":        {func(*Transport, *distantNode) {}, true},
 		"another node":   {func(_ *Transport, n *distantNode) { n.id = "other" }, false},
-		"a copy":         {func(_ *Transport, n *distantNode) { n.note = copyNote }, false},
+		"a copy":         {func(_ *Transport, n *distantNode) { n.address = "f:1 " + copyNote }, false},
 		"an absurd term": {func(_ *Transport, n *distantNode) { n.term = 1 << 63 }, false},
 		"a resignation":  {func(tr *Transport, _ *distantNode) { tr.Resign(1, 0) }, false},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			node := &distantNode{roundTrip: 100 * time.Millisecond, note: overlapNote}
+			node := &distantNode{roundTrip: 100 * time.Millisecond, address: orderingAddress}
 			tr := leaderOf(t, node)
 			p, err := tr.AppendEntriesPipeline("f", "f:1")
 			if err != nil {

@@ -13,6 +13,7 @@ type receiver struct {
 	node    Node
 	router  *router
 	commits leaderCommits
+	order   reorderBuffer
 
 	inbox      chan raft.RPC // to Raft's main goroutine; unbuffered, so no message waits after its checks
 	installing chan struct{} // holds one while Raft installs a snapshot
@@ -27,6 +28,7 @@ func newReceiver(router *router, n Node) *receiver {
 	return &receiver{
 		node:       n,
 		router:     router,
+		order:      reorderBuffer{node: n},
 		inbox:      make(chan raft.RPC),
 		installing: make(chan struct{}, 1),
 		closed:     closed,
@@ -37,12 +39,11 @@ func newReceiver(router *router, n Node) *receiver {
 // run is the receiving goroutine. It ends when the receiver is closed.
 func (rc *receiver) run(network Network) {
 	for {
-		select {
-		case rpc := <-network.Consumer():
-			rc.receive(rpc)
-		case <-rc.closed:
+		rpc, ok := rc.order.next(network.Consumer(), rc.closed)
+		if !ok {
 			return
 		}
+		rc.receive(rpc)
 	}
 }
 
@@ -51,7 +52,7 @@ func (rc *receiver) run(network Network) {
 // Entries, snapshots and calls for an election take every step on the receiving goroutine. So no
 // other leader's message changes the log between their checks and Raft's handler. Only messages
 // that leave the log alone use other goroutines: a heartbeat runs on that of its connection
-// (receiveHeartbeat), and a vote request may change goroutines in step 5.
+// (receiveHeartbeat), and a vote request may change goroutines in step 6.
 func (rc *receiver) receive(rpc raft.RPC) {
 	// 1. Refuse impossible terms, before anything is learned from the message.
 	if err := checkTermLimit(rpc.Command, rc.node.Now()); err != nil {
@@ -72,20 +73,25 @@ func (rc *receiver) receive(rpc raft.RPC) {
 	if rc.answerOwn(rpc) {
 		return
 	}
-	// 5. Keep copies out of elections.
+	// 5. Hold an append that has overtaken another. When its turn comes, it begins again at step 1.
+	if rc.order.isEarly(rpc.Command) {
+		rc.holdOrRefuse(rpc)
+		return
+	}
+	// 6. Keep copies out of elections.
 	rc.admit(rpc, func() {
-		// 6. Note the leader's commit index, before step 8 caps it.
+		// 7. Note the leader's commit index, before step 9 caps it.
 		rc.commits.note(rpc.Command, rc.node.currentTerm())
 		if rc.node.Raft == nil { // never in a node: see Node.Raft
 			rc.deliver(rc.markedIfCopy(rc.withIdleTimeout(rpc)))
 			return
 		}
-		// 7. Wait for a running snapshot, because step 8 reads the state that it leaves.
+		// 8. Wait for a running snapshot, because step 9 reads the state that it leaves.
 		r := rc.awaitRaft()
 		if r == nil {
 			return
 		}
-		// 8. Deliver a snapshot or a call for an election only if it is current. Rewrite other requests.
+		// 9. Deliver a snapshot or a call for an election only if it is current. Rewrite other requests.
 		switch q := rpc.Command.(type) {
 		case *raft.InstallSnapshotRequest:
 			rc.passSnapshot(r, rpc, q)
@@ -95,9 +101,9 @@ func (rc *receiver) receive(rpc raft.RPC) {
 			return
 		}
 		rpc.Command = rewrite(r, rpc.Command, rc.deliver)
-		// 9. Mark a copy's answer.
+		// 10. Mark a copy's answer.
 		rpc = rc.markedIfCopy(rpc)
-		// 10. Deliver, or refuse an overlapping append that would wait for a slow disk.
+		// 11. Deliver, or refuse an overlapping append that would wait for a slow disk.
 		rc.deliver(rpc)
 	})
 }
@@ -196,6 +202,7 @@ func (rc *receiver) deliver(rpc raft.RPC) {
 	select {
 	case rc.inbox <- rpc:
 		rc.waited.Store(0)
+		rc.order.noteDelivered(rpc.Command)
 	case <-rc.closed:
 	}
 }

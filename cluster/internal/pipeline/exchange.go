@@ -35,3 +35,12 @@ func (x *exchange) failure() error {
 	}
 	return x.err
 }
+
+// Bytes returns the size of the data in an append's entries.
+func Bytes(args *raft.AppendEntriesRequest) int {
+	size := 0
+	for _, entry := range args.Entries {
+		size += len(entry.Data)
+	}
+	return size
+}

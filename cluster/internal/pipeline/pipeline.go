@@ -1,7 +1,7 @@
 // Package pipeline keeps several of Raft's appends in flight to one follower.
 //
-// Each append is an ordinary exchange on a connection of its own, and repeats the entries that the
-// follower has yet to acknowledge. So appends may arrive in any order, and an answer covers all earlier ones.
+// Each append is an ordinary exchange on a connection of its own, so it may overtake others. The
+// follower puts them in order, and a success covers all earlier appends.
 //
 // The library's pipeline can deadlock after a refused append (hashicorp/raft#612).
 package pipeline
@@ -19,10 +19,8 @@ import (
 const (
 	// Depth is how many appends may be in flight.
 	Depth = 16
-	// maxRepeatedBytes is how much an append may repeat. Beyond that, the next one waits for an answer.
-	maxRepeatedBytes = 32 << 10
-	// entryOverhead is about what an entry takes in a message, beside its data.
-	entryOverhead = 64
+	// MaxBytes limits the entries in flight. Beyond it, the next append waits for an answer.
+	MaxBytes = 1 << 20
 	// skipPause follows an empty append that is left out. A leadership transfer asks for those in a loop.
 	skipPause = time.Millisecond
 )
@@ -30,7 +28,6 @@ const (
 var (
 	errRefused    = errors.New("the follower refused an append")
 	errUnsuitable = errors.New("appends to this follower no longer overlap")
-	errGap        = errors.New("the append does not follow the one before it")
 )
 
 // A Follower is the other end of a pipeline.
@@ -59,7 +56,7 @@ type Pipeline struct {
 	sent       uint64 // the number of the latest exchange
 	inFlight   int
 	announcing bool // an append with a commit index is in flight
-	pending    unacknowledged
+	bytes      int  // of the entries in flight
 }
 
 // New starts a pipeline. The caller must close it.
@@ -76,7 +73,7 @@ func New(follower Follower) *Pipeline {
 	return p
 }
 
-// Consumer delivers the answers in the order of their appends. It leaves out those that a later one has covered.
+// Consumer delivers the answers. It leaves out those that the success of later entries has covered.
 func (p *Pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
 
 // AppendEntries sends at once, and then blocks until the next append may follow. Raft reads that
@@ -116,10 +113,6 @@ func (p *Pipeline) begin(x *exchange) (needed bool) {
 	if p.err != nil || p.announcing && len(x.args.Entries) == 0 {
 		return false
 	}
-	if !p.pending.prependTo(&x.args) {
-		p.err = errGap
-		return false
-	}
 	x.announces = !p.announcing
 	if !x.announces {
 		x.args.LeaderCommitIndex = 0
@@ -127,6 +120,7 @@ func (p *Pipeline) begin(x *exchange) (needed bool) {
 	x.overlaps = p.inFlight > 0
 	p.announcing = true
 	p.inFlight++
+	p.bytes += Bytes(&x.args)
 	p.sent++
 	x.number = p.sent
 	return true
@@ -153,7 +147,9 @@ func (p *Pipeline) collect() {
 				failure = x
 				p.fail(err)
 			case x.number > delivered:
-				delivered = x.number
+				if len(x.args.Entries) > 0 { // Raft commits nothing for the success of an empty append
+					delivered = x.number
+				}
 				p.follower.Acknowledged(&x.args, x.resp, time.Since(x.start))
 				p.deliver(x)
 			}
@@ -178,11 +174,9 @@ func (p *Pipeline) end(x *exchange) (idle bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.inFlight--
+	p.bytes -= Bytes(&x.args)
 	if x.announces {
 		p.announcing = false
-	}
-	if x.failure() == nil {
-		p.pending.dropThrough(x.args.PrevLogEntry + uint64(len(x.args.Entries)))
 	}
 	return p.isIdleLocked()
 }
@@ -204,7 +198,7 @@ func (p *Pipeline) mayReturnLocked() bool {
 	if p.err != nil {
 		return p.isIdleLocked()
 	}
-	return p.inFlight < Depth && p.pending.bytes() <= maxRepeatedBytes
+	return p.inFlight < Depth && p.bytes <= MaxBytes
 }
 
 // wait returns once a condition holds, the timeout has passed, or the pipeline is closed.

@@ -100,16 +100,16 @@ func (r *rig) next(prev uint64, entries int, commit uint64) call {
 	return c
 }
 
-func TestAppendsRepeatWhatIsUnacknowledgedAndOneHasTheCommitIndex(t *testing.T) {
+func TestAppendsRepeatNothingAndOneHasTheCommitIndex(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.add(1)
 		r.add() // left out
 		r.add(1, 1)
 		first := r.next(10, 1, 10)
-		r.next(10, 3, 0)
+		r.next(11, 2, 0)
 		first.accept()
 		r.add(1)
-		r.next(11, 3, 10)
+		r.next(13, 1, 10)
 	})
 }
 
@@ -122,6 +122,21 @@ func TestAnswersNeverGoBack(t *testing.T) {
 		first.accept()
 		if got := <-r.matched; got != 12 || len(r.matched) > 0 {
 			t.Errorf("Raft got %d and %d more answers, want only 12", got, len(r.matched))
+		}
+	})
+}
+
+func TestTheSuccessOfAnEmptyAppendHidesNoEarlierOne(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.add(1)
+		r.add(1)
+		r.next(10, 1, 10).accept()
+		overtaken := r.next(11, 1, 0)
+		r.add()
+		r.next(12, 0, 10).accept()
+		overtaken.accept()
+		if len(r.matched) != 3 {
+			t.Errorf("Raft got %d answers, and does not know that entry 12 is stored", len(r.matched))
 		}
 	})
 }
@@ -175,9 +190,10 @@ func TestRaftGetsAnEarlierSuccessBeforeTheError(t *testing.T) {
 	})
 }
 
-func TestLargeEntriesAreNotRepeated(t *testing.T) {
+func TestTheBytesInFlightAreBounded(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
-		result := r.add(maxRepeatedBytes)
+		r.add(MaxBytes)
+		result := r.add(1)
 		if len(result) > 0 {
 			t.Fatal("the next append may follow at once")
 		}
@@ -197,16 +213,6 @@ func TestAnUnsuitableFollowerEndsThePipelineAfterItsAnswer(t *testing.T) {
 		}
 		(<-r.calls).accept()
 		if err := <-result; !errors.Is(err, errUnsuitable) || <-r.matched != 11 {
-			t.Errorf("got %v", err)
-		}
-	})
-}
-
-func TestEntriesOfTwoLogsAreNotJoined(t *testing.T) {
-	withRig(t, func(t *testing.T, r *rig) {
-		r.add(1)
-		other := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 11, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 12, Term: 2}}}
-		if _, err := r.AppendEntries(other, new(raft.AppendEntriesResponse)); !errors.Is(err, errGap) {
 			t.Errorf("got %v", err)
 		}
 	})
