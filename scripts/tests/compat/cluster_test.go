@@ -100,6 +100,9 @@ func (c *cluster) answer(n *nodes.Node, path string, want int) (http.Header, []b
 func (c *cluster) client(program string, args ...string) *exec.Cmd {
 	cmd := command(c.t.Context(), c.Dir, program, args...)
 	cmd.Env = append(cmd.Env, "FENCEPOST_ENDPOINTS="+c.Endpoints(), "FENCEPOST_AUTH_TOKEN="+c.Token, "FENCEPOST_TIMEOUT="+patience.String())
+	if c.CAFile != "" {
+		cmd.Env = append(cmd.Env, "FENCEPOST_TLS_CA="+c.CAFile)
+	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return cmd
 }
