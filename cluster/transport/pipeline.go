@@ -105,9 +105,12 @@ func (p pipelineTarget) refreshCommit(args *raft.AppendEntriesRequest) {
 	}
 }
 
-func (p pipelineTarget) Acknowledged(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, took time.Duration) {
+// Acknowledged does not time a slow append that overlapped others. It has probably waited for a lost packet,
+// which is no reason to end the pipeline. If the follower's disk is slow, the follower ends it (overlaps.go).
+func (p pipelineTarget) Acknowledged(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, took time.Duration, overlapped bool) {
 	p.t.followers.update(p.id, args.Term, func(f *follower) {
-		if len(args.Entries) > 0 {
+		waited := overlapped && took > f.heartbeats.Min()+overlapPatience
+		if len(args.Entries) > 0 && !waited {
 			f.appends.Add(took)
 		}
 		f.noteAnswer(args, resp)

@@ -20,7 +20,7 @@ import (
 const renewalPatience = 100 * time.Millisecond
 
 // maxOverlapping is how many entries may be in flight because followers are distant. It leaves most of the gate to others.
-const maxOverlapping = 32
+const maxOverlapping = 40
 
 // A Batcher collects commands of one kind while an entry of theirs is in flight, and puts them
 // into the next one together. Nothing else delays a command: with no entry in flight, it is proposed at once.
@@ -150,7 +150,11 @@ func (s *Batcher) mayBegin() bool { return s.more || s.overdue || s.inFlight == 
 func (s *Batcher) ended() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.inFlight--; s.inFlight == 0 && len(s.waiting) > 0 {
+	if s.inFlight == maxOverlapping { // the next entry has waited for this one's place
+		s.overdue = true
+	}
+	s.inFlight--
+	if (s.inFlight == 0 || s.overdue) && len(s.waiting) > 0 {
 		await.Signal(s.wake)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"fencepost/cluster/internal/gate"
@@ -79,4 +80,21 @@ func TestACommandOnlyWaitsForTheEntryInFlight(t *testing.T) {
 	if s.ended(); !add() {
 		t.Error("after an entry of three, a lone command has to wait for others")
 	}
+}
+
+func TestAtTheLimitOfOverlappingEntriesACommandWaitsOnlyForTheOldest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(gate.Write, JoinWrites, nil, nil, nil, func() time.Duration { return time.Millisecond })
+		for i := range maxOverlapping + 1 {
+			s.add(&Proposal{command: &fsmpb.Command{Op: &fsmpb.Command_Write{Write: putOf(rand.Text(), 1)}}})
+			if taken, _, _ := s.take(); (len(taken) == 0) != (i == maxOverlapping) {
+				t.Fatalf("with %d entries in flight, %d commands were taken", i, len(taken))
+			}
+			time.Sleep(time.Second)
+		}
+		s.ended()
+		if !s.due() || len(s.wake) == 0 {
+			t.Error("the command still waits")
+		}
+	})
 }

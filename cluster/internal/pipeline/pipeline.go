@@ -18,7 +18,7 @@ import (
 
 const (
 	// Depth is how many appends may be in flight.
-	Depth = 16
+	Depth = 32
 	// MaxBytes limits the entries in flight. Beyond it, the next append waits for an answer.
 	MaxBytes = 1 << 20
 	// skipPause follows an empty append that is left out. A leadership transfer asks for those in a loop.
@@ -35,7 +35,7 @@ type Follower interface {
 	// Append sends one append, and waits for its answer. Several run at once.
 	Append(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, overlaps bool) error
 	// Acknowledged gets each success that Raft is about to get.
-	Acknowledged(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, took time.Duration)
+	Acknowledged(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, took time.Duration, overlapped bool)
 	// Gap is the least time between two appends with new entries. Zero ends the pipeline.
 	Gap() time.Duration
 }
@@ -150,7 +150,7 @@ func (p *Pipeline) collect() {
 				if len(x.args.Entries) > 0 { // Raft commits nothing for the success of an empty append
 					delivered = x.number
 				}
-				p.follower.Acknowledged(&x.args, x.resp, time.Since(x.start))
+				p.follower.Acknowledged(&x.args, x.resp, time.Since(x.start), x.overlaps)
 				p.deliver(x)
 			}
 			idle := p.end(x)

@@ -38,7 +38,8 @@ type rig struct {
 
 func (r *rig) Gap() time.Duration { return r.gap }
 
-func (r *rig) Acknowledged(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse, time.Duration) {}
+func (r *rig) Acknowledged(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse, time.Duration, bool) {
+}
 
 func (r *rig) Append(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, _ bool) error {
 	c := call{args, resp, make(chan error)}
