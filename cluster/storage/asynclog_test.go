@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -169,4 +170,91 @@ func TestP9_AFailedWriteEndsTheProcess(t *testing.T) {
 			t.Errorf("others may be told of commits up to %d, want 1", o.CommitLimit())
 		}
 	})
+}
+
+func TestP9_AQueuedEntryWaitsForItsOwnWrite(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		o, h, _ := leadingLog(t)
+		must(t, o.StoreLog(entryOf(2, ledTerm)))
+		must(t, o.StoreLog(entryOf(3, ledTerm)))
+		durable := returned(func() { _ = o.WaitDurable(3, func(_, _ uint64) bool { return false }) })
+		time.Sleep(time.Second + followersPoll/2)
+		h.leave <- nil
+		if durable() {
+			t.Error("entry 3 counts as durable after the write of entry 2")
+		}
+		h.leave <- nil
+		if !durable() || o.CommitLimit() < 3 {
+			t.Error("entry 3 does not count after its write")
+		}
+	})
+}
+
+func TestUnwrittenEntriesExtendTheLog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		o, h, _ := leadingLog(t)
+		wantFirst := func(want uint64) {
+			t.Helper()
+			if got, _ := o.FirstIndex(); got != want {
+				t.Errorf("the log begins at %d, want %d", got, want)
+			}
+		}
+		must(t, o.StoreLog(entryOf(2, ledTerm)))
+		wantFirst(1)
+		must(t, o.GetLog(1, new(raft.Log)))
+		wantError(t, o.GetLog(3, new(raft.Log)), raft.ErrLogNotFound.Error())
+		h.leave <- nil
+		must(t, o.DeleteRange(1, 2))
+		wantFirst(0)
+		must(t, o.StoreLog(entryOf(3, ledTerm)))
+		wantFirst(3)
+		h.leave <- nil
+	})
+}
+
+func TestTheQueueOfUnwrittenEntriesIsBounded(t *testing.T) {
+	o, h, _ := leadingLog(t)
+	defer close(h.leave)
+	o.hasRoom = func([]*raft.Log) bool { return true }
+	var logs []*raft.Log
+	for i := range uint64(maxUnwritten + 1) {
+		logs = append(logs, entryOf(2+i, ledTerm))
+	}
+	if o.enqueue(logs) {
+		t.Errorf("%d entries were queued", len(logs))
+	}
+}
+
+// observedTerms calls a function in place of each write of a number.
+type observedTerms struct {
+	raft.StableStore
+	writing func()
+}
+
+func (s observedTerms) SetUint64([]byte, uint64) error {
+	s.writing()
+	return nil
+}
+
+func TestP9_AHeartbeatOvertakesOnlyAtAFollowerInItsStoredTerm(t *testing.T) {
+	o, h, _ := leadingLog(t)
+	check := func(what string, term uint64, follows, want bool) {
+		t.Helper()
+		handled := false
+		got := o.HandleHeartbeat(term, func() bool { return follows }, func() { handled = true })
+		if got != want || handled != want {
+			t.Errorf("%s: got %t, handled %t, want %t", what, got, handled, want)
+		}
+	}
+	check("its term", ledTerm, true, true)
+	check("an earlier term", ledTerm-1, true, false)
+	check("a later term", ledTerm+1, true, false)
+	check("no follower", ledTerm, false, false)
+
+	o.StableStore = observedTerms{h, func() { t.Error("the stored term was written again") }}
+	must(t, o.SetUint64([]byte(termKey), ledTerm))
+	o.StableStore = observedTerms{h, func() { check("while a vote is written", ledTerm, true, true) }}
+	must(t, o.SetUint64([]byte("LastVoteTerm"), ledTerm+1))
+	o.StableStore = observedTerms{h, func() { check("while the term is written", ledTerm+1, true, false) }}
+	must(t, o.SetUint64([]byte(termKey), ledTerm+1))
 }

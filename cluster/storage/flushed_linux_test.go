@@ -100,3 +100,20 @@ func TestP9_ASnapshotIsFlushedStepByStep(t *testing.T) {
 		}
 	}
 }
+
+func TestP9_AJournalFileAsksTheKernelToFlush(t *testing.T) {
+	f, err := os.OpenFile(os.DevNull, os.O_RDWR, 0) // which cannot be flushed
+	must(t, err)
+	defer f.Close()
+	wantError(t, diskFile{f}.Sync(), syscall.EINVAL.Error())
+}
+
+func TestP9_AJournalFileWhoseNameCannotBeFlushedIsNotUsed(t *testing.T) {
+	// The file's path is cleaned, so only the flush of the directory meets the missing part.
+	files := journalDir{path: t.TempDir() + "/missing/.."}
+	_, err := files.make(0)
+	wantError(t, err, "missing/..")
+	if _, err := os.Stat(files.file(0)); err == nil {
+		t.Error("the file was left behind")
+	}
+}
