@@ -136,7 +136,7 @@ func TestP10_AWithdrawalWaitsForAnAcquireInFlight(t *testing.T) {
 			t.Fatalf("the fault did not land: %v", err)
 		}
 
-		r, err := l.Cancel(Withdrawing(t.Context()), time.Now(), &fsmpb.Cancel{Name: "db", Request: acquireOf("k").Request})
+		r, err := l.Withdraw(t.Context(), &fsmpb.Cancel{Name: "db", Request: acquireOf("k").Request})
 		time.Sleep(1500 * time.Millisecond) // beyond the stall, and within the grace
 
 		if err != nil || !r.Outcome.Cancelled || l.holderToken() != 0 {

@@ -61,7 +61,8 @@
 //	upgrade.go           which commands all members understand
 //	logformat.go         keeping out nodes that are older than the cluster's log format
 //	oldnodes.go          the nodes that were refused for that
-//	deprecated.go        former names, and options that travel in a context
+//	deprecated.go        former names
+//	contextoptions.go    the former way to pass the options of a request
 //
 // Requests:
 //

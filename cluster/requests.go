@@ -18,6 +18,23 @@ import (
 // place in the queue or the lease is cancelled after the waiter grace, unless the request was
 // repeated.
 func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire) (Reply[*fsmpb.Outcome], error) {
+	return n.AcquireWith(ctx, received, c, AcquireOptions{})
+}
+
+// AcquireOptions connect an acquisition to the client that waits for it. All are optional.
+type AcquireOptions struct {
+	// Queued is called if the request begins to wait in a queue: from then on it is no work.
+	Queued func()
+	// Disconnected is called just before the answer with the lease. True counts as the end of the context.
+	Disconnected func() bool
+	// Forwarded says that another node has forwarded the request. Only that node knows whether
+	// its client is still there to be answered, so it may have to Claim the lease first.
+	Forwarded bool
+}
+
+// AcquireWith is Acquire with options.
+func (n *Node) AcquireWith(ctx context.Context, received time.Time, c *fsmpb.Acquire, o AcquireOptions) (Reply[*fsmpb.Outcome], error) {
+	o = o.withContextOptions(ctx)
 	command := &fsmpb.Command{Op: &fsmpb.Command_Acquire{Acquire: c}}
 	if c.Request == nil {
 		return n.mutate(ctx, received, command)
@@ -29,14 +46,16 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire
 		attempt = reply.Outcome.Attempt
 	}
 	if err == nil && reply.Outcome.Code == fsmpb.Code_CODE_QUEUED {
-		Queued(ctx)
+		if o.Queued != nil {
+			o.Queued()
+		}
 		reply, err = n.awaitGrant(ctx, ended, w, reply.Index, received)
 	}
-	if gone, ok := ctx.Value(goneKey{}).(func() bool); ok && howLeft(ctx, reply.Outcome, err) == waits.Answered && gone() {
+	if o.Disconnected != nil && howLeft(ctx, reply.Outcome, err) == waits.Answered && o.Disconnected() {
 		reply, err = Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: the client has disconnected", ErrOutcomeUnknown)
 	}
 	how := howLeft(ctx, reply.Outcome, err)
-	if how == waits.Answered && ctx.Value(forwarded{}) != nil {
+	if how == waits.Answered && o.Forwarded {
 		how = waits.PassedOn
 	}
 	if n.waits.Detach(w, how) {
@@ -48,41 +67,6 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire
 		return Reply[*fsmpb.Outcome]{}, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
 	}
 	return reply, err
-}
-
-type goneKey struct{}
-
-// WithDisconnectCheck makes a context for Acquire, which calls gone just before it answers
-// with the lease. If gone returns true, Acquire acts as if ctx had ended. Earlier checks stay.
-func WithDisconnectCheck(ctx context.Context, gone func() bool) context.Context {
-	if earlier, ok := ctx.Value(goneKey{}).(func() bool); ok {
-		return context.WithValue(ctx, goneKey{}, func() bool { return gone() || earlier() })
-	}
-	return context.WithValue(ctx, goneKey{}, gone)
-}
-
-type queuedKey struct{}
-
-// WhenQueued makes a context for Acquire, which calls the function if it begins to wait in a
-// queue: from then on the request is no work.
-func WhenQueued(ctx context.Context, queued func()) context.Context {
-	return context.WithValue(ctx, queuedKey{}, queued)
-}
-
-// Queued calls the function that WhenQueued was given, if any.
-func Queued(ctx context.Context) {
-	if queued, ok := ctx.Value(queuedKey{}).(func()); ok {
-		queued()
-	}
-}
-
-// forwarded is the key of a context's mark.
-type forwarded struct{}
-
-// Forwarded marks an Acquire that another node has forwarded. Only that node knows whether
-// its client is still there to be answered, so it may have to Claim the lease first.
-func Forwarded(ctx context.Context) context.Context {
-	return context.WithValue(ctx, forwarded{}, true)
 }
 
 // Claim is called by the node that forwarded an acquire, before it answers its client, with
@@ -133,25 +117,18 @@ func (n *Node) awaitGrant(ctx context.Context, ended <-chan struct{}, w *waits.W
 	}
 }
 
-type withdrawing struct{}
-
-// Withdrawing marks a Cancel that the client has not asked for. It does at once what the end of the
-// waiter grace would do, and so spares a lease that another attempt was answered with. Its outcome
-// says Cancelled if the request has neither a place nor a lease.
-func Withdrawing(ctx context.Context) context.Context {
-	return context.WithValue(ctx, withdrawing{}, true)
-}
-
 // Cancel proposes the end of a wait, or of a grant that nobody picked up.
 func (n *Node) Cancel(ctx context.Context, received time.Time, c *fsmpb.Cancel) (Reply[*fsmpb.Outcome], error) {
-	if ctx.Value(withdrawing{}) == nil {
-		return n.mutate(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
+	if isWithdrawing(ctx) {
+		return n.Withdraw(ctx, c)
 	}
-	return n.withdraw(ctx, c)
+	return n.mutate(ctx, received, &fsmpb.Command{Op: &fsmpb.Command_Cancel{Cancel: c}})
 }
 
-// withdraw is Cancel for a context from Withdrawing.
-func (n *Node) withdraw(ctx context.Context, c *fsmpb.Cancel) (none Reply[*fsmpb.Outcome], err error) {
+// Withdraw ends an acquisition though its client has not asked for that. It does at once what the end of the
+// waiter grace would do, and so spares a lease that another attempt was answered with. Its outcome
+// says Cancelled if the request has neither a place nor a lease.
+func (n *Node) Withdraw(ctx context.Context, c *fsmpb.Cancel) (none Reply[*fsmpb.Outcome], err error) {
 	if c.Request == nil {
 		return none, fmt.Errorf("%w: an acquire without an idempotency key can't be cancelled", ErrOutcomeUnknown)
 	}
@@ -222,6 +199,17 @@ type renewCall struct {
 // hold their lease get into the log, so that nobody can fill it with others. A node that doesn't
 // lead answers, too, if all that is asked is refused for good.
 func (n *Node) Renew(ctx context.Context, rs []*fsmpb.Renewal) (Reply[[]*fsmpb.Outcome], error) {
+	return n.RenewWith(ctx, rs, RenewOptions{})
+}
+
+// RenewOptions are the optional arguments of RenewWith.
+type RenewOptions struct {
+	// Queued is called if the renewals begin to wait for a log entry: from then on they are no work.
+	Queued func()
+}
+
+// RenewWith is Renew with options.
+func (n *Node) RenewWith(ctx context.Context, rs []*fsmpb.Renewal, options RenewOptions) (Reply[[]*fsmpb.Outcome], error) {
 	var none Reply[[]*fsmpb.Outcome]
 	if n.life.closing.Load() {
 		return none, ErrShuttingDown
@@ -248,7 +236,9 @@ func (n *Node) Renew(ctx context.Context, rs []*fsmpb.Renewal) (Reply[[]*fsmpb.O
 	if !n.waits.Renewing(call.renewals) {
 		return none, fmt.Errorf("%w: a lease is being cancelled, because its acquire was abandoned", ErrOverloaded)
 	}
-	Queued(ctx)
+	if queued := orContextQueued(ctx, options.Queued); queued != nil {
+		queued()
+	}
 	reply, err := n.proposer.proposeShared(ctx, time.Now(), n.renewals, call.leftMS, batch.RenewalsOf(call.renewals))
 	if err != nil {
 		return none, err

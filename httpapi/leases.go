@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"net/http"
 	"strconv"
 
@@ -30,23 +29,19 @@ func (l leases) acquire(x *exchange) error {
 	if claims(x) {
 		return l.claim(x, q)
 	}
-	ctx := cluster.WhenQueued(x.r.Context(), x.ticket.Leave)
 	if q.WaitMS > 0 && x.limits.CheckAcquire(&q.AcquireRequest) == nil { // else it is refused for that
 		if err := x.stay(); err != nil {
 			return err
 		}
 	}
-	ctx = checkingDisconnect(ctx, x.r)
-	if x.forwarded() {
-		ctx = cluster.Forwarded(ctx)
-	}
-	r, err := l.service.Acquire(ctx, &x.caller, q)
+	q.Options = cluster.AcquireOptions{Queued: x.ticket.Leave, Disconnected: disconnectCheck(x.r), Forwarded: x.forwarded()}
+	r, err := l.service.Acquire(x.r.Context(), &x.caller, q)
 	return respond(x, r, err)
 }
 
-// checkingDisconnect makes an acquire look at the request's connection just before it answers with a lease.
-func checkingDisconnect(ctx context.Context, r *http.Request) context.Context {
-	return cluster.WithDisconnectCheck(ctx, func() bool { return connection.Gone(r.Context()) })
+// disconnectCheck lets an acquire look at the request's connection just before it answers with a lease.
+func disconnectCheck(r *http.Request) func() bool {
+	return func() bool { return connection.Gone(r.Context()) }
 }
 
 // claims says that a node forwards no acquire, but a claim of the lease that it got.
@@ -99,7 +94,8 @@ func (l leases) renew(x *exchange) error {
 	if err := document.Decode(x.body, &q.Renew); err != nil {
 		return err
 	}
-	r, err := l.service.Renew(cluster.WhenQueued(x.r.Context(), x.ticket.Leave), &x.caller, q)
+	q.Options.Queued = x.ticket.Leave
+	r, err := l.service.Renew(x.r.Context(), &x.caller, q)
 	return respond(x, r, err)
 }
 
@@ -108,7 +104,8 @@ func (l leases) renewMany(x *exchange) error {
 	if err := document.Decode(x.body, &q.RenewMany, l.arrays); err != nil {
 		return err
 	}
-	r, err := l.service.RenewMany(cluster.WhenQueued(x.r.Context(), x.ticket.Leave), &x.caller, q)
+	q.Options.Queued = x.ticket.Leave
+	r, err := l.service.RenewMany(x.r.Context(), &x.caller, q)
 	if x.note(r.Meta); err != nil {
 		return err
 	}

@@ -107,7 +107,7 @@ func (o *streamedOperation) call(ctx context.Context, h *Handler, a service.Atte
 		if q.WaitMS > 0 {
 			return nil, problem.Invalid("wait_ms", "must be 0 on a stream: wait with a plain request")
 		}
-		ctx = checkingDisconnect(ctx, o.stream.r)
+		q.Options.Disconnected = disconnectCheck(o.stream.r)
 		r, err := h.service.Acquire(ctx, &o.caller, q)
 		return o.result(r.Meta, r.Value, err)
 	case wire.StreamOpRelease:

@@ -106,8 +106,9 @@ func (s states) lock(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	ctx := checkingDisconnect(x.r.Context(), x.r)
-	r, err := s.backend.Lock(ctx, &x.caller, stateOf(x), lock, x.body, x.query.ttlMS)
+	q := stateOf(x)
+	q.LockOptions.Disconnected = disconnectCheck(x.r)
+	r, err := s.backend.Lock(x.r.Context(), &x.caller, q, lock, x.body, x.query.ttlMS)
 	if other, ok := errors.AsType[*terraform.LockedError](err); ok {
 		x.note(r.Meta)
 		return x.send(http.StatusLocked, contentTypeJSON, x.encoder.Append(nil, &other.Lock))

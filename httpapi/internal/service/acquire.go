@@ -24,6 +24,7 @@ type Acquire struct {
 	Attempt
 	Name string
 	wire.AcquireRequest
+	Options cluster.AcquireOptions
 }
 
 // AcquireDefaults is the document of an acquire that says nothing.
@@ -43,7 +44,7 @@ func (s *Service) Acquire(ctx context.Context, c *Caller, q Acquire) (r Result[*
 		}
 		return r, err
 	}
-	reply, err := s.acquireWhileAllowed(ctx, c, q.Received, command)
+	reply, err := s.acquireWhileAllowed(ctx, c, q.Received, command, q.Options)
 	r.Meta = Meta{Index: reply.Index, Key: key.text, Claim: reply.Claim}
 	if err := (asked{c, q.Name, key}).verdict(reply, err); err != nil {
 		return r, s.explainBlock(ctx, q.Name, err)
@@ -59,13 +60,20 @@ func (s *Service) Acquire(ctx context.Context, c *Caller, q Acquire) (r Result[*
 
 // acquireWhileAllowed takes a waiter out of the queue as soon as it is revoked. A caller that is
 // revoked before the answer gets no lease, but keeps one that an earlier attempt has delivered (P7).
-func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received time.Time, a *fsmpb.Acquire) (cluster.Reply[*fsmpb.Outcome], error) {
+func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received time.Time, a *fsmpb.Acquire, o cluster.AcquireOptions) (cluster.Reply[*fsmpb.Outcome], error) {
 	if !c.revocable() {
-		return s.node.Acquire(ctx, received, a)
+		return s.leaseNode().AcquireWith(ctx, received, a, o)
 	}
 	wait := c.Waiting(ctx, a.Name)
-	watched := cluster.WhenQueued(wait.Context, func() { cluster.Queued(ctx); wait.Begin() })
-	reply, err := s.node.Acquire(cluster.WithDisconnectCheck(watched, wait.over), received, a)
+	watched := o
+	watched.Queued = func() {
+		if o.Queued != nil {
+			o.Queued()
+		}
+		wait.Begin()
+	}
+	watched.Disconnected = func() bool { return wait.over() || o.Disconnected != nil && o.Disconnected() }
+	reply, err := s.leaseNode().AcquireWith(wait.Context, received, a, watched)
 	if wait.End(); err != nil {
 		if refusal := wait.Refusal(); refusal != nil && s.withdraw(ctx, a) {
 			return reply, refusal
@@ -82,7 +90,7 @@ const withdrawBound = 1500 * time.Millisecond
 func (s *Service) withdraw(ctx context.Context, a *fsmpb.Acquire) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawBound)
 	defer cancel()
-	reply, err := s.node.Cancel(cluster.Withdrawing(ctx), time.Now(), &fsmpb.Cancel{Name: a.Name, Principal: a.Principal, Request: a.Request})
+	reply, err := s.leaseNode().Withdraw(ctx, &fsmpb.Cancel{Name: a.Name, Principal: a.Principal, Request: a.Request})
 	return err == nil && reply.Outcome.GetCancelled()
 }
 

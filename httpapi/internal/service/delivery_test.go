@@ -63,7 +63,7 @@ func TestP7_P10_AnAcquireThatIsRevokedBeforeItsAnswer(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s, as, _ := newService(t)
 				s.node = startNode(t)
-				q := Acquire{Attempt{Received: time.Now(), AtLeader: true, Key: c.key}, "jobs/a", s.limits.AcquireDefaults()}
+				q := Acquire{Attempt: Attempt{Received: time.Now(), AtLeader: true, Key: c.key}, Name: "jobs/a", AcquireRequest: s.limits.AcquireDefaults()}
 				q.Holder = "h"
 				if c.delivered {
 					if _, err := s.Acquire(t.Context(), as("alice"), q); err != nil {

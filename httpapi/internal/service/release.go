@@ -151,7 +151,7 @@ func (s *Service) cancelTicket(ctx context.Context, c *Caller, q Cancel) (r Resu
 	}
 	again := proto.CloneOf(w.Acquire)
 	again.WaitMs = 0
-	reply, err := s.node.Acquire(cluster.Forwarded(ctx), q.Received, again) // the lease isn't for us to take
+	reply, err := s.leaseNode().AcquireWith(ctx, q.Received, again, cluster.AcquireOptions{Forwarded: true}) // the lease isn't for us to take
 	r.Index, r.Value.Cancelled = reply.Index, reply.Outcome.GetCode() == fsmpb.Code_CODE_LEASE_HELD
 	return r, err
 }

@@ -27,6 +27,7 @@ type Renew struct {
 	Attempt
 	Name string
 	document.Renew
+	Options cluster.RenewOptions
 }
 
 // Renew renews one lease.
@@ -34,7 +35,7 @@ func (s *Service) Renew(ctx context.Context, c *Caller, q Renew) (r Result[*wire
 	if err := cmp.Or(s.limits.CheckName("name", q.Name), s.limits.checkRenewal(q.Token, q.TTLMS)); err != nil {
 		return r, err
 	}
-	all, err := s.renew(ctx, c, q.Attempt, q.Name, []*fsmpb.Renewal{{Name: q.Name, Token: q.Token, TtlMs: orZero(q.TTLMS)}})
+	all, err := s.renew(ctx, c, q.Attempt, q.Name, []*fsmpb.Renewal{{Name: q.Name, Token: q.Token, TtlMs: orZero(q.TTLMS)}}, q.Options)
 	if err != nil {
 		return r, err
 	}
@@ -47,6 +48,7 @@ func (s *Service) Renew(ctx context.Context, c *Caller, q Renew) (r Result[*wire
 type RenewMany struct {
 	Attempt
 	document.RenewMany
+	Options cluster.RenewOptions
 }
 
 // RenewMany answers each renewal by itself.
@@ -65,7 +67,7 @@ func (s *Service) RenewMany(ctx context.Context, c *Caller, q RenewMany) (r Resu
 		rs[i] = &all[i]
 		rs[i].Name, rs[i].Token, rs[i].TtlMs = l.Name, l.Token, orZero(l.TTLMS)
 	}
-	reply, err := s.renew(ctx, c, q.Attempt, "", rs)
+	reply, err := s.renew(ctx, c, q.Attempt, "", rs, q.Options)
 	if err != nil {
 		return r, err
 	}
@@ -82,14 +84,14 @@ func (s *Service) RenewMany(ctx context.Context, c *Caller, q RenewMany) (r Resu
 
 // renew asks this node first: it can refuse tokens that hold nothing any more, be it
 // the leader or not. What it can't decide goes to the leader.
-func (s *Service) renew(ctx context.Context, c *Caller, a Attempt, name string, rs []*fsmpb.Renewal) (reply cluster.Reply[[]*fsmpb.Outcome], err error) {
+func (s *Service) renew(ctx context.Context, c *Caller, a Attempt, name string, rs []*fsmpb.Renewal, options cluster.RenewOptions) (reply cluster.Reply[[]*fsmpb.Outcome], err error) {
 	for _, r := range rs {
 		if err := c.May(access.Acquire, r.Name); err != nil {
 			return reply, err
 		}
 		r.Principal = c.Principal
 	}
-	switch reply, err = s.node.Renew(ctx, rs); {
+	switch reply, err = s.leaseNode().RenewWith(ctx, rs, options); {
 	case errors.Is(err, cluster.ErrNoLeader) && !a.AtLeader:
 		return reply, &NotLeaderError{}
 	case err == nil && len(reply.Outcome) != len(rs):

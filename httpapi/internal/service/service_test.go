@@ -48,7 +48,7 @@ func codeOfError(err error) wire.Code {
 // everyOperation calls each one about a name.
 func everyOperation(ctx context.Context, s *Service, c *Caller, a Attempt, name string) map[string]error {
 	errs := map[string]error{}
-	acquire := Acquire{a, name, s.limits.AcquireDefaults()}
+	acquire := Acquire{Attempt: a, Name: name, AcquireRequest: s.limits.AcquireDefaults()}
 	acquire.Holder = "h"
 	fence, _ := s.limits.ParseFence(FenceHeaders{Token: []string{"1"}})
 	write, list := KeyWrite{Attempt: a, Name: name, Fence: fence}, List{Attempt: a, Prefix: name, Limit: 1}
@@ -58,7 +58,7 @@ func everyOperation(ctx context.Context, s *Service, c *Caller, a Attempt, name 
 	document.DecodeTxn([]byte(`{"token":1,"ops":[{"op":"fence","key":"`+name+`"}]}`), &txn.Txn, nil)
 	_, errs["acquire"] = s.Acquire(ctx, c, acquire)
 	errs["claim"] = s.Claim(ctx, c, acquire, 1, true)
-	_, errs["renew"] = s.Renew(ctx, c, Renew{a, name, document.Renew{RenewRequest: wire.RenewRequest{Token: 1}}})
+	_, errs["renew"] = s.Renew(ctx, c, Renew{Attempt: a, Name: name, Renew: document.Renew{RenewRequest: wire.RenewRequest{Token: 1}}})
 	_, errs["renew many"] = s.RenewMany(ctx, c, many)
 	_, errs["release"] = s.Release(ctx, c, Release{Attempt: a, Name: name, ReleaseRequest: wire.ReleaseRequest{Token: 1}})
 	_, errs["cancel"] = s.Cancel(ctx, c, Cancel{a, name, document.Cancel{Ticket: new(uint64(1))}})

@@ -38,7 +38,7 @@ func newLeader(t *testing.T, c *memcluster.Cluster) *leader {
 		t.Cleanup(c.Close)
 	}
 	limits, log := service.DefaultLimits(), hclog.NewNullLogger()
-	l := &leader{Node: c.Node("n1"), t: t, caller: &service.Caller{Guard: service.NewGuard(nil, log)}, q: Request{service.Attempt{AtLeader: true}, name}}
+	l := &leader{Node: c.Node("n1"), t: t, caller: &service.Caller{Guard: service.NewGuard(nil, log)}, q: Request{Attempt: service.Attempt{AtLeader: true}, Name: name}}
 	l.backend = New(l, service.New(l, &limits, log), l.caller.Guard, &limits, log, func() {})
 	t.Cleanup(l.backend.Close)
 	return l

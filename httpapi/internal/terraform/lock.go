@@ -62,7 +62,7 @@ func (b *Backend) tryLock(ctx context.Context, c *service.Caller, q Request, loc
 	case held != nil:
 		return meta, lockedBy(last, held)
 	}
-	got, err := b.service.Acquire(ctx, c, service.Acquire{Attempt: q.Attempt, Name: q.Name, AcquireRequest: ask})
+	got, err := b.service.Acquire(ctx, c, service.Acquire{Attempt: q.Attempt, Name: q.Name, AcquireRequest: ask, Options: q.LockOptions})
 	if live && codeOf(err) == wire.CodeKeyReused { // the same lock, with another TTL or label
 		return b.confirm(ctx, c, q, last.Token)
 	}

@@ -57,7 +57,7 @@ func (b *Backend) sweep(ctx context.Context, c *service.Caller) {
 		if _, err := b.node.Read(ctx, false, func(s *fsm.State) { found = abandoned(s) }); err != nil || !found {
 			continue
 		}
-		w := writer{Request: Request{service.Attempt{Received: time.Now(), AtLeader: true}, name}, backend: b, caller: c}
+		w := writer{Request: Request{Attempt: service.Attempt{Received: time.Now(), AtLeader: true}, Name: name}, backend: b, caller: c}
 		if w.acquire(ctx, "cleaning up") != nil {
 			continue // until the next sweep
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/httpapi/internal/service"
 )
@@ -65,6 +66,8 @@ func (b *Backend) compresses() bool {
 type Request struct {
 	service.Attempt
 	Name string
+
+	LockOptions cluster.AcquireOptions // for Lock
 }
 
 // unremembered is the attempt for a call whose repetition is a new try.

@@ -62,7 +62,7 @@ func (n *Node) Acquire(ctx context.Context, received time.Time, c *fsmpb.Acquire
 			abort(err)
 		}
 	}
-	reply, err := n.Node.Acquire(cluster.WhenQueued(wait, handOver), received, c)
+	reply, err := n.Node.AcquireWith(wait, received, c, cluster.AcquireOptions{Queued: handOver})
 	if err == nil && reply.Outcome.Code == fsmpb.Code_CODE_OK {
 		err = n.release(ctx, c.Name, former) // it has not queued if other holders made room
 	}
