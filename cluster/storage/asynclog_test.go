@@ -258,3 +258,30 @@ func TestP9_AHeartbeatOvertakesOnlyAtAFollowerInItsStoredTerm(t *testing.T) {
 	o.StableStore = observedTerms{h, func() { check("while the term is written", ledTerm+1, true, false) }}
 	must(t, o.SetUint64([]byte(termKey), ledTerm+1))
 }
+
+func TestAQuickWriteIsWaitedFor(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		o, h, _ := leadingLog(t)
+		defer close(h.leave)
+		must(t, o.StoreLog(entryOf(2, ledTerm)))
+		if returned(func() { _ = o.WaitDurable(2, func(_, _ uint64) bool { return true }) })() {
+			t.Error("the followers stand in for a disk that is not slow")
+		}
+		if returned(func() { _ = o.StoreLog(entryOf(3, ledTerm)) })() {
+			t.Error("an append queues behind a write that is not slow")
+		}
+	})
+}
+
+func TestAnUnwrittenEntryIsACopy(t *testing.T) {
+	o, h, _ := leadingLog(t)
+	entry := entryOf(2, ledTerm)
+	must(t, o.StoreLog(entry))
+	entry.Term = 0
+	h.leave <- nil
+	must(t, o.waitAll())
+	var got raft.Log
+	if err := o.GetLog(2, &got); err != nil || got.Term != ledTerm {
+		t.Errorf("got term %d, %v, want %d", got.Term, err, ledTerm)
+	}
+}

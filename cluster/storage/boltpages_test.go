@@ -293,3 +293,54 @@ func TestPagesOfAnotherSizeAreNoDamage(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestP9_TheTreeOfTheNewerMetaPageIsChecked(t *testing.T) {
+	size := int64(os.Getpagesize())
+	for _, keys := range [][]string{settings(), settings()[1:]} { // the meta pages take turns
+		b, err := os.ReadFile(madeSettings(t, keys, nil))
+		must(t, err)
+		file := bytes.NewReader(b)
+		newer, _ := readMeta(file, 0, size)
+		if second, _ := readMeta(file, 1, size); second.txid > newer.txid {
+			newer = second
+		}
+		b[int64(newer.root)*size] ^= 1
+		wantError(t, walkPages(file, file.Size()), "is none, or another")
+
+		b[int64(newer.root)*size] ^= 1
+		b[size+boltPageHead] ^= 1
+		wantError(t, walkPages(file, file.Size()), errOneMetaPage.Error())
+	}
+}
+
+func TestP9_ImpossiblePagesAreRefused(t *testing.T) {
+	const size = boltPageHead
+	file := make([]byte, 3*size) // page 2 is an empty leaf
+	file[2*size] = 2
+	file[2*size+8] = boltLeaf
+	walk := func() *pageWalk {
+		return &pageWalk{f: bytes.NewReader(file), pageSize: size, pages: 3, seen: make([]bool, 3)}
+	}
+	twice := walk()
+	must(t, twice.tree(&bucketWalk{}, 2, 0))
+	wantError(t, twice.tree(&bucketWalk{}, 2, 0), "in use twice")
+	wantError(t, walk().tree(&bucketWalk{}, 0, 0), "refers to page")
+	wantError(t, walk().tree(&bucketWalk{}, 3, 0), "refers to page")
+	wantError(t, walk().tree(&bucketWalk{}, 2, maxBoltDepth+1), "deeper")
+	wantError(t, walk().tree(&bucketWalk{isSettings: true}, 2, 0), "lost its settings")
+	wantError(t, walk().elements(&bucketWalk{}, []element{{key: []byte("k"), flags: boltBucketLeaf}}, 0), "wrong kind")
+
+	bucket := func(root, kind byte, length int) error {
+		value := make([]byte, 64)
+		value[0] = root
+		value[boltBucketHead+8] = kind
+		return walk().bucket("b", value[:length], 0)
+	}
+	const whole = boltBucketHead + boltPageHead
+	must(t, bucket(0, boltLeaf, whole))
+	wantError(t, bucket(0, boltLeaf, boltBucketHead-1), "cut off")
+	wantError(t, bucket(0, boltLeaf, boltBucketHead), "cut off")
+	wantError(t, bucket(0, boltLeaf, whole+1), "its elements take")
+	wantError(t, bucket(0, boltBranch, whole), "has pages")
+	wantError(t, bucket(2, boltLeaf, whole), "has pages")
+}

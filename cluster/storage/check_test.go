@@ -12,6 +12,9 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"fencepost/cluster/datadir"
+	"fencepost/fsm/fsmpb"
+	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/testdir"
 )
 
 func must(t *testing.T, err error) {
@@ -136,6 +139,9 @@ func TestAReaderRefusesADirectoryThatIsNotAtRest(t *testing.T) {
 	wantError(t, readError(dir), "is in use")
 	must(t, locked.Close())
 	must(t, readError(dir))
+	locked, err = datadir.Open(dir) // the reader has let go
+	must(t, err)
+	must(t, locked.Close())
 
 	must(t, os.Mkdir(filepath.Join(dir, datadir.Recovered), 0o700))
 	wantError(t, readError(dir), "was interrupted")
@@ -169,4 +175,52 @@ func TestP9_ReplayAppliesOnlyWhatANodeWould(t *testing.T) {
 	wantError(t, err, "cannot be applied")
 	_, err = replay(madeLog(t, nil, 2, 2, 100)) // this snapshot ends behind its header
 	wantError(t, err, "newest snapshot")
+}
+
+func TestP9_ReplayAppliesTheLogAndSkipsNoUnreadableEntry(t *testing.T) {
+	log, err := OpenLog(madeLog(t, ticks(t, 2, 2), 0, 0, 0))
+	must(t, err)
+	defer log.Close()
+	got, err := log.Replay()
+	must(t, err)
+	if got.State.Index() != 2 {
+		t.Errorf("the state is at %d, want 2", got.State.Index())
+	}
+
+	must(t, log.files.journal.active.f.Close())
+	_, err = log.Replay()
+	wantError(t, err, "read entry 1")
+	wantError(t, log.read(), "read entry 1")
+}
+
+func TestARestoreBehindAnUnreadableStateIsRefused(t *testing.T) {
+	restore := testdir.Entry(t, 3, 2, &fsmpb.Command{Op: &fsmpb.Command_RestoreCommit{RestoreCommit: &fsmpb.RestoreCommit{}}})
+	wantError(t, readError(madeLog(t, []*raft.Log{restore}, 2, 2, 100)), "newest snapshot")
+}
+
+// The directory has no lock file, so only raft.db shows that it is in use.
+func TestP9_ALogThatIsOpenIsNotOpenedAgain(t *testing.T) {
+	dir := newDir(t, "n1")
+	bolt, err := openBolt(filepath.Join(dir, "raft.db"))
+	must(t, err)
+	bubble.Test(t, func(t *testing.T) {
+		wantError(t, readError(dir), "is in use")
+		wantError(t, startError(t, dir), "open log store")
+	})
+	must(t, bolt.Close())
+	must(t, readError(dir)) // no node has claimed it yet
+}
+
+func TestFilesOfTheWrongKindAreRefused(t *testing.T) {
+	dir := newDir(t, "n1")
+	must(t, os.WriteFile(filepath.Join(dir, "snapshots"), nil, 0o600))
+	wantError(t, startError(t, dir), "open snapshot store")
+	must(t, os.WriteFile(filepath.Join(dir, "raft.db"), []byte("text"), 0o600))
+	wantError(t, readError(dir), "open log store")
+
+	for name, want := range map[string]string{"lock": "open the lock", "raft.db": "open log store", datadir.Recovered: "look for a recovery"} {
+		dir := newDir(t, "n1")
+		must(t, os.Symlink(name, filepath.Join(dir, name))) // a loop
+		wantError(t, readError(dir), want)
+	}
 }

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"os"
 	"path/filepath"
@@ -248,4 +249,67 @@ func TestAStartRemovesUnlistedJournalFiles(t *testing.T) {
 	if _, err := os.Stat(unlisted); err == nil {
 		t.Error("the file is still there")
 	}
+}
+
+func TestTheDiskStaysFullUntilTheListCanBeWritten(t *testing.T) {
+	b := newJournalBench(t)
+	b.j.disk.noteFull(errInjected)
+	b.j.files = &flakyFiles{b.files, 1}
+	b.j.retry()
+	wantError(t, b.j.disk.fullError(), errInjected.Error())
+	b.j.retry()
+	must(t, b.j.disk.fullError())
+}
+
+func TestP9_NoBitIsCorrectedUnderAnotherHead(t *testing.T) {
+	for name, change := range map[string]func(*journalFile, []byte){
+		"in the entries of an earlier generation": func(f *journalFile, record []byte) {
+			f.generation++
+			record[recordHeadSize] ^= 1
+		},
+		"in the checksum, beside a wrong magic": func(_ *journalFile, record []byte) {
+			record[0] ^= 1
+			record[4] ^= 1
+		},
+	} {
+		b := newJournalBench(t)
+		b.put(t, entryOf(1, 1))
+		before := *b.j.active
+		b.put(t, entryOf(2, 1))
+		record := b.files.files[before.id].disk[before.at:]
+		change(&before, record)
+		if got := before.inspectTail(record); got != nil && got.corrected != nil {
+			t.Errorf("a bit was corrected %s", name)
+		}
+	}
+}
+
+func TestP9_RoomIsLeftForThreeRecords(t *testing.T) {
+	s := mustOpen(t, newDir(t, "n1"))
+	defer s.Close()
+	if s.hasRoom([]*raft.Log{{Data: make([]byte, journalBytes-3*journalPage)}}) {
+		t.Error("entries that may need another file would be written in the background")
+	}
+}
+
+func TestLeftoversOfAnEarlierGenerationAreNoTornRecord(t *testing.T) {
+	for at, magic := range map[int]uint32{journalPage: recordMagic, journalPage - trailerSize: trailerMagic} {
+		rest := make([]byte, 2*journalPage)
+		binary.LittleEndian.PutUint32(rest[at:], magic)
+		if got := (&journalFile{generation: 7}).inspectTail(rest); got != nil {
+			t.Errorf("magic %x: got %+v, want no tail", magic, got)
+		}
+	}
+}
+
+func TestP9_ARecordOfOneSectorIsCorrectedWithoutATrailer(t *testing.T) {
+	b := newJournalBench(t)
+	b.put(t, entryOf(1, 1))
+	record := b.files.files[b.j.active.id].pending[b.j.active.last:]
+	record[recordHeadSize] ^= 1
+	clear(record[sectorBytes:])
+	j, err := readJournal(b.files, benchPages*journalPage)
+	must(t, err)
+	_, err = j.get(1)
+	must(t, err)
 }

@@ -131,3 +131,18 @@ func TestASnapshotMayBeClosedTwice(t *testing.T) {
 	must(t, sink.Close())
 	must(t, sink.Close())
 }
+
+func TestP9_SnapshotsAreOrderedAsRaftOrdersThem(t *testing.T) {
+	dir := t.TempDir()
+	want := []string{"10-1-1", "9-10-1", "9-9-2", "9-9-1"}
+	for _, name := range want {
+		must(t, os.MkdirAll(filepath.Join(dir, "snapshots", name), 0o700))
+	}
+	got, err := snapshotDirs(dir)
+	must(t, err)
+	for i, name := range want {
+		if filepath.Base(got[i].path) != name {
+			t.Errorf("snapshot %d is %s, want %s", i, got[i].path, name)
+		}
+	}
+}

@@ -29,7 +29,7 @@ func TestAPauseIsNoStalledDisk(t *testing.T) {
 		}
 	}
 	s.append.since.Store(at(2 * time.Hour)) // another write
-	if s.stalled(&seen, at(2*time.Hour), bound) {
+	if s.stalled(&seen, at(2*time.Hour), bound) || s.stalled(&seen, at(3*time.Hour), bound) {
 		t.Error("the time of one write was counted for the next")
 	}
 }
