@@ -107,7 +107,7 @@ func (s states) lock(x *exchange) error {
 		return err
 	}
 	q := stateOf(x)
-	q.LockOptions.Disconnected = disconnectCheck(x.r)
+	q.Disconnected = disconnectCheck(x.r)
 	r, err := s.backend.Lock(x.r.Context(), &x.caller, q, lock, x.body, x.query.ttlMS)
 	if other, ok := errors.AsType[*terraform.LockedError](err); ok {
 		x.note(r.Meta)

@@ -62,7 +62,9 @@ func (b *Backend) tryLock(ctx context.Context, c *service.Caller, q Request, loc
 	case held != nil:
 		return meta, lockedBy(last, held)
 	}
-	got, err := b.service.Acquire(ctx, c, service.Acquire{Attempt: q.Attempt, Name: q.Name, AcquireRequest: ask, Options: q.LockOptions})
+	acquire := service.Acquire{Attempt: q.Attempt, Name: q.Name, AcquireRequest: ask}
+	acquire.Options.Disconnected = q.Disconnected
+	got, err := b.service.Acquire(ctx, c, acquire)
 	if live && codeOf(err) == wire.CodeKeyReused { // the same lock, with another TTL or label
 		return b.confirm(ctx, c, q, last.Token)
 	}

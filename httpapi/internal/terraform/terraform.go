@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"fencepost/cluster"
 	"fencepost/fsm"
 	"fencepost/httpapi/internal/service"
 )
@@ -67,7 +66,7 @@ type Request struct {
 	service.Attempt
 	Name string
 
-	LockOptions cluster.AcquireOptions // for Lock
+	Disconnected func() bool // says that the client of a Lock has gone; may be nil
 }
 
 // unremembered is the attempt for a call whose repetition is a new try.
