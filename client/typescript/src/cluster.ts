@@ -4,6 +4,7 @@ import { descriptorLimit, type Purpose } from "./descriptors.js";
 import { describe, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
 import { Gate } from "./gate.js";
 import { Hedge } from "./hedge.js";
+import { LeaderHints } from "./leader.js";
 import { Members } from "./members.js";
 import { type Answer, type Message, NetworkError, type Node } from "./node.js";
 import type { Outage } from "./outage.js";
@@ -71,6 +72,7 @@ export class Cluster {
   readonly pool: Pool;
   readonly warmer: Warmer;
   readonly members: Members;
+  readonly hints: LeaderHints;
   /** Renewals and checks are few, and waits have their seats. */
   readonly #gates: Partial<Record<Purpose, Gate>>;
   /** Why the client's latest attempt got no answer from the cluster. */
@@ -80,6 +82,7 @@ export class Cluster {
     this.pool = new Pool(settings);
     this.warmer = new Warmer(this.pool);
     this.members = new Members(this.pool, settings, this.warmer);
+    this.hints = new LeaderHints(this.pool);
     const size = Math.min(MAX_CALLS, Math.ceil(descriptorLimit() / DESCRIPTORS_PER_CALL));
     this.#gates = { call: new Gate(size), release: new Gate(size) };
   }
@@ -188,8 +191,12 @@ export class Cluster {
       await credentials.note(token, answer.status);
       const document = answer.status === 200 ? parse<T>(answer.body, call.expect) : undefined;
       const result = document ? { document, sent } : judge(call.what, node, answer, call.body?.length);
-      if ("document" in result || result.verdict === "refused") this.pool.answered(node);
-      else this.pool.failed(node, false);
+      if ("document" in result || result.verdict === "refused") {
+        this.pool.answered(node);
+        this.hints.follow(node, answer, call.purpose, this.members.inUse);
+      } else {
+        this.pool.failed(node, false);
+      }
       return result;
     } catch (error) {
       if (!(error instanceof NetworkError)) throw error;

@@ -71,6 +71,8 @@ export class Node {
   readonly #credentials: Credentials;
   #agents: Agents | undefined;
   readonly #secure: boolean;
+  /** The URLs by which the cluster may name this node. */
+  readonly #spellings: string[];
   /** How many exchanges are under way, apart from waits. */
   #shortExchanges = 0;
 
@@ -81,6 +83,12 @@ export class Node {
   ) {
     this.#credentials = credentials;
     this.#secure = url.protocol === "https:";
+    this.#spellings = spellings(url, address);
+  }
+
+  /** Whether a URL that the cluster advertises is this node's. */
+  isAt(advertised: string): boolean {
+    return this.#spellings.includes(advertised.toLowerCase());
   }
 
   /** A new TLS context gets new agents, so that no request uses a connection or session that a removed CA vouched for. */
@@ -114,6 +122,10 @@ export class Node {
   get connected(): boolean {
     const { shared, reserved } = this.#currentAgents();
     return this.hasIdleConnection || hasBusy(shared) || hasBusy(reserved);
+  }
+
+  get needsHandshake(): boolean {
+    return this.#secure && !this.hasIdleConnection;
   }
 
   /** Whether no connection is idle now, but one should soon be. */
@@ -237,6 +249,14 @@ export class Node {
     if (!this.#agents) return;
     for (const socket of [this.#agents.shared, this.#agents.reserved].flatMap(idleSockets)) socket.destroy();
   }
+}
+
+function spellings(url: URL, address: string): string[] {
+  const name = url.hostname.replace(/\.$/, "");
+  const hosts = [name, `${name}.`, isIP(address) === 6 ? `[${address}]` : address];
+  const port = url.port || (url.protocol === "https:" ? "443" : "80");
+  const path = url.pathname.replace(/\/$/, "");
+  return hosts.map((host) => `${url.protocol}//${host}:${port}${path}`);
 }
 
 function idleSockets(agent: http.Agent): Socket[] {

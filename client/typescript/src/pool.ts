@@ -10,8 +10,15 @@ const LOOKUP_AFTER_FAILURE_MS = 1000;
 const LOOKUP_WAIT_MS = 1500;
 const MAX_PENALTY_MS = 8000;
 const MAX_SPARES = 4;
+/** For how long hints don't lead back to a node that has failed. */
+const IGNORE_HINTS_MS = 10_000;
+/** A leader that passed its check and then fell silent may do so again, which costs a timeout each time. */
+const IGNORE_SILENT_LEADER_MS = 300_000;
 
-/** Chooses whom to ask. It stays with a node until that fails, and then takes the one that has had longest to recover. */
+/**
+ * Chooses whom to ask. It stays with a node until that fails, or the client moves to the leader.
+ * After a failure, it takes the node that has had longest to recover.
+ */
 export class Pool {
   readonly configured: Endpoint[];
   /** Learned from the cluster. They come after configured nodes that have not failed. */
@@ -21,7 +28,10 @@ export class Pool {
   /** How many calls have been answered. */
   answers = 0;
   readonly #failures = new WeakMap<Node, { until: number; penaltyMs: number }>();
+  readonly #ignoreHintsUntil = new WeakMap<Node, number>();
   #current: Node | undefined;
+  /** Where a hint has last led. */
+  #leader: Node | undefined;
   #lastAnswered: Node | undefined;
 
   constructor({ endpoints, credentials }: Settings) {
@@ -90,11 +100,30 @@ export class Pool {
     this.checkedUntil = -Infinity; // the next silence may have another cause
   }
 
+  /** The addresses of the leader that the node in use has named. An unknown URL has none, so it gets no credentials. */
+  hinted(from: Node, leaderUrl: string): Node[] {
+    if (from !== this.#current || from.isAt(leaderUrl)) return [];
+    const configured = this.configured.flatMap((endpoint) => endpoint.nodes);
+    // A configured endpoint may be a gateway that must be used.
+    const allowed = configured.includes(from) ? configured : this.nodes;
+    const named = allowed.filter((node) => node.isAt(leaderUrl) && node.url.protocol === from.url.protocol);
+    return named.filter((node) => now() >= (this.#ignoreHintsUntil.get(node) ?? 0));
+  }
+
+  /** Does nothing if the client has left `from` in the meantime. */
+  moveToLeader(from: Node, leader: Node): void {
+    if (this.#current !== from) return;
+    this.#current = leader;
+    this.#leader = leader;
+  }
+
   /** A silent node costs a timeout at each try, so it goes further back each time. */
   failed(node: Node, silent: boolean): void {
     const before = this.#failures.get(node)?.penaltyMs ?? 0;
     const penaltyMs = silent ? Math.min(2 * before || 1000, MAX_PENALTY_MS) : 0;
     this.#failures.set(node, { until: now() + penaltyMs, penaltyMs });
+    const ignoreMs = silent && node === this.#leader ? IGNORE_SILENT_LEADER_MS : IGNORE_HINTS_MS;
+    this.#ignoreHintsUntil.set(node, Math.max(now() + ignoreMs, this.#ignoreHintsUntil.get(node) ?? 0));
     if (this.#current === node) this.#current = undefined;
     if (this.#lastAnswered === node) this.#lastAnswered = undefined;
     for (const endpoint of this.#endpoints) void endpoint.refresh(LOOKUP_AFTER_FAILURE_MS);

@@ -1,6 +1,5 @@
 // Which connections the client keeps, closes and opens, beyond the conformance suite's cases of C25.
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, test, type TestContext } from "node:test";
@@ -13,13 +12,8 @@ import { Scope } from "../src/scope.js";
 import { settings } from "../src/settings.js";
 import { Silence } from "../src/silence.js";
 import { now, type Signal, sleep, Stopwatch } from "../src/time.js";
-import { needsAllTools } from "./environment.js";
+import { pem, skip } from "./certificate.js";
 import { FakeNode, HOUR_MS, until } from "./fakenode.js";
-
-const SELF_SIGNED = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -subj /CN=node";
-const openssl = spawnSync("openssl", [...SELF_SIGNED.split(" "), "-addext", "subjectAltName=IP:127.0.0.1"], { encoding: "utf8" });
-const skip = openssl.error && !needsAllTools && "openssl is not installed";
-const pem = openssl.stdout;
 
 const check: Message = { method: "GET", path: "/check", purpose: "check" };
 const renewal: Message = { method: "GET", path: "/renew", purpose: "renewal" };
