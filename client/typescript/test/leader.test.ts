@@ -42,7 +42,7 @@ async function start(t: TestContext, { tls = true, followerUrl = "" } = {}) {
   return { clock, fake, cluster, pool, follower, leader, signal, hint, afterCheck };
 }
 
-describe("leader hints", { skip }, () => {
+void describe("leader hints", { skip }, () => {
   test("the client stays at the follower until the leader has answered one check", async (t) => {
     const { fake, pool, follower, leader, signal, hint, afterCheck } = await start(t);
     const exchange = t.mock.method(leader, "exchange");
