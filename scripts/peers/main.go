@@ -10,10 +10,12 @@ import (
 	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
 	"fencepost/scripts/peers/report"
+	"fencepost/scripts/peers/wan"
 )
 
 func main() {
@@ -38,6 +40,10 @@ func run(ctx context.Context, args []string) error {
 	if err := o.checkPrograms(); err != nil {
 		return err
 	}
+	plan, err = keepPossible(plan)
+	if err != nil {
+		return err
+	}
 	clearSettings()
 	var measurements []measurement
 	versions := map[string]string{}
@@ -52,6 +58,24 @@ func run(ctx context.Context, args []string) error {
 	// After a failure, the rows that were completed are still worth reading.
 	fmt.Print(markdown(o, versions, measurements, err == nil))
 	return err
+}
+
+// keepPossible leaves out the rows that this user or machine can't measure. It fails if none remains.
+func keepPossible(plan []scenario) ([]scenario, error) {
+	if !slices.ContainsFunc(plan, distantUnderLoad) {
+		return plan, nil
+	}
+	err := wan.Check()
+	if err == nil {
+		return plan, nil
+	}
+	err = fmt.Errorf("the rows of distant nodes under load need root, iproute2 and /dev/net/tun: %w", err)
+	plan = slices.DeleteFunc(plan, distantUnderLoad)
+	if len(plan) == 0 {
+		return nil, err
+	}
+	fmt.Fprintln(os.Stderr, "leaving out some rows:", err)
+	return plan, nil
 }
 
 // runOnNewClusters adds the servers' versions to the map. It keeps their files only after a failure.

@@ -83,6 +83,9 @@ func measureRound(ctx context.Context, source runnerSource, s scenario, round in
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
+		if result.Failures > 0 {
+			fmt.Fprintf(os.Stderr, "%s: %d operations failed, the first with: %v\n", name, result.Failures, result.FirstFailure)
+		}
 		results[name] = append(results[name], result)
 	}
 	return nil

@@ -21,6 +21,17 @@ const (
 	kazoo     = "kazoo"   // Python, on ZooKeeper
 	etcd3     = "etcd3"   // Node.js, on etcd
 	curator   = "Curator" // Java, on ZooKeeper
+
+	baselineTLS  = "baseline with TLS"
+	baselineHTTP = "baseline by plain HTTP"
+)
+
+func isBaseline(contender string) bool { return strings.HasPrefix(contender, baseline) }
+
+// These callers reach fencepost with a light HTTP client, and ZooKeeper with its usual one.
+const (
+	lightAtLeader = "light HTTP, 256 clients at the leader"
+	lightSpread   = "light HTTP, 256 clients over all nodes"
 )
 
 const (
@@ -66,12 +77,39 @@ func goScenarios(duration time.Duration) []scenario {
 		}
 	}
 	// These long turns come first, because ZooKeeper still gets faster after its warm-up.
-	addEachWork("256 clients", load.Turn{Callers: 256, Clients: 256, Duration: duration}, oursHTTP)
-	addEachWork("256 goroutines on 4 clients", load.Turn{Callers: 256, Clients: 4, Duration: duration}, oursTLS)
-	addEachWork("1 client", load.Turn{Callers: 1, Clients: 1, Duration: duration}, oursTLS, oursHTTP)
+	addEachWork("256 clients", load.Turn{Callers: 256, Clients: 256, Duration: duration}, oursHTTP, baselineHTTP)
+	addEachWork("256 goroutines on 4 clients", load.Turn{Callers: 256, Clients: 4, Duration: duration}, oursTLS, baselineTLS)
+	addEachWork("1 client", load.Turn{Callers: 1, Clients: 1, Duration: duration}, oursTLS, baselineTLS, oursHTTP, baselineHTTP)
 	arrivals := load.Turn{Work: load.Write, Callers: 256, Clients: 4, Arrivals: 2000, Duration: duration * 5 / 2}
-	add("2,000 independent arrivals a second, on 4 clients", arrivals, oursTLS)
+	add("2,000 independent arrivals a second, on 4 clients", arrivals, oursTLS, baselineTLS)
 	return scenarios
+}
+
+func lightScenarios(callers string, duration time.Duration) []scenario {
+	var scenarios []scenario
+	for _, work := range []load.Work{load.Write, load.AcquireRelease} {
+		turn := load.Turn{Work: work, Callers: 256, Clients: 256, Duration: duration}
+		scenarios = append(scenarios, scenario{golang, callers, turn, []string{ours, zooKeeper, baseline}, fewerRounds})
+	}
+	return scenarios
+}
+
+// loadedScenarios put distant nodes under load.
+func loadedScenarios(duration time.Duration) []scenario {
+	var scenarios []scenario
+	for _, turn := range []load.Turn{loadedTurn(400, 0, duration), loadedTurn(200, 0.01, duration), loadedTurn(400, 0.01, duration)} {
+		name := fmt.Sprintf("nodes %d ms apart, %g a second, %g%% loss", turn.RoundTrip.Milliseconds(), turn.Arrivals, 100*turn.Loss)
+		scenarios = append(scenarios, scenario{golang, name, turn, []string{ours, etcd, baseline}, fewerRounds})
+	}
+	return scenarios
+}
+
+// loadedTurn lasts at least two seconds, so that even a smoke test loses packets.
+func loadedTurn(arrivals, loss float64, duration time.Duration) load.Turn {
+	return load.Turn{
+		Work: load.LargeWrite, Callers: 16, Clients: 4, Arrivals: arrivals,
+		RoundTrip: 100 * time.Millisecond, Loss: loss, Duration: max(duration, 2*time.Second),
+	}
 }
 
 // distantScenarios have a delay between the nodes, but none between the callers and the leader.
@@ -104,11 +142,14 @@ func programScenarios(language, unit, library string, duration time.Duration) []
 func chooseScenarios(o options) ([]scenario, error) {
 	all := slices.Concat(
 		goScenarios(o.turn),
+		lightScenarios(lightAtLeader, o.turn),
+		lightScenarios(lightSpread, o.turn),
 		programScenarios(python, "thread", kazoo, o.turn),
 		programScenarios(typeScript, "task", etcd3, o.turn),
 		programScenarios(java, "thread", curator, o.turn),
 		distantScenarios(2*time.Millisecond, o.turn),
 		distantScenarios(100*time.Millisecond, 4*o.turn),
+		loadedScenarios(4*o.turn),
 	)
 	if err := checkFilters(o, all); err != nil {
 		return nil, err
@@ -119,7 +160,7 @@ func chooseScenarios(o options) ([]scenario, error) {
 			continue
 		}
 		s.contenders = slices.DeleteFunc(slices.Clone(s.contenders), func(name string) bool {
-			return name != ours && o.without.MatchString(name) || name == baseline && o.baseline == ""
+			return name != ours && o.without.MatchString(name) || isBaseline(name) && o.baseline == ""
 		})
 		s.rounds = cmp.Or(o.rounds, s.rounds)
 		if o.smoke {

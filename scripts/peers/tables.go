@@ -68,14 +68,29 @@ func sections() []section {
 
 	add("Operations a second", goAtFullSpeed, throughput, []string{ours}, zooKeeper, etcd, baseline)
 	add("Latency in ms, median / 99th percentile", goAtLightLoad, latency, []string{ours}, zooKeeper, etcd, baseline)
-	add("Median latency in ms, with distant nodes", distant, []report.Figure{report.MedianMillis}, []string{ours}, zooKeeper, etcd, baseline)
+	add("Median latency in ms, with distant nodes", distantAtLightLoad, []report.Figure{report.MedianMillis}, []string{ours}, zooKeeper, etcd, baseline)
 	add("Processor time of an operation in µs, servers / clients", inLanguage(golang), processor, []string{ours}, zooKeeper, etcd, baseline)
-	add("Operations a second, with TLS and permissions", goAtFullSpeed, throughput, []string{oursTLS}, ours, zooKeeper)
-	add("Latency in ms, with TLS and permissions", goAtLightLoad, latency, []string{oursTLS}, ours, zooKeeper)
-	add("Operations a second, without the stream", goAtFullSpeed, throughput, []string{oursHTTP}, ours, zooKeeper)
+	add("Operations a second, with TLS and permissions", goAtFullSpeed, throughput, []string{oursTLS}, ours, zooKeeper, baselineTLS)
+	add("Latency in ms, with TLS and permissions", goAtLightLoad, latency, []string{oursTLS}, ours, zooKeeper, baselineTLS)
+	add("Operations a second, without the stream", goAtFullSpeed, throughput, []string{oursHTTP}, ours, zooKeeper, baselineHTTP)
 	for _, language := range []string{python, typeScript, java} {
 		add("Locks a second in "+language, inLanguage(language), throughput, []string{ours, oursTLS}, kazoo, etcd3, curator, baseline)
 	}
+	return append(all, loadedSections()...)
+}
+
+func loadedSections() []section {
+	var all []section
+	add := func(title string, figure report.Figure, summary report.Summary, subjects []string, peers ...string) {
+		table := report.Table{Title: "Distant nodes under load: " + title, Figures: []report.Figure{figure}, Summary: summary, Subjects: subjects, Peers: peers}
+		all = append(all, section{distantUnderLoad, table})
+	}
+	each := []string{ours, etcd, baseline}
+	add("median latency in round trips", report.RoundTrips, report.MedianAndRange, []string{ours}, etcd, baseline)
+	add("99th percentile in ms", report.P99Millis, report.MedianAndRange, each)
+	add("bytes that a follower receives ÷ bytes written", report.Amplification, report.MedianAndRange, each)
+	add("packets lost, in %", report.LossPercent, report.MedianAndRange, each)
+	add("failed writes, in all rounds together", report.Failures, report.Total, each)
 	return all
 }
 
@@ -84,6 +99,10 @@ func inLanguage(language string) func(scenario) bool {
 }
 
 func distant(s scenario) bool { return s.turn.RoundTrip > 0 }
+
+func distantUnderLoad(s scenario) bool { return s.turn.OpenLoop() }
+
+func distantAtLightLoad(s scenario) bool { return distant(s) && !distantUnderLoad(s) }
 
 func goAtFullSpeed(s scenario) bool { return inLanguage(golang)(s) && s.turn.Arrivals == 0 }
 

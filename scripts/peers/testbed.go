@@ -19,6 +19,8 @@ import (
 // A cluster is a running system.
 type cluster interface {
 	load.Service
+	load.Network
+	Addresses() []string
 	Version(context.Context) (string, error)
 	ProgramEnv(context.Context) ([]string, error)
 }
@@ -53,14 +55,28 @@ func (b *testbed) runner(ctx context.Context, s scenario, contender string) (run
 		}
 		return program.Run, nil
 	}
-	c, err := b.cluster(ctx, clusterOf(contender), s.turn.RoundTrip)
+	distance := systems.Distance{RoundTrip: s.turn.RoundTrip, Packets: s.turn.OpenLoop()}
+	c, err := b.cluster(ctx, clusterOf(contender), distance)
 	if err != nil {
 		return nil, err
 	}
-	if contender == oursHTTP {
-		return goRunner(systems.PlainHTTP{Fencepost: c.(*systems.Fencepost)}), nil
+	service := withClient(c, s, contender)
+	if s.callers == lightSpread {
+		service = &systems.Spread{Service: service, Addresses: c.Addresses()}
 	}
-	return goRunner(c), nil
+	return goRunner(service), nil
+}
+
+// withClient chooses among fencepost's clients. The peers have only one.
+func withClient(c cluster, s scenario, contender string) load.Service {
+	fencepost, isFencepost := c.(*systems.Fencepost)
+	switch {
+	case contender == oursHTTP || contender == baselineHTTP:
+		return systems.PlainHTTP{Fencepost: fencepost}
+	case isFencepost && (s.callers == lightAtLeader || s.callers == lightSpread):
+		return systems.LightHTTP{Fencepost: fencepost}
+	}
+	return c
 }
 
 func goRunner(service load.Service) runner {
@@ -71,6 +87,8 @@ func clusterOf(contender string) string {
 	switch contender {
 	case oursHTTP:
 		return ours
+	case baselineHTTP:
+		return baseline
 	case kazoo, curator:
 		return zooKeeper
 	case etcd3:
@@ -79,13 +97,16 @@ func clusterOf(contender string) string {
 	return contender
 }
 
-func (b *testbed) cluster(ctx context.Context, name string, roundTrip time.Duration) (cluster, error) {
-	key := fmt.Sprint(name, " ", roundTrip)
+func (b *testbed) cluster(ctx context.Context, name string, distance systems.Distance) (cluster, error) {
+	key := fmt.Sprint(name, " ", distance.RoundTrip)
+	if distance.Packets {
+		key += " packets"
+	}
 	if c, ok := b.clusters[key]; ok {
 		return c, nil
 	}
 	fmt.Fprintf(os.Stderr, "starting %s, which then warms up for %s\n", name, b.warmUpTime(name))
-	c, err := b.startCluster(ctx, name, b.path(key), roundTrip)
+	c, err := b.startCluster(ctx, name, b.path(key), distance)
 	if err != nil {
 		return nil, err
 	}
@@ -94,33 +115,39 @@ func (b *testbed) cluster(ctx context.Context, name string, roundTrip time.Durat
 	if err != nil {
 		return nil, err
 	}
+	if distance.Packets {
+		// This opens the connections between the nodes, and their congestion windows.
+		_, err := load.Run(ctx, c, loadedTurn(400, 0, b.warmUpTime(name)))
+		return c, err
+	}
 	return c, warmUp(ctx, goRunner(c), b.warmUpTime(name), load.AcquireRelease, load.Write, load.Read)
 }
 
-func (b *testbed) startCluster(ctx context.Context, name, dir string, roundTrip time.Duration) (cluster, error) {
+func (b *testbed) startCluster(ctx context.Context, name, dir string, distance systems.Distance) (cluster, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
 	switch name {
 	case zooKeeper:
-		return b.startPeer(ctx, new(systems.ZooKeeper), name, dir, roundTrip)
+		return b.startPeer(ctx, new(systems.ZooKeeper), name, dir, distance)
 	case etcd:
 		p, err := newEtcd()
 		if err != nil {
 			return nil, err
 		}
-		return b.startPeer(ctx, p, name, dir, roundTrip)
+		return b.startPeer(ctx, p, name, dir, distance)
 	}
-	config := nodes.Config{Program: b.options.program, Dir: dir, TLS: name == oursTLS, Permissions: name == oursTLS}
-	if name == baseline {
+	secure := name == oursTLS || name == baselineTLS
+	config := nodes.Config{Program: b.options.program, Dir: dir, TLS: secure, Permissions: secure}
+	if isBaseline(name) {
 		config.Program = b.options.baseline
 	}
-	if b.options.smoke || roundTrip > 0 {
+	if b.options.smoke || distance.RoundTrip > 0 {
 		config.Flags = nodes.StableFlags()
 	}
 	c := new(systems.Fencepost)
 	b.started = append(b.started, c)
-	c.SetRoundTrip(roundTrip)
+	c.SetDistance(distance)
 	return c, c.Start(ctx, config)
 }
 
@@ -128,17 +155,17 @@ func (b *testbed) startCluster(ctx context.Context, name, dir string, roundTrip 
 type peer interface {
 	cluster
 	io.Closer
-	SetRoundTrip(time.Duration)
+	SetDistance(systems.Distance)
 	Start(ctx context.Context, dir string, command []string) error
 }
 
-func (b *testbed) startPeer(ctx context.Context, p peer, name, dir string, roundTrip time.Duration) (cluster, error) {
+func (b *testbed) startPeer(ctx context.Context, p peer, name, dir string, distance systems.Distance) (cluster, error) {
 	command, err := b.installer.command(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	b.started = append(b.started, p)
-	p.SetRoundTrip(roundTrip)
+	p.SetDistance(distance)
 	return p, p.Start(ctx, dir, command)
 }
 
@@ -151,7 +178,7 @@ func (b *testbed) program(ctx context.Context, language, contender string) (*sys
 	if err != nil {
 		return nil, err
 	}
-	c, err := b.cluster(ctx, clusterOf(contender), 0)
+	c, err := b.cluster(ctx, clusterOf(contender), systems.Distance{})
 	if err != nil {
 		return nil, err
 	}

@@ -19,9 +19,13 @@ type Turn struct {
 	Callers   int
 	Clients   int           // the callers share them evenly
 	Arrivals  float64       // operations a second that arrive independently; 0: each caller repeats without a pause
-	RoundTrip time.Duration // between the nodes; callers then pause for up to four of them before each operation
+	RoundTrip time.Duration // between the nodes; without arrivals, callers then pause for up to four of them before each operation
 	Duration  time.Duration // of the part that is measured
+	Loss      float64       // the probability that a packet between the nodes is lost, in an open loop
 }
+
+// OpenLoop reports whether this turn loads distant nodes. It then needs a [Network], and its work must be [LargeWrite].
+func (t Turn) OpenLoop() bool { return t.RoundTrip > 0 && t.Arrivals > 0 }
 
 // A Result holds the figures of one turn.
 type Result struct {
@@ -29,10 +33,17 @@ type Result struct {
 	Median, P99 time.Duration // latency
 	ServerCPU   time.Duration // of all servers together, for one operation
 	ClientCPU   time.Duration // of this process, for one operation
+
+	// Only an open loop has these.
+	RoundTrips    float64 // the median latency
+	Amplification float64 // the bytes that a follower received, divided by those of the values
+	Loss          float64 // the share of the packets that were lost
+	Failures      int
+	FirstFailure  error
 }
 
 // Run connects new clients, measures one turn, and closes them. It fails if any operation fails,
-// because the figures could then not be compared.
+// because the figures could then not be compared. An open loop may overload a service, so it counts failures instead.
 func Run(ctx context.Context, service Service, turn Turn) (result Result, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -58,7 +69,11 @@ func Run(ctx context.Context, service Service, turn Turn) (result Result, err er
 	if err != nil {
 		return Result{}, fmt.Errorf("preparing the callers: %w", err)
 	}
-	result, err = measure(ctx, callers, turn, service.PIDs())
+	if turn.OpenLoop() {
+		result, err = measureOnNetwork(ctx, callers, turn, service.(Network), leader)
+	} else {
+		result, err = measure(ctx, callers, turn, service.PIDs())
+	}
 	if err != nil {
 		return Result{}, err
 	}

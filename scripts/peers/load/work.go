@@ -11,6 +11,7 @@ type Work string
 
 const (
 	Write          Work = "write"
+	LargeWrite     Work = "write 1 KiB"
 	AcquireRelease Work = "acquire and release"
 	Read           Work = "read"
 	Acquire        Work = "acquire"
@@ -18,8 +19,9 @@ const (
 )
 
 const (
-	valueBytes     = 256
-	namesPerCaller = 8
+	valueBytes      = 256
+	largeValueBytes = 1024
+	namesPerCaller  = 8
 )
 
 // A caller is one goroutine's work. No two callers share a lock or a key.
@@ -33,7 +35,9 @@ type caller struct {
 func newCaller(ctx context.Context, work Work, client Client, number int) (*caller, error) {
 	switch work {
 	case Write:
-		return newWriter(ctx, client, fmt.Sprint("write/", number))
+		return newWriter(ctx, client, fmt.Sprint("write/", number), valueBytes)
+	case LargeWrite:
+		return newWriter(ctx, client, fmt.Sprint("write/", number), largeValueBytes)
 	case AcquireRelease:
 		return newAcquirer(ctx, client, fmt.Sprint("acquire/", number))
 	case Acquire:
@@ -44,7 +48,7 @@ func newCaller(ctx context.Context, work Work, client Client, number int) (*call
 	return nil, fmt.Errorf("unknown work %q", work)
 }
 
-func newWriter(ctx context.Context, client Client, prefix string) (*caller, error) {
+func newWriter(ctx context.Context, client Client, prefix string, size int) (*caller, error) {
 	keys, err := prepareNames(client, prefix)
 	if err != nil {
 		return nil, err
@@ -53,7 +57,7 @@ func newWriter(ctx context.Context, client Client, prefix string) (*caller, erro
 	if err != nil {
 		return nil, err
 	}
-	value := randomValue()
+	value := randomValue(size)
 	write := func(ctx context.Context, count int) error {
 		return lock.Write(ctx, keys[count%len(keys)], value)
 	}
@@ -91,7 +95,7 @@ func newReader(ctx context.Context, client Client, prefix string) (*caller, erro
 
 // writeOnce gives each key under the prefix a value.
 func writeOnce(ctx context.Context, client Client, prefix string) error {
-	writer, err := newWriter(ctx, client, prefix)
+	writer, err := newWriter(ctx, client, prefix, valueBytes)
 	if err != nil {
 		return err
 	}
@@ -131,8 +135,8 @@ func prepareNames(client Client, prefix string) ([]string, error) {
 	return all, nil
 }
 
-func randomValue() []byte {
-	value := make([]byte, valueBytes)
+func randomValue(size int) []byte {
+	value := make([]byte, size)
 	rand.Read(value)
 	return value
 }

@@ -26,6 +26,18 @@ func ServerMicros(r load.Result) float64 { return in(time.Microsecond, r.ServerC
 // ClientMicros is the clients' processor time for one operation.
 func ClientMicros(r load.Result) float64 { return in(time.Microsecond, r.ClientCPU) }
 
+// RoundTrips is the median latency, in round trips between the nodes.
+func RoundTrips(r load.Result) float64 { return r.RoundTrips }
+
+// Amplification is the bytes that a follower receives for each byte written.
+func Amplification(r load.Result) float64 { return r.Amplification }
+
+// LossPercent is the share of the packets between the nodes that were lost.
+func LossPercent(r load.Result) float64 { return 100 * r.Loss }
+
+// Failures is the number of operations that failed.
+func Failures(r load.Result) float64 { return float64(r.Failures) }
+
 func in(unit, d time.Duration) float64 { return float64(d) / float64(unit) }
 
 func (f Figure) ofEach(rounds []load.Result) []float64 {

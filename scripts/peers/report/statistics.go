@@ -23,3 +23,10 @@ func ratios(dividends, divisors []float64) []float64 {
 	}
 	return quotients
 }
+
+func sum(values []float64) (total float64) {
+	for _, value := range values {
+		total += value
+	}
+	return total
+}

@@ -26,6 +26,26 @@ type Table struct {
 	Title           string
 	Figures         []Figure // share a cell, separated by slashes
 	Subjects, Peers []string
+	Summary         Summary
+}
+
+// A Summary is how a cell shows a contender's rounds.
+type Summary int
+
+const (
+	Median         Summary = iota
+	MedianAndRange         // with the lowest and the highest round
+	Total                  // for counts, where a median would hide one bad round
+)
+
+func (s Summary) format(ofRuns, ofRounds []float64) string {
+	switch s {
+	case MedianAndRange:
+		return fmt.Sprintf("%s (%s to %s)", formatFigure(median(ofRuns)), formatFigure(slices.Min(ofRounds)), formatFigure(slices.Max(ofRounds)))
+	case Total:
+		return fmt.Sprintf("%.0f", sum(ofRounds))
+	}
+	return formatFigure(median(ofRuns))
 }
 
 // Markdown leaves out the rows that have no subject, and the columns that would be empty. If no row
@@ -64,7 +84,7 @@ func (t Table) columns(rows []Row, ranges bool) []column {
 	subjects := measured(t.Subjects, rows)
 	peers := measured(t.Peers, rows)
 	for _, name := range slices.Concat(subjects, peers) {
-		columns = append(columns, column{name, func(row Row) string { return t.medianCell(row, name) }})
+		columns = append(columns, column{name, func(row Row) string { return t.figureCell(row, name) }})
 	}
 	for _, subject := range subjects {
 		for _, peer := range peers {
@@ -75,17 +95,19 @@ func (t Table) columns(rows []Row, ranges bool) []column {
 	return columns
 }
 
-func (t Table) medianCell(row Row, name string) string {
+func (t Table) figureCell(row Row, name string) string {
 	if !row.has(name) {
 		return missing
 	}
 	var parts []string
 	for _, figure := range t.Figures {
-		var medians []float64
+		var medians, all []float64
 		for _, run := range row.Runs {
-			medians = append(medians, median(figure.ofEach(run[name])))
+			values := figure.ofEach(run[name])
+			medians = append(medians, median(values))
+			all = append(all, values...)
 		}
-		parts = append(parts, formatFigure(median(medians)))
+		parts = append(parts, t.Summary.format(medians, all))
 	}
 	return strings.Join(parts, " / ")
 }

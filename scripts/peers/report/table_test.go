@@ -100,3 +100,11 @@ func TestFiguresHaveThreeSignificantDigits(t *testing.T) {
 		}
 	}
 }
+
+func TestRangeAndTotalShowOneBadRound(t *testing.T) {
+	row := Row{Runs: []Run{{"a": {{}, {Failures: 7}, {}}}, {"a": {{Failures: 1}, {}, {}}}}}
+	for summary, want := range map[Summary]string{MedianAndRange: "0.00 (0.00 to 7.00)", Total: "8"} {
+		table := Table{Figures: []Figure{Failures}, Summary: summary}
+		wantText(t, table.figureCell(row, "a"), want)
+	}
+}

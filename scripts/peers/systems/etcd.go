@@ -16,8 +16,7 @@ import (
 // Etcd is a cluster of etcd, with the default settings.
 type Etcd struct {
 	servers
-	clientPorts []int
-	admin       *clientv3.Client // asks for the nodes' status
+	admin *clientv3.Client // asks for the nodes' status
 }
 
 // Start runs the command once for each node, with the node's flags. Call Close even if it fails.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"os/exec"
+	"slices"
 	"strings"
 
+	"fencepost/scripts/peers/load"
 	"fencepost/scripts/testkit/nodes"
 )
 
@@ -53,6 +55,20 @@ func (f *Fencepost) Leader(ctx context.Context) (string, error) {
 	return leader.URL(), nil
 }
 
+// Addresses returns where clients reach each node.
+func (f *Fencepost) Addresses() []string {
+	var addresses []string
+	for _, node := range f.cluster.Nodes {
+		addresses = append(addresses, node.URL())
+	}
+	return addresses
+}
+
+// Traffic returns what has passed between the nodes.
+func (f *Fencepost) Traffic(leader string) load.Traffic {
+	return f.traffic(slices.Index(f.Addresses(), leader))
+}
+
 // PIDs returns the server processes.
 func (f *Fencepost) PIDs() []int {
 	var pids []int
@@ -83,5 +99,5 @@ func (f *Fencepost) Close() error {
 	if f.cluster == nil {
 		return nil
 	}
-	return errors.Join(f.cluster.Close(), f.closeRelays())
+	return errors.Join(f.cluster.Close(), f.closeLinks())
 }

@@ -9,8 +9,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
+	"fencepost/scripts/peers/load"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
 )
@@ -29,6 +31,7 @@ const (
 // servers are the processes and ports of a ZooKeeper or etcd cluster.
 type servers struct {
 	links
+	clientPorts  []int
 	processes    []*nodes.Process
 	releasePorts []func()
 }
@@ -78,6 +81,20 @@ func (s *servers) checkRunning() error {
 	return nil
 }
 
+// Addresses returns where clients reach each node.
+func (s *servers) Addresses() []string {
+	var addresses []string
+	for _, port := range s.clientPorts {
+		addresses = append(addresses, loopback(port))
+	}
+	return addresses
+}
+
+// Traffic returns what has passed between the nodes.
+func (s *servers) Traffic(leader string) load.Traffic {
+	return s.traffic(slices.Index(s.Addresses(), leader))
+}
+
 // PIDs returns the server processes.
 func (s *servers) PIDs() []int {
 	var pids []int
@@ -93,7 +110,7 @@ func (s *servers) Close() error {
 	for _, release := range s.releasePorts {
 		release()
 	}
-	return errors.Join(err, s.closeRelays())
+	return errors.Join(err, s.closeLinks())
 }
 
 func loopback(port int) string { return fmt.Sprint("127.0.0.1:", port) }

@@ -29,8 +29,7 @@ clientPortAddress=127.0.0.1
 // ZooKeeper is a cluster of ZooKeeper.
 type ZooKeeper struct {
 	servers
-	clientPorts []int
-	created     sync.Map // the paths of the persistent nodes that exist
+	created sync.Map // the paths of the persistent nodes that exist
 }
 
 // Start runs the command once for each node, with a configuration file as the last argument.
