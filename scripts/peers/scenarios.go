@@ -97,9 +97,12 @@ func lightScenarios(callers string, duration time.Duration) []scenario {
 // loadedScenarios put distant nodes under load.
 func loadedScenarios(duration time.Duration) []scenario {
 	var scenarios []scenario
-	for _, turn := range []load.Turn{loadedTurn(400, 0, duration), loadedTurn(200, 0.01, duration), loadedTurn(400, 0.01, duration)} {
-		name := fmt.Sprintf("nodes %d ms apart, %g a second, %g%% loss", turn.RoundTrip.Milliseconds(), turn.Arrivals, 100*turn.Loss)
-		scenarios = append(scenarios, scenario{golang, name, turn, []string{ours, etcd, baseline}, fewerRounds})
+	for _, loss := range []float64{0, 0.01} {
+		for _, arrivals := range []float64{200, 400} {
+			turn := loadedTurn(arrivals, loss, duration)
+			name := fmt.Sprintf("nodes %d ms apart, %g a second, %g%% loss", turn.RoundTrip.Milliseconds(), arrivals, 100*loss)
+			scenarios = append(scenarios, scenario{golang, name, turn, []string{ours, etcd, baseline}, fewerRounds})
+		}
 	}
 	return scenarios
 }
