@@ -63,8 +63,12 @@ func TestLostPacketIsRetransmitted(t *testing.T) {
 
 	_, err := caller.Write([]byte("x"))
 	must(t, err)
-	// If it were delivered, there would be only the packet and its acknowledgement.
-	must(t, poll.Until(t.Context(), time.Minute, func() bool { return link.Counts().Lost >= 3 }))
+	must(t, poll.Until(t.Context(), time.Minute, func() bool { return link.Counts().Lost >= 1 }))
+	must(t, target.SetReadDeadline(time.Now().Add(5*roundTrip)))
+	if n, _ := target.Read(make([]byte, 1)); n > 0 {
+		t.Fatal("a byte arrived while all packets were lost")
+	}
+	must(t, target.SetReadDeadline(time.Now().Add(time.Minute)))
 	link.SetLoss(0)
 
 	_, err = io.ReadFull(target, make([]byte, 1))
