@@ -220,7 +220,7 @@ bench: build ## speed, memory with 100,000 leases, and outage after kill -9: thr
 
 # Without GOFLAGS, etcd and its client are optimized like any program.
 # With exec, no shell stands between make and the benchmark, so a SIGTERM to make ends both.
-bench-peers: build ## all four clients beside ZooKeeper and etcd, as Markdown tables (about twenty minutes; BENCHFLAGS=-help)
+bench-peers: build ## all four clients beside ZooKeeper and etcd, as Markdown tables (about 25 minutes; BENCHFLAGS=-help)
 	env -u GOFLAGS $(GO) build -C scripts/peers -tags etcd -o ../../bin/peers/peers
 	exec env -u GOFLAGS GO=$(GO) bin/peers/peers $(BENCHFLAGS)
 

@@ -302,13 +302,13 @@ func (rg *registrar) askOneToJoin(ctx context.Context, url string) error {
 		rg.recordedAt.Store(index)
 		return nil
 	}
-	var problem struct{ Code, Detail string }
+	var problem struct{ Code, Title, Detail string }
 	// Only its own cluster can tell a node that it was removed.
 	if json.Unmarshal(answer, &problem) == nil && problem.Code == removedCode && resp.StatusCode == http.StatusConflict &&
 		member && resp.Header.Get(clusterHeader) == id.ClusterID {
 		return fmt.Errorf("%w: %s says so", ErrRemoved, url)
 	}
-	err = fmt.Errorf("%s answered %s: %s", url, resp.Status, cmp.Or(problem.Detail, string(answer)))
+	err = fmt.Errorf("%s answered %s: %s", url, resp.Status, cmp.Or(problem.Detail, problem.Title, string(answer)))
 	switch resp.StatusCode {
 	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusConflict:
 		return joinRefusal{err, problem.Code}
