@@ -111,23 +111,22 @@ func TestP9_ADeposedLeaderSendsNothingOfItsSuccessorsLog(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withNode(t, func(t *testing.T, n *scriptedNode) {
 				n.lead() // in term 2, with entry 2
-				n.unreachable.Store(true)
+				onSend(n, loseEntries)
 				n.raft.Apply([]byte("a grant that is never committed"), 0)
 				n.raft.Apply(nil, 0)
 				synctest.Wait()
 				resume := n.log.stallRead(stallAt)
-				time.Sleep(time.Second)
+				time.Sleep(30 * time.Second)
 
 				successor := appendOf(3, 2, 2, 3, 3)
 				successor.ID = []byte("n3")
 				n.wantSuccess(n.send(successor))
-				n.unreachable.Store(false)
-				before := n.appends.Load()
+				n.takeSent()
 				if !resume() {
 					t.Fatal("no read has stalled")
 				}
 
-				if sent := n.appends.Load() - before; sent > 0 {
+				if sent := len(n.takeSent()); sent > 0 {
 					t.Errorf("the deposed leader has sent %d appends", sent)
 				}
 			})
@@ -174,4 +173,15 @@ func TestARefusedSnapshotIsReadToItsEnd(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestP9_ALeaderThatIsElectedAgainSendsNothingOfItsFormerTerm(t *testing.T) {
+	withLeader(t, func(t *testing.T, n *scriptedNode) {
+		n.depose()
+		elapse(5 * time.Minute)
+		expect(t, "leads term 4", n.leads(4, "n2"), true)
+
+		expect(t, "an append", errorOf(n.appendTo("n4", appendOf(2, 2, 2))), raft.ErrLeadershipLost)
+		expect(t, "a read", n.transport.ConfirmLeader(t.Context(), 2), raft.ErrLeadershipLost)
+	})
 }

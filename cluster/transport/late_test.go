@@ -199,3 +199,51 @@ func TestP9_OnlyAVoterThatFollowsTheSenderTakesACallForAnElection(t *testing.T) 
 		t.Error("a candidate has taken it")
 	}
 }
+
+func TestACallForAnElectionIsRefusedFromAFormerLeaderOrAtAnUnfitNode(t *testing.T) {
+	for name, change := range map[string]func(*scriptedNode){
+		"another node leads": func(n *scriptedNode) { n.send(&raft.AppendEntriesRequest{RPCHeader: headerOf("n3"), Term: 3}) },
+		"it must not lead":   func(n *scriptedNode) { n.mustNotLead.Store(true) },
+		"it has no vote": func(n *scriptedNode) {
+			members := raft.DecodeConfiguration(encodedVoters(3))
+			members.Servers[0].Suffrage = raft.Nonvoter
+			snapshot := snapshotOf(2, 9, 2)
+			snapshot.Configuration = raft.EncodeConfiguration(members)
+			n.send(snapshot)
+		},
+		"it is a candidate that knows the leader": func(n *scriptedNode) {
+			n.standInVain()
+			n.transport.receiver.ask(raft.RPC{Command: snapshotOf(2, 9, 2), Reader: strings.NewReader(snapshotData)})
+		},
+	} {
+		withFollower(t, func(t *testing.T, n *scriptedNode) {
+			change(n)
+			if answer := <-n.send(&raft.TimeoutNowRequest{RPCHeader: headerOf("n2")}); answer.Error == nil {
+				t.Errorf("%s: the call was taken", name)
+			}
+		})
+	}
+}
+
+func TestP9_NoEntriesReachANodeThatBecameACandidateJustBeforeACall(t *testing.T) {
+	withFollower(t, func(t *testing.T, n *scriptedNode) {
+		n.transport.receiver.node.RefusesHandOver = func() bool { // the last check
+			time.Sleep(5 * time.Minute)
+			return false
+		}
+		n.transport.Abstain()
+		<-n.send(&raft.TimeoutNowRequest{RPCHeader: headerOf("n2")})
+		expect(t, "the state", n.raft.State(), raft.Candidate)
+
+		n.hold(appendOf(2, 2, 2, 2))
+	})
+}
+
+func TestMessagesFlowAgainOnceACalledElectionHasBegun(t *testing.T) {
+	withFollower(t, func(t *testing.T, n *scriptedNode) {
+		onSend(n, func(raft.ServerID, *raft.RequestVoteRequest, *raft.RequestVoteResponse) error { return io.EOF })
+		expect(t, "the call", (<-n.send(&raft.TimeoutNowRequest{RPCHeader: headerOf("n2")})).Error, nil)
+		elapse(time.Second)
+		n.wantSuccess(n.send(appendOf(4, 2, 2, 4)))
+	})
+}

@@ -2,7 +2,9 @@ package transport
 
 import (
 	"errors"
+	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -106,4 +108,79 @@ func TestP9_PipelinedAppendsPassEveryCheck(t *testing.T) {
 			}
 		})
 	}
+}
+
+// pipelineTo sends an overlapping append as a pipeline would.
+func (n *scriptedNode) pipelineTo(id raft.ServerID, q *raft.AppendEntriesRequest) (answer raft.AppendEntriesResponse, err error) {
+	err = pipelineTarget{n.transport, id, NoAddress(id)}.Append(q, &answer, true)
+	return answer, err
+}
+
+// measure lets the leader learn the distance and the disk of a node that orders appends.
+func (n *scriptedNode) measure(id raft.ServerID, roundTrip, flush time.Duration) {
+	onSend(n, func(_ raft.ServerID, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+		time.Sleep(roundTrip + flush*time.Duration(len(q.Entries)))
+		r.Addr = []byte(orderingAddress)
+		return nil
+	})
+	n.appendTo(id, appendOf(2, 0, 0))
+	for range 3 {
+		n.appendTo(id, appendOf(2, 1, 1, 2))
+	}
+}
+
+func TestAppendsAreSpacedForTheQuickestMajorityThatAnswers(t *testing.T) {
+	withLeader(t, func(t *testing.T, n *scriptedNode) {
+		expect(t, "with near followers", n.transport.AppendGap(), 0)
+		n.measure("n2", 100*time.Millisecond, 30*time.Millisecond)
+		slow := n.transport.AppendGap()
+		n.measure("n3", 100*time.Millisecond, 0)
+		quick := n.transport.AppendGap()
+		if slow < 30*time.Millisecond || quick <= 0 || quick >= slow {
+			t.Errorf("got %s with flushes of 30 ms, and %s without", slow, quick)
+		}
+
+		onSend(n, func(_ raft.ServerID, _ *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) error {
+			return io.EOF
+		})
+		n.appendTo("n3", appendOf(2, 0, 0))
+		expect(t, "while n3 is silent", n.transport.AppendGap(), slow)
+		n.measure("n3", 100*time.Millisecond, 0)
+		expect(t, "when it is back", n.transport.AppendGap(), quick)
+	})
+}
+
+func TestNoPipelineLeadsToAMembersFormerAddress(t *testing.T) {
+	withLeader(t, func(t *testing.T, n *scriptedNode) {
+		n.measure("n2", 100*time.Millisecond, 0)
+		expect(t, "an append before the move", errorOf(n.pipelineTo("n2", appendOf(2, 2, 2))), nil)
+		n.raft.AddVoter("n2", "new:1", 0, 0)
+		synctest.Wait()
+		expect(t, "an append", errorOf(n.pipelineTo("n2", appendOf(2, 2, 2))), errMoved)
+		expect(t, "a new pipeline", errorOf(n.transport.AppendEntriesPipeline("n2", NoAddress("n2"))), raft.ErrPipelineReplicationNotSupported)
+	})
+}
+
+func TestP9_APipelinedAppendAnnouncesThePresentCommitIndexOfItsOwnTerm(t *testing.T) {
+	withLeader(t, func(t *testing.T, n *scriptedNode) {
+		target := pipelineTarget{n.transport, "n4", "n4:1"}
+		for read, want := range map[uint64]uint64{0: 0, 1: 2} {
+			q := appendOf(2, 2, 2, 2)
+			q.LeaderCommitIndex = read
+			target.Append(q, new(raft.AppendEntriesResponse), false)
+			sent := n.takeEntries()[0]
+			expect(t, "the index", sent.LeaderCommitIndex, want)
+			expect(t, "it overlaps", isOverlapping(sent), false)
+		}
+
+		// The leadership may end just after maySend.
+		refreshed := func(term uint64) uint64 {
+			q := &raft.AppendEntriesRequest{Term: term, LeaderCommitIndex: 1}
+			target.refreshCommit(q)
+			return q.LeaderCommitIndex
+		}
+		expect(t, "of a former term", refreshed(1), 1)
+		n.depose()
+		expect(t, "as a follower", refreshed(3), 1)
+	})
 }

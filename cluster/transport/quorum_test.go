@@ -67,3 +67,28 @@ func TestP9_AReadSharesNoConfirmationThatIsUnderWay(t *testing.T) {
 		t.Errorf("the first read got %v, and the second %v", first.err, second.err)
 	}
 }
+
+func TestP9_AMajorityOfFourIsThreeInOneTerm(t *testing.T) {
+	q := &quorum{self: "n1", voters: func(uint64) []raft.Server { return raft.DecodeConfiguration(encodedVoters(4)).Servers }}
+	accept := func(id raft.ServerID, term, sequence uint64) {
+		q.noteAnswer(id, term, stamp{sequence: sequence}, &raft.AppendEntriesResponse{RPCHeader: headerOf(id), Term: term, Success: true})
+	}
+	q.sequence = 9
+	accept("n2", 7, 2)
+	expect(t, "with two", q.confirmed(7).sequence, 0)
+	accept("n3", 7, 3)
+	accept("n3", 7, 1)
+	expect(t, "with three, and a late answer", q.confirmed(7).sequence, 2)
+	expect(t, "in the next term", q.confirmed(8).sequence, 0)
+	accept("n2", 8, 4)
+	expect(t, "with two in that term", q.confirmed(8).sequence, 0)
+	accept("n3", 8, 5)
+	expect(t, "with three in that term", q.confirmed(8).sequence, 4)
+}
+
+func TestP9_OnlyReadsOfOneTermShareAConfirmation(t *testing.T) {
+	q := quorumOfFive()
+	first := q.request(7)
+	expect(t, "in the same term", q.request(7) == first, true)
+	expect(t, "in the next term", q.request(8) == first, false)
+}

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"testing"
@@ -57,4 +58,43 @@ func TestAHostNameThatLedToTheWrongNodeIsLookedUpAgain(t *testing.T) {
 	if want := []raft.ServerAddress{"n3.example:1"}; !slices.Equal(network.redialled, want) {
 		t.Errorf("the connections to %q were closed, want %q", network.redialled, want)
 	}
+}
+
+func TestEveryKindOfMessageFollowsARouteUntilItIsRemoved(t *testing.T) {
+	withLeader(t, func(t *testing.T, n *scriptedNode) {
+		for _, c := range []struct{ route, want raft.ServerAddress }{{"new:1", "new:1"}, {"", NoAddress("n2")}} {
+			n.transport.SetRoute("n2", c.route)
+			n.script.Store(nil)
+			<-n.startRead()
+			onSend(n, func(_ raft.ServerID, _ *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+				r.Success = false // so it needs the snapshot
+				return nil
+			})
+			n.snapshotTo("n2")
+			n.transport.RequestPreVote("n2", NoAddress("n2"), new(raft.RequestPreVoteRequest), new(raft.RequestPreVoteResponse))
+			n.transport.RequestVote("n2", NoAddress("n2"), new(raft.RequestVoteRequest), new(raft.RequestVoteResponse))
+			n.transport.TimeoutNow("n2", NoAddress("n2"), new(raft.TimeoutNowRequest), new(raft.TimeoutNowResponse))
+
+			sent := slices.DeleteFunc(n.takeSent(), func(m outgoing) bool { return m.id != "n2" })
+			expect(t, "messages", len(sent), 7)
+			for _, m := range sent {
+				expect(t, fmt.Sprintf("%T", m.request), m.to, c.want)
+			}
+		}
+	})
+}
+
+func TestTheAddressesOfCandidatesAreBounded(t *testing.T) {
+	withNode(t, func(t *testing.T, n *scriptedNode) {
+		for i := range maxHeard + 2 {
+			n.send(preVoteOf(headerOf(raft.ServerID(fmt.Sprint("c", i)))))
+		}
+		_, heard := n.transport.Routes()
+		expect(t, "addresses", len(heard), 2)
+	})
+}
+
+func TestANodeAdvertisesItsHostName(t *testing.T) {
+	_, network := raft.NewInmemTransport("127.0.0.1:1")
+	expect(t, "the address", newRouter(network, Node{Addr: "n1.example:1"}).LocalAddr(), "n1.example:1")
 }

@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"errors"
+	"fmt"
 	"io"
 	"math"
 	"strings"
@@ -15,16 +17,25 @@ import (
 	"fencepost/scripts/testkit/bubble"
 )
 
-const snapshotData = "state"
+const (
+	snapshotData = "state"
+	copyAddress  = "copy:1"
+)
+
+var errCopy = errors.New("it is a copy")
 
 // A scriptedNode is n1 of three voters: a real Raft behind the real transport, in fake time.
 // It begins with entry 1 of term 1. The test plays the other nodes.
 type scriptedNode struct {
 	*scriptedNetwork
-	t         *testing.T
-	raft      *raft.Raft
-	transport *Transport
-	log       *slowLog
+	t           *testing.T
+	raft        *raft.Raft
+	transport   *Transport
+	log         *slowLog
+	running     atomic.Pointer[raft.Raft]
+	commitLimit atomic.Uint64
+	isCopy      atomic.Bool
+	mustNotLead atomic.Bool
 }
 
 func withNode(t *testing.T, test func(*testing.T, *scriptedNode)) {
@@ -32,11 +43,12 @@ func withNode(t *testing.T, test func(*testing.T, *scriptedNode)) {
 		_, inner := raft.NewInmemTransport(NoAddress("n1"))
 		network := &scriptedNetwork{Network: inner, inbox: make(chan raft.RPC)}
 		n := &scriptedNode{scriptedNetwork: network, t: t, log: &slowLog{InmemStore: raft.NewInmemStore()}}
-		var running atomic.Pointer[raft.Raft]
+		n.commitLimit.Store(math.MaxUint64)
 		n.transport = New(t.Context(), network, Node{
-			ID: "n1", Raft: running.Load, Now: time.Now, SnapshotIdle: 2 * time.Second,
-			CommitLimit:     func() uint64 { return math.MaxUint64 },
-			Leads:           func(uint64, raft.ServerID) bool { return false },
+			ID: "n1", Identity: n, Raft: n.running.Load, Now: time.Now, SnapshotIdle: 2 * time.Second,
+			CommitLimit:     n.commitLimit.Load,
+			Leads:           n.leads,
+			RefusesHandOver: n.mustNotLead.Load,
 			HandleHeartbeat: n.handleHeartbeat,
 		})
 		config := raft.DefaultConfig()
@@ -45,6 +57,7 @@ func withNode(t *testing.T, test func(*testing.T, *scriptedNode)) {
 		config.HeartbeatTimeout = time.Minute
 		config.ElectionTimeout = time.Minute
 		config.LeaderLeaseTimeout = time.Minute
+		config.CommitTimeout = 5 * time.Second
 		snapshots := raft.NewInmemSnapshotStore()
 		err := raft.BootstrapCluster(config, n.log, n.log, snapshots, n.transport, raft.DecodeConfiguration(encodedVoters(3)))
 		if err != nil {
@@ -54,7 +67,8 @@ func withNode(t *testing.T, test func(*testing.T, *scriptedNode)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		running.Store(n.raft)
+		n.running.Store(n.raft)
+		defer time.Sleep(time.Hour) // for messages that are still in flight
 		defer func() { n.raft.Shutdown().Error() }()
 		test(t, n)
 	})
@@ -66,6 +80,79 @@ func (n *scriptedNode) handleHeartbeat(term uint64, handle func()) bool {
 	}
 	handle()
 	return true
+}
+
+func (n *scriptedNode) leads(term uint64, _ raft.ServerID) bool {
+	r := n.running.Load()
+	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
+}
+
+func (n *scriptedNode) AnswerProbe(_ raft.ServerID, from raft.ServerAddress, note []byte) ([]byte, error) {
+	return fmt.Appendf(nil, "%s from %s", note, from), nil
+}
+
+func (n *scriptedNode) Abstains() error {
+	if n.isCopy.Load() {
+		return errCopy
+	}
+	return nil
+}
+
+func (n *scriptedNode) CheckCandidate(_ raft.ServerID, from raft.ServerAddress, done func(error)) {
+	if from == copyAddress {
+		done(errCopy)
+		return
+	}
+	done(nil)
+}
+
+// withLeader has the leader of term 2, with the log committed up to 2. Its Raft sends nothing
+// for five seconds, and never to n4: there the test plays Raft's replication goroutine.
+func withLeader(t *testing.T, test func(*testing.T, *scriptedNode)) {
+	withNode(t, func(t *testing.T, n *scriptedNode) {
+		n.lead()
+		n.takeSent()
+		test(t, n)
+	})
+}
+
+// depose makes the node follow n2 in term 3.
+func (n *scriptedNode) depose() { <-n.send(appendOf(3, 0, 0)) }
+
+func (n *scriptedNode) resign() { n.transport.Resign(2, 0) }
+
+// appendTo sends an append as Raft would.
+func (n *scriptedNode) appendTo(id raft.ServerID, q *raft.AppendEntriesRequest) (answer raft.AppendEntriesResponse, err error) {
+	err = n.transport.AppendEntries(id, NoAddress(id), q, &answer)
+	return answer, err
+}
+
+func (n *scriptedNode) snapshotTo(id raft.ServerID) (answer raft.InstallSnapshotResponse, err error) {
+	err = n.transport.InstallSnapshot(id, NoAddress(id), snapshotOf(2, 9, 2), &answer, strings.NewReader(snapshotData))
+	return answer, err
+}
+
+// start runs a call until it ends or waits.
+func start(call func() error) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- call() }()
+	synctest.Wait()
+	return result
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+// elapse lets time pass, and the node do what is due by then.
+func elapse(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+func expect[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %v, want %v", what, got, want)
+	}
 }
 
 // lead waits until the node has won an election.
@@ -136,49 +223,6 @@ func snapshotOf(term, last, lastTerm uint64) *raft.InstallSnapshotRequest {
 		RPCHeader: headerOf("n2"), SnapshotVersion: 1, Term: term, LastLogIndex: last, LastLogTerm: lastTerm,
 		Configuration: encodedVoters(3), ConfigurationIndex: 1, Size: int64(len(snapshotData)),
 	}
-}
-
-// scriptedNetwork leads to nodes that grant every vote, and accept every append.
-type scriptedNetwork struct {
-	Network
-	inbox       chan raft.RPC
-	heartbeat   func(raft.RPC)
-	unreachable atomic.Bool  // appends fail
-	appends     atomic.Int32 // that were sent
-}
-
-func (s *scriptedNetwork) Consumer() <-chan raft.RPC                 { return s.inbox }
-func (s *scriptedNetwork) SetHeartbeatHandler(handle func(raft.RPC)) { s.heartbeat = handle }
-
-// arrive chooses the entrance as the library's TCP transport does.
-func (s *scriptedNetwork) arrive(t *testing.T, rpc raft.RPC) {
-	if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && q.PrevLogEntry == 0 && len(q.Entries) == 0 && q.LeaderCommitIndex == 0 {
-		s.heartbeat(rpc)
-		return
-	}
-	select {
-	case s.inbox <- rpc:
-	case <-t.Context().Done():
-	}
-}
-
-func (s *scriptedNetwork) AppendEntries(id raft.ServerID, _ raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
-	s.appends.Add(1)
-	if s.unreachable.Load() {
-		return io.EOF
-	}
-	*r = raft.AppendEntriesResponse{RPCHeader: headerOf(id), Term: q.Term, Success: true}
-	return nil
-}
-
-func (s *scriptedNetwork) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
-	*r = raft.RequestPreVoteResponse{RPCHeader: headerOf(id), Term: q.Term, Granted: true}
-	return nil
-}
-
-func (s *scriptedNetwork) RequestVote(id raft.ServerID, _ raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
-	*r = raft.RequestVoteResponse{RPCHeader: headerOf(id), Term: q.Term, Granted: true}
-	return nil
 }
 
 // slowLog is a log whose reads can stall, and whose flushes can take time.

@@ -51,3 +51,33 @@ func TestP9_AnAbsurdTermInAnAnswerIsNoAnswer(t *testing.T) {
 		}
 	}
 }
+
+func TestP9_NothingIsLearnedFromARequestWithAnAbsurdTerm(t *testing.T) {
+	const absurd = math.MaxUint64
+	from := headerOf("n2")
+	for name, message := range map[string]any{
+		"a heartbeat":              appendOf(absurd, 0, 0),
+		"an append":                &raft.AppendEntriesRequest{RPCHeader: from, Term: absurd, LeaderCommitIndex: 9},
+		"an entry":                 appendOf(2, 1, 1, absurd),
+		"an append of old entries": appendOf(absurd, 1, 1, 2),
+		"a snapshot":               snapshotOf(absurd, 9, 2),
+		"a vote":                   &raft.RequestVoteRequest{RPCHeader: from, Term: absurd},
+		"a vote's log":             &raft.RequestVoteRequest{RPCHeader: from, Term: 2, LastLogTerm: absurd},
+		"a pre-vote":               &raft.RequestPreVoteRequest{RPCHeader: from, Term: absurd},
+		"a pre-vote's log":         &raft.RequestPreVoteRequest{RPCHeader: from, Term: 2, LastLogTerm: absurd},
+	} {
+		withNode(t, func(t *testing.T, n *scriptedNode) {
+			answer := <-n.send(message)
+			_, heard := n.transport.Routes()
+			_, commit := n.transport.LeaderCommits()
+			if term := n.raft.CurrentTerm(); answer.Error == nil || term != 1 || len(heard) > 0 || commit > 0 {
+				t.Errorf("%s: got %v, term %d, candidates %v, commit %d", name, answer.Error, term, heard, commit)
+			}
+		})
+	}
+}
+
+func TestTheTermLimitGrowsFromTheYear2000(t *testing.T) {
+	expect(t, "in 1970", TermLimit(time.Unix(0, 0)), firstTerms)
+	expect(t, "after a second", TermLimit(time.Date(2000, 1, 1, 0, 0, 1, 0, time.UTC)), firstTerms+termsPerSecond)
+}

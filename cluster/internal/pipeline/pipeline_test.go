@@ -3,6 +3,7 @@ package pipeline
 import (
 	"errors"
 	"io"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,9 +14,10 @@ import (
 )
 
 type call struct {
-	args *raft.AppendEntriesRequest
-	resp *raft.AppendEntriesResponse
-	err  chan error
+	args     *raft.AppendEntriesRequest
+	resp     *raft.AppendEntriesResponse
+	err      chan error
+	overlaps bool
 }
 
 func (c call) answer(resp raft.AppendEntriesResponse, err error) {
@@ -29,20 +31,23 @@ func (c call) accept() { c.answer(raft.AppendEntriesResponse{Term: 1, Success: t
 // rig is the follower of a pipeline, and reads its answers as Raft does.
 type rig struct {
 	*Pipeline
-	t       *testing.T
-	gap     time.Duration
-	calls   chan call
-	matched chan uint64
-	last    uint64
+	t            *testing.T
+	gap          time.Duration
+	calls        chan call
+	matched      chan uint64
+	last         uint64
+	acknowledged atomic.Int32
+	refusedIn    atomic.Uint64 // the term of the refusal that Raft has got
 }
 
 func (r *rig) Gap() time.Duration { return r.gap }
 
-func (r *rig) Acknowledged(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse, time.Duration, bool) {
+func (r *rig) Acknowledged(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse, time.Duration) {
+	r.acknowledged.Add(1)
 }
 
-func (r *rig) Append(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, _ bool) error {
-	c := call{args, resp, make(chan error)}
+func (r *rig) Append(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, overlaps bool) error {
+	c := call{args, resp, make(chan error), overlaps}
 	r.calls <- c
 	select {
 	case err := <-c.err:
@@ -67,6 +72,7 @@ func (r *rig) decode() {
 		select {
 		case f := <-r.Consumer():
 			if !f.Response().Success || f.Response().Term > 1 {
+				r.refusedIn.Store(f.Response().Term)
 				return
 			}
 			r.matched <- f.Request().PrevLogEntry + uint64(len(f.Request().Entries))
@@ -217,4 +223,69 @@ func TestAnUnsuitableFollowerEndsThePipelineAfterItsAnswer(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	})
+}
+
+func TestOnlyItsOwnAnswerEndsAnAnnouncement(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.add(1)
+		r.add(1)
+		first := r.next(10, 1, 10)
+		second := r.next(11, 1, 0)
+		second.accept()
+		r.add(1)
+		r.next(12, 1, 0)
+		if first.overlaps || !second.overlaps || r.acknowledged.Load() != 1 {
+			t.Errorf("they overlap: %v and %v, and %d are acknowledged", first.overlaps, second.overlaps, r.acknowledged.Load())
+		}
+	})
+}
+
+func TestRaftLearnsOfALaterTermWithoutAnotherAppend(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.add(1)
+		(<-r.calls).answer(raft.AppendEntriesResponse{Term: 2}, nil)
+		if got := r.refusedIn.Load(); got != 2 {
+			t.Errorf("got term %d, want 2", got)
+		}
+	})
+}
+
+func TestAppendsArePaced(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.gap = time.Second
+		for _, c := range []struct {
+			name    string
+			entries []*raft.Log
+			pause   time.Duration
+			err     error
+		}{
+			{"an empty one", nil, 0, io.EOF},
+			{"one that is left out", nil, skipPause, nil},
+			{"entries", []*raft.Log{{}}, r.gap, io.EOF},
+		} {
+			began := time.Now()
+			future, _ := r.AppendEntries(&raft.AppendEntriesRequest{Entries: c.entries}, new(raft.AppendEntriesResponse))
+			if got := time.Since(began); got != c.pause {
+				t.Errorf("%s: a pause of %s, want %s", c.name, got, c.pause)
+			}
+			defer func() { // nobody answers
+				if err := future.Error(); !errors.Is(err, c.err) {
+					t.Errorf("%s: got %v, want %v", c.name, err, c.err)
+				}
+			}()
+		}
+	})
+}
+
+func TestAClosedPipelineSendsNothingAndKeepsItsFirstError(t *testing.T) {
+	for failure, want := range map[error]error{nil: raft.ErrPipelineShutdown, io.EOF: io.EOF} {
+		withRig(t, func(t *testing.T, r *rig) {
+			r.add(1)
+			(<-r.calls).answer(raft.AppendEntriesResponse{Success: failure == nil}, failure)
+			r.Close()
+			if err := <-r.add(1); !errors.Is(err, want) || len(r.calls) > 0 {
+				t.Errorf("got %v and %d appends, want %v", err, len(r.calls), want)
+			}
+		})
+	}
 }
