@@ -51,6 +51,7 @@ func TestP9_WhichAnnouncementsShowThatAFollowerIsCurrent(t *testing.T) {
 		"an index that is not applied":  {appends{commit(21, appendOf(2, 21, 2))}, 0, 21},
 		"a former leader":               {appends{commit(12, appendOf(1, 12, 1))}, 0, 11},
 		"after an append without index": {appends{appendOf(2, 11, 2, 2), commit(12, appendOf(2, 12, 2))}, time.Second, 12},
+		"a leader's first message":      {appends{commit(12, appendOf(3, 12, 3))}, 0, 12},
 		"a leader without an entry":     {appends{commit(12, appendOf(3, 12, 2)), commit(13, appendOf(3, 12, 2, 2))}, 0, 13},
 		"a leader without a commit":     {appends{commit(12, appendOf(3, 12, 2, 3)), commit(12, appendOf(3, 13, 3))}, 0, 12},
 		"a leader with a commit":        {appends{commit(12, appendOf(3, 12, 2)), commit(13, appendOf(3, 12, 2, 3))}, 2 * time.Second, 13},

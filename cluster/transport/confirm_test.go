@@ -91,3 +91,37 @@ func TestP9_ALeaderIsCurrentAsOfSendingWhatAMajorityHasAnswered(t *testing.T) {
 		expect(t, "the time", n.transport.CurrentAt(2, nil), sent)
 	})
 }
+
+func TestRoundsOfHeartbeatsAreSpreadOverTheRoundTrip(t *testing.T) {
+	for roundTrip, gap := range map[time.Duration]time.Duration{100 * time.Millisecond: 100 * time.Millisecond / roundsPerTrip, time.Second: maxRoundGap} {
+		withLeader(t, func(t *testing.T, n *scriptedNode) {
+			n.delayAnswers(roundTrip)
+			<-n.startRead()
+			n.startRead()
+			n.takeSent()
+			n.startRead()
+			elapse(gap - 1)
+			expect(t, "heartbeats within the gap", len(n.takeSent()), 0)
+			elapse(1)
+			expect(t, "heartbeats after it", len(n.takeSent()), 2)
+		})
+	}
+}
+
+func TestAnExtraHeartbeatFreesOnlyItsOwnSlot(t *testing.T) {
+	e := &extraHeartbeats{inFlight: map[raft.ServerID]int{}}
+	e.reserve("n2")
+	e.reserve("n2")
+	e.release("n2")
+	expect(t, "in flight", e.inFlight["n2"], 1)
+	e.release("n2")
+	expect(t, "voters on record", len(e.inFlight), 0)
+}
+
+func TestExtraHeartbeatsHaveTheirOwnConnectionsAndDropWrongOnes(t *testing.T) {
+	network := new(oneNode)
+	e := &extraHeartbeats{router: newRouter(network, Node{Addr: "n1:1"})}
+	expect(t, "accepted", e.send(raft.Server{ID: "n3"}, 0), false)
+	expect(t, "on their own connections", network.extras, 1)
+	expect(t, "redialled", len(network.redialled), 1)
+}

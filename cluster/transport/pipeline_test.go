@@ -184,3 +184,41 @@ func TestP9_APipelinedAppendAnnouncesThePresentCommitIndexOfItsOwnTerm(t *testin
 		expect(t, "as a follower", refreshed(3), 1)
 	})
 }
+
+func TestTheAppendGapNeedsAMeasuredMajority(t *testing.T) {
+	withNode(t, func(t *testing.T, n *scriptedNode) {
+		expect(t, "at a follower", n.transport.AppendGap(), 0)
+		n.lead()
+		for _, id := range []raft.ServerID{"n4", "n5"} {
+			expect(t, "adding a voter", n.raft.AddVoter(id, NoAddress(id), 0, 0).Error(), nil)
+		}
+		synctest.Wait()
+		n.measure("n2", 100*time.Millisecond, 0)
+		expect(t, "with two of five", n.transport.AppendGap(), 0)
+		n.measure("n3", 100*time.Millisecond, 0)
+		expect(t, "there is one with three", n.transport.AppendGap() > 0, true)
+	})
+}
+
+func TestP7_APipelineEndsWhenTheFollowersDiskBecomesSlow(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		node := &distantNode{roundTrip: 100 * time.Millisecond, address: orderingAddress}
+		p, err := leaderOf(t, node).AppendEntriesPipeline("f", "f:1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer p.Close()
+		node.flush = 200 * time.Millisecond
+		for index := uint64(8); index < 50; index++ {
+			empty := appendOf(1, index+1, 1) // says nothing about the disk
+			for _, q := range []*raft.AppendEntriesRequest{entryAfter(index), empty, empty} {
+				go func() { <-p.Consumer() }()
+				if _, err := p.AppendEntries(q, new(raft.AppendEntriesResponse)); err != nil {
+					return
+				}
+				elapse(time.Second)
+			}
+		}
+		t.Error("the pipeline goes on")
+	})
+}

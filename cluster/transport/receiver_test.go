@@ -1,10 +1,13 @@
 package transport
 
 import (
+	"io"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"fencepost/scripts/testkit/bubble"
 )
 
 // preVoteOf and voteOf return requests for term 3, from a candidate with a longer log.
@@ -83,5 +86,26 @@ func TestAMessageWaitsUntilRaftHasStarted(t *testing.T) {
 		n.transport.Close()
 		elapse(contactLook)
 		expect(t, "answers after a start that has failed", len(last), 0)
+	})
+}
+
+func TestATransportWorksWithoutTheOptionalPartsOfItsNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, inner := raft.NewInmemTransport("a:1")
+		n := &scriptedNode{t: t, scriptedNetwork: &scriptedNetwork{Network: inner, inbox: make(chan raft.RPC)}}
+		transport := New(t.Context(), n.scriptedNetwork, Node{Now: time.Now})
+		defer transport.Close()
+		for _, message := range []any{new(raft.RequestPreVoteRequest), snapshotOf(2, 9, 2)} {
+			n.send(message)
+			rpc := <-transport.Consumer()
+			expect(t, "the message", rpc.Command, message)
+			if rpc.Reader != nil {
+				expect(t, "reading the snapshot", errorOf(io.ReadAll(rpc.Reader)), nil)
+			}
+		}
+		onSend(n, func(raft.ServerID, *raft.RequestVoteRequest, *raft.RequestVoteResponse) error { return io.EOF })
+		expect(t, "a vote", transport.RequestVote("n2", "", new(raft.RequestVoteRequest), new(raft.RequestVoteResponse)), io.EOF)
+		expect(t, "a read", transport.ConfirmLeader(t.Context(), 2), raft.ErrLeadershipLost)
+		expect(t, "the gap", transport.AppendGap(), 0)
 	})
 }

@@ -15,6 +15,7 @@ type oneNode struct {
 	announced
 	dialled   raft.ServerAddress
 	redialled []raft.ServerAddress
+	extras    int
 }
 
 func (n *oneNode) AppendEntries(_ raft.ServerID, to raft.ServerAddress, _ *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
@@ -30,6 +31,7 @@ func (*oneNode) InstallSnapshot(_ raft.ServerID, _ raft.ServerAddress, _ *raft.I
 func (n *oneNode) redial(at raft.ServerAddress) { n.redialled = append(n.redialled, at) }
 
 func (n *oneNode) sendExtraHeartbeat(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	n.extras++
 	return n.AppendEntries(id, to, q, r)
 }
 

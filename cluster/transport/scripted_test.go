@@ -70,6 +70,9 @@ func withNode(t *testing.T, test func(*testing.T, *scriptedNode)) {
 		n.running.Store(n.raft)
 		defer time.Sleep(time.Hour) // for messages that are still in flight
 		defer func() { n.raft.Shutdown().Error() }()
+		// Raft's timers would keep fake time running for ever.
+		watchdog := time.AfterFunc(30*time.Minute, func() { panic(t.Name() + " is stuck") })
+		defer watchdog.Stop()
 		test(t, n)
 	})
 }

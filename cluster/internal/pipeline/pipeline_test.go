@@ -42,7 +42,7 @@ type rig struct {
 
 func (r *rig) Gap() time.Duration { return r.gap }
 
-func (r *rig) Acknowledged(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse, time.Duration) {
+func (r *rig) Acknowledged(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse, time.Duration, bool) {
 	r.acknowledged.Add(1)
 }
 
