@@ -214,3 +214,19 @@ func TestRestartsAsRemoved(t *testing.T) {
 		t.Error("it opens a watch")
 	}
 }
+
+// The runbook quotes this line of an empty node's status.
+func TestAJoinWithoutALeaderFailsInPlainWords(t *testing.T) {
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, `{"title":"No leader can be reached","status":503,"code":"no_leader"}`, http.StatusServiceUnavailable)
+	}))
+	defer member.Close()
+	n := newNode(DefaultConfig(), http.DefaultTransport)
+	defer n.close()
+
+	err := n.registrar.askOneToJoin(t.Context(), member.URL)
+
+	if err == nil || !strings.HasSuffix(err.Error(), ": No leader can be reached") {
+		t.Errorf("got %v", err)
+	}
+}
