@@ -69,8 +69,8 @@ func (b *reorderBuffer) next(network <-chan raft.RPC, closed <-chan struct{}) (r
 				return rpc, true
 			default:
 			}
-			if rpc, ok := b.release(); ok {
-				return rpc, true
+			if rpc, ok := b.take(b.isDue); ok {
+				return b.withSuccessors(rpc, closed), true
 			}
 			overdue = time.After(time.Until(b.held[0].deadline))
 		}
@@ -85,10 +85,26 @@ func (b *reorderBuffer) next(network <-chan raft.RPC, closed <-chan struct{}) (r
 	}
 }
 
-// release takes out an append that hold would no longer get, or no longer keep.
-func (b *reorderBuffer) release() (raft.RPC, bool) {
+// isDue reports whether a held append can now be delivered, or must be refused.
+func (b *reorderBuffer) isDue(rpc raft.RPC) bool {
+	return b.broken.Load() || !b.isEarly(rpc.Command)
+}
+
+// withSuccessors joins an append with the held ones that continue it.
+func (b *reorderBuffer) withSuccessors(rpc raft.RPC, closed <-chan struct{}) raft.RPC {
+	for {
+		successor, ok := b.take(func(held raft.RPC) bool { return continues(rpc, held) })
+		if !ok {
+			return rpc
+		}
+		rpc = join(rpc, successor, closed)
+	}
+}
+
+// take removes the oldest held append that matches.
+func (b *reorderBuffer) take(matches func(raft.RPC) bool) (raft.RPC, bool) {
 	for i, h := range b.held {
-		if b.broken.Load() || !b.isEarly(h.rpc.Command) {
+		if matches(h.rpc) {
 			b.held = slices.Delete(b.held, i, i+1)
 			return h.rpc, true
 		}

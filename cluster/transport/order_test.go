@@ -115,12 +115,12 @@ func TestAHeldAppendDelaysNoOtherMessage(t *testing.T) {
 	}
 }
 
-func TestAVoteRequestOvertakesAppendsThatWereHeld(t *testing.T) {
+func TestAVoteRequestOvertakesAHeldAppendThatIsDue(t *testing.T) {
 	withFollower(t, func(t *testing.T, n *scriptedNode) {
 		n.log.flush.Store(int64(time.Millisecond))
-		for prev := uint64(10); prev >= 2; prev-- {
-			n.send(overlapping(prev, 2))
-		}
+		n.hold(overlapping(4, 2))
+		n.send(overlapping(2, 2))
+		n.send(overlapping(3, 2))
 		began := time.Now()
 		<-n.send(&raft.RequestVoteRequest{RPCHeader: headerOf("n3"), Term: 3})
 		if took := time.Since(began); took > 2*time.Millisecond {
