@@ -26,7 +26,7 @@ func checkStored(f *storedFiles) error {
 		First: s.first, Last: s.last, Entry: s.at,
 	}
 	if err := log.Check(); err != nil {
-		return adviseWipe(fmt.Errorf("the log in %s cannot be trusted: %w", f.dir, err))
+		return adviseWipe(fmt.Errorf("the log in %s is damaged: %w", f.dir, err))
 	}
 	for _, d := range s.snapshot.damaged {
 		if err := os.RemoveAll(d.path); err != nil {

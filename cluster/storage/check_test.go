@@ -69,7 +69,7 @@ func TestP9_ALogThatIsAheadOfItsTermIsRefused(t *testing.T) {
 		"a snapshot": madeLog(t, ticks(t, 2), 5, 3, 0),
 	} {
 		for range 2 { // the first start does not raise the term
-			wantError(t, startError(t, dir), "is in term 2, but has "+what+" of term 3", "Either its term and vote were lost", "0.5.0 or older", "wipe the data directory")
+			wantError(t, startError(t, dir), "is damaged: it is in term 2, but has "+what+" of term 3", "Either its term and vote were lost", "0.5.0 or older", "wipe the data directory")
 		}
 		must(t, readError(dir)) // it may be the only survivor
 	}
@@ -77,7 +77,7 @@ func TestP9_ALogThatIsAheadOfItsTermIsRefused(t *testing.T) {
 
 func TestP9_ImpossibleSettingsAreRefused(t *testing.T) {
 	for want, edit := range map[string]func(raft.StableStore) error{
-		"has voted in term 3": func(s raft.StableStore) error {
+		"is damaged: it is in term 0, but has voted in term 3": func(s raft.StableStore) error {
 			return setValue(s, []byte("LastVoteTerm"), binary.BigEndian.AppendUint64(nil, 3))
 		},
 		"has 9 bytes":    func(s raft.StableStore) error { return setValue(s, []byte(termKey), make([]byte, 9)) },

@@ -23,7 +23,7 @@ func (l Log) Check() error {
 		return err
 	}
 	if l.Term < l.VotedInTerm {
-		return fmt.Errorf("its term is damaged: it is in term %d, but has voted in term %d", l.Term, l.VotedInTerm)
+		return fmt.Errorf("it is in term %d, but has voted in term %d", l.Term, l.VotedInTerm)
 	}
 	if l.Term < l.SnapshotTerm {
 		return l.laterTermError("a snapshot", l.SnapshotTerm)
