@@ -82,7 +82,7 @@ export class Cluster {
     this.pool = new Pool(settings);
     this.warmer = new Warmer(this.pool);
     this.members = new Members(this.pool, settings, this.warmer);
-    this.hints = new LeaderHints(this.pool);
+    this.hints = new LeaderHints(this.pool, this.members);
     const size = Math.min(MAX_CALLS, Math.ceil(descriptorLimit() / DESCRIPTORS_PER_CALL));
     this.#gates = { call: new Gate(size), release: new Gate(size) };
   }

@@ -1,4 +1,5 @@
 import type { Purpose } from "./descriptors.js";
+import type { Members } from "./members.js";
 import { type Answer, LINGER_MS, type Message, type Node } from "./node.js";
 import type { Pool } from "./pool.js";
 import { now, type Signal } from "./time.js";
@@ -15,22 +16,25 @@ export class LeaderHints {
   /** Whether a check is under way. */
   checking = false;
   readonly #pool: Pool;
+  readonly #members: Members;
   readonly #backoffs = new WeakMap<Node, { until: number; pauseMs: number }>();
 
-  constructor(pool: Pool) {
+  constructor(pool: Pool, members: Members) {
     this.#pool = pool;
+    this.#members = members;
   }
 
   /** Takes the answer that settled a call. The signal ends the check. */
   follow(from: Node, answer: Answer, purpose: Purpose | undefined, signal: Signal): void {
     const hint = answer.headers["fencepost-leader"];
     if (typeof hint !== "string" || this.checking) return;
-    if (this.#pool.answers === 1) return; // a program that makes one call needs no second connection
     const renewal = purpose === "renewal";
     // After a failover, all holders would make their handshakes at once. The warmer connects later.
     const candidates = this.#pool.hinted(from, hint).filter((node) => !renewal || !node.needsHandshake);
     const [leader] = candidates.sort((a, b) => this.#dueAt(a) - this.#dueAt(b));
     if (!leader || now() < this.#dueAt(leader)) return;
+    if (!renewal) this.#members.hurry();
+    if (!this.#members.includes(from)) return;
     // Calls can't reuse the connection of a ping.
     void this.#moveIfReady(from, leader, renewal ? "ping" : "call", signal);
   }

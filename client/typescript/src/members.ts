@@ -40,6 +40,8 @@ export class Members {
   readonly #polls = new Schedule(5000);
   #probes = new Schedule(600_000);
   #told = { cluster: "", index: 0, urls: [] as string[] };
+  #addresses: string[] = [];
+  #hurried = false;
   #anyLeft = false;
   #users = 0;
   #polling = new Scope();
@@ -58,6 +60,16 @@ export class Members {
   /** Aborts when the client falls idle. It ends background requests, which would keep the process alive. */
   get inUse(): Signal {
     return this.#polling.signal;
+  }
+
+  /** Whether the cluster has named a node as a member. Any other may be a gateway that must be used. */
+  includes(node: Node): boolean {
+    return this.#addresses.some((address) => node.isAt(`${node.url.protocol}//${address}`));
+  }
+
+  /** Lets the first poll open a connection. A busy client would otherwise learn the members only after seconds. */
+  hurry(): void {
+    this.#hurried = true;
   }
 
   /** Notes how long the latest renewal has taken, with all its attempts. */
@@ -106,7 +118,8 @@ export class Members {
     const began = now();
     for (;;) {
       const node = await this.#pool.pick(signal);
-      if (!node.busy || signal.aborted || now() - began >= MAX_BUSY_WAIT_MS) return node;
+      const urgent = this.#hurried && this.#polledAt === -Infinity;
+      if (!node.busy || urgent || signal.aborted || now() - began >= MAX_BUSY_WAIT_MS) return node;
       await sleep(BUSY_CHECK_MS, signal, { ref: false });
     }
   }
@@ -131,10 +144,8 @@ export class Members {
     if (!cluster?.cluster_id || cluster.nodes.length === 0) return;
     if (cluster.cluster_id === this.#told.cluster && cluster.index < this.#told.index) return; // this node lags
 
-    const urls = cluster.nodes
-      .slice(0, MAX_MEMBERS)
-      .map((member) => baseUrl(`${node.url.protocol}//${member.http_addr}`))
-      .sort();
+    this.#addresses = cluster.nodes.slice(0, MAX_MEMBERS).map((member) => member.http_addr);
+    const urls = this.#addresses.map((address) => baseUrl(`${node.url.protocol}//${address}`)).sort();
     if (urls.join() !== this.#told.urls.join()) this.#probes = new Schedule(this.#probes.maxMs);
     this.#anyLeft ||= this.#told.urls.some((url) => !urls.includes(url));
     this.#told = { cluster: cluster.cluster_id, index: cluster.index, urls };

@@ -14,7 +14,7 @@ import { FakeNode, refuse, until } from "./fakenode.js";
 // An import would be read-only.
 const time = module.require("../src/time.js") as typeof Time;
 
-/** Starts a leader, and a client that has had one answer from a follower. The client's clock moves only with `clock.ms`. */
+/** Starts a leader, and a client that uses a follower. The client's clock moves only with `clock.ms`. */
 async function start(t: TestContext, { tls = true, followerUrl = "" } = {}) {
   const clock = { ms: 1 };
   t.mock.method(time, "now", () => clock.ms);
@@ -24,6 +24,7 @@ async function start(t: TestContext, { tls = true, followerUrl = "" } = {}) {
   const { pool, hints } = cluster;
   const [follower, leader] = pool.nodes as [Node, Node];
   t.mock.getter(follower, "connected", () => true);
+  t.mock.method(cluster.members, "includes", () => true);
   const signal = new Scope();
   t.after(() => signal.abort());
   await pool.pick(signal);
@@ -38,7 +39,6 @@ async function start(t: TestContext, { tls = true, followerUrl = "" } = {}) {
     await until("the check has ended", () => !hints.checking);
     return pool.pick(signal);
   };
-  assert.ok(!hint(), "the first call has started a check");
   return { clock, fake, cluster, pool, follower, leader, signal, hint, afterCheck };
 }
 

@@ -9,10 +9,11 @@ import (
 	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/clienttest"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/relay"
 	"fencepost/scripts/testkit/testtools"
 )
 
-func TestWritesGoToTheLeader(t *testing.T) {
+func TestWritesGoToTheLeaderButNotPastAGateway(t *testing.T) {
 	t.Parallel()
 	for name, secure := range map[string]bool{"plain": false, "TLS": true} {
 		t.Run(name, func(t *testing.T) {
@@ -28,6 +29,15 @@ func TestWritesGoToTheLeader(t *testing.T) {
 			s.Env = append(s.Env, "FENCEPOST_ENDPOINTS="+strings.Join(leaderLast, ","), "FENCEPOST_TLS_CA="+cluster.CAFile, "FENCEPOST_AUTH_TOKEN="+cluster.Token)
 
 			s.Expect("at the leader", "node", "leader.cjs")
+
+			gateway, err := relay.New("127.0.0.1:0", cluster.Leader().HTTP)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer gateway.Close()
+			scheme, _, _ := strings.Cut(leaderLast[0], ":")
+			s.Env = append(s.Env, "FENCEPOST_ENDPOINTS="+scheme+"://"+gateway.Addr()+","+cluster.Endpoints())
+			s.Expect("300 writes were forwarded", "node", "leader.cjs", "300")
 		})
 	}
 }
