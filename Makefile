@@ -105,7 +105,7 @@ test-rest: ## what 'make test' leaves out: most tests with real processes, the s
 race: ## the tests with the race detector (TESTFLAGS=-short=false: at full size)
 	GO=$(GO) scripts/test.sh race $(TESTFLAGS)
 
-sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000; about ten minutes)
+sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000 ROUND_TRIP=30ms; about ten minutes; COVERAGE=1: list the code that never ran)
 	NODES=$(NODES) scripts/sim.sh
 
 chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (needs Linux; NODES=5 NEMESIS=kill-leader,power-cut HITS=20; SECURE=1: with TLS and permissions)

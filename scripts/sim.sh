@@ -4,7 +4,8 @@
 # "N passed, N failed", of simulated clusters; exit 1 if any failed.
 #
 # Environment: NODES (3 or 5); FAILOVERS; SEED (of the time), the first one; SIM_DIR (a new directory),
-# where the evidence of a failure is left.
+# where the evidence of a failure is left; ROUND_TRIP (8ms to 30ms) makes the nodes of all clusters distant.
+# COVERAGE=1 prints the coverage of cluster/... and fsm, of all runs that have used this SIM_DIR.
 set -euo pipefail
 unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -15,23 +16,30 @@ if [[ $SIM_NODES != [35] ]]; then
   echo "sim: NODES must be 3 or 5, not '$SIM_NODES'" >&2
   exit 2
 fi
+export SIM_ROUND_TRIP=${ROUND_TRIP:-}
 seed=${SEED:-$(($(date +%s) % 1000000 * 1000))}
 jobs=$(nproc)
 work=$(mktemp -d)
 export SIM_DIR=${SIM_DIR:-$work}
+mkdir -p "$SIM_DIR"
 pids=()
 trap 'for p in "${pids[@]}"; do kill "$p" 2>/dev/null || true; done' EXIT
 
-go test -c -o "$work/sim.test" ./scripts/tests/sim
+build=(go test -c -o "$work/sim.test")
+if [[ ${COVERAGE:-} == 1 ]]; then build+=(-covermode set -coverpkg './cluster/...,./fsm/...'); fi
+"${build[@]}" ./scripts/tests/sim
 began=$SECONDS
 for ((i = 0; i < jobs; i++)); do
+  flags=(-test.run TestWorlds -test.v -test.timeout 6h)
+  if [[ ${COVERAGE:-} == 1 ]]; then flags+=(-test.coverprofile "$SIM_DIR/$SIM_NODES-$seed-$i.cover"); fi
   GOGC=${GOGC:-400} SIM_FAILOVERS=$(((failovers + jobs - 1) / jobs)) SIM_SEED=$((seed + i * 100000)) \
-    "$work/sim.test" -test.run TestWorlds -test.v -test.timeout 6h >"$work/out.$i" 2>&1 &
+    "$work/sim.test" "${flags[@]}" >"$work/out.$i" 2>&1 &
   pids+=($!)
 done
 failed=0
 for p in "${pids[@]}"; do wait "$p" || failed=1; done
 pids=()
+if [[ ${COVERAGE:-} == 1 ]] && ((!failed)); then scripts/sim-coverage.sh "$SIM_DIR"/*.cover; fi
 # total adds up what the processes have printed under a name.
 total() { awk -F'\t' -v name="$1" '$1 == name {n += $2} END {print n + 0}' "$work"/out.*; }
 grep -hoE '^(landed|total) [^'$'\t'']+' "$work"/out.* | sort -u | while IFS= read -r name; do

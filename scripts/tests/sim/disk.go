@@ -39,19 +39,20 @@ type disk struct {
 	truncated []*raft.Log // the end of the log, deleted since the last append
 	compacted []*raft.Log // its front, deleted last
 
-	full          atomic.Bool // appends and snapshots fail
-	failedAppends atomic.Int64
+	full           atomic.Bool // appends and snapshots fail
+	failedAppends  atomic.Int64
+	stalledReaders atomic.Int32
 }
 
 func newDisk(rng *rand.Rand, w *written) *disk {
 	return &disk{logs: raft.NewInmemStore(), rng: rng, written: w}
 }
 
-// sound says that the disk is not slow, hung or full.
+// sound says that the disk is not slow, hung or full, and that no reader is stalled.
 func (d *disk) sound() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.each == 0 && d.hang == nil && !d.full.Load()
+	return d.each == 0 && d.hang == nil && !d.full.Load() && d.stalledReaders.Load() == 0
 }
 
 // crash loses what is under way.
@@ -302,6 +303,11 @@ func (m *mounted) set(write func() error) error {
 		return nil
 	}
 	return write()
+}
+
+func (m *mounted) storedTerm() uint64 {
+	term, _ := m.logs.GetUint64([]byte("CurrentTerm"))
+	return term
 }
 
 // termAt is the term of an entry, by a snapshot or the log; 0: the disk has none there.

@@ -4,7 +4,7 @@
 // Nodes, HTTP API and Go client are the real ones. Disk, network and clocks are simulated: a
 // disk can be slow, hang, and lose what was being written. Links can be cut in one
 // direction and delayed. A request between nodes can arrive long after its sender gave up (late.go).
-// Clocks can run fast or slow.
+// Clocks can run fast or slow, and a goroutine can stall between two reads of the log (logreads.go).
 //
 // A world ([Run]) is one cluster with its clients. It starts with empty disks. Clients work while
 // faults happen. Then all faults end, and the cluster must make progress within a

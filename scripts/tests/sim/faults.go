@@ -21,7 +21,7 @@ type fault struct {
 // judged.
 const restores = "a backup is restored"
 
-// faults are all that a world may meet. The numbers are those of docs/internals/evidence.md.
+// faults are all that a world may meet.
 var faults = []fault{
 	{"leader crashes", 10, crashLeader},
 	{"a node crashes", 3, crashAny},
@@ -56,6 +56,9 @@ var faults = []fault{
 	{"all nodes move", 1, moveAll},
 	{"late replies keep a replaced leader in office", 6, delayReplies},
 	{"a firewall drops all that arrives at a node", 2, firewallAny},
+	{"the cluster shrinks and grows", 4, resize},
+	{"leader is cut off during a burst", 6, cutBusyLeader},
+	{"a minority returns link by link", 6, returnLinkByLink},
 }
 
 // faultsOfFive leave a majority only in a cluster of five.
@@ -73,7 +76,7 @@ func faultsFor(nodes int) []fault {
 }
 
 // torment lands faults, one after the other and sometimes two at once. A third of them meet an
-// operator's command.
+// operator's command, and a sixth meet stalled readers of the leader's log.
 func (w *world) torment(landed map[string]int) {
 	r := w.newRand()
 	var mu sync.Mutex // guards landed
@@ -95,11 +98,15 @@ func (w *world) torment(landed map[string]int) {
 			})
 			time.Sleep(-offset)
 		}
+		if r.IntN(6) == 0 {
+			w.stallReaders(r)
+		}
 		land(w.draw(faultsFor(len(w.hosts)), r), r)
 	}
 	w.lateMessages.active.Store(w.opts.Faults > 0)
 	for range w.opts.Faults {
 		if r.IntN(loneEvery) == 0 {
+			w.awaitReaders()
 			land(drawFault(loneFaults, r), r)
 			continue
 		}
@@ -119,6 +126,10 @@ func (w *world) torment(landed map[string]int) {
 	if w.opts.Faults > 0 && w.trySlowDisks(r) {
 		landed[slowDisksTrial]++
 	}
+	if w.opts.Faults > 0 && w.tryCommitStall(r) {
+		landed[commitStallTrial]++
+	}
+	maps.Copy(landed, w.effects.all())
 	w.load.mischief.mu.Lock()
 	defer w.load.mischief.mu.Unlock()
 	for what, n := range w.load.mischief.counts {

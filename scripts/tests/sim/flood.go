@@ -29,7 +29,7 @@ func flood(w *world, r *rand.Rand) bool {
 	for i := range floodClients {
 		url := w.load.urls[i%len(w.load.urls)] + "/v1/renew"
 		wg.Go(func() {
-			for ; time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+			for ; time.Now().Before(end); time.Sleep(40 * time.Millisecond) {
 				resp, err := client.Post(url, "application/json", strings.NewReader(body))
 				if err != nil {
 					continue // another fault's doing

@@ -41,14 +41,15 @@ type host struct {
 
 // process is one boot of a node.
 type process struct {
-	node    *cluster.Node
-	handler *httpapi.Handler
-	server  *http.Server
-	served  chan struct{}
-	trans   *raft.InmemTransport
-	end     context.CancelFunc // of the transport's messages
-	exited  chan string        // buffer of one: why the node wanted to end
-	gone    chan struct{}
+	node      *cluster.Node
+	inspector *inspector
+	handler   *httpapi.Handler
+	server    *http.Server
+	served    chan struct{}
+	trans     *raft.InmemTransport
+	end       context.CancelFunc // of the transport's messages
+	exited    chan string        // buffer of one: why the node wanted to end
+	gone      chan struct{}
 }
 
 // start boots the node from its disk. Its clock runs fast or slow by up to a
@@ -83,11 +84,12 @@ func (h *host) start() error {
 	rate := 1 + maxDrift*(2*w.float()-1)
 	booted := time.Now()
 	store := h.disk.mount()
+	p.inspector = &inspector{mounted: store, w: w, name: h.name, life: life, readStalls: make(chan time.Duration), compact: make(chan struct{}, 1)}
 	nodes := &http.Transport{DialContext: w.lateMessages.dialer(h.name), MaxIdleConnsPerHost: 64, Proxy: w.lateRegistration}
 	var err error
 	p.node, err = cluster.OpenOn(cfg, cluster.StandIns{
-		ID: h.id, ClusterID: "sim", Voters: voters, Logs: &inspector{mounted: store, w: w, name: h.name, life: life}, Stable: store, HasRoom: store.hasRoom, Snapshots: store,
-		Transport: &transport{memraft.New(p.trans), w.net, h.name, life, w.lateMessages},
+		ID: h.id, ClusterID: "sim", Voters: voters, Logs: p.inspector, Stable: store, HasRoom: store.hasRoom, Snapshots: p.inspector,
+		Transport: &transport{memraft.New(p.trans), w.net, h.name, life, w.lateMessages, p.inspector},
 		Peers:     nodes,
 		Clock:     func() time.Time { return booted.Add(time.Duration(float64(time.Since(booted)) * rate)) },
 	})
@@ -168,6 +170,7 @@ func (h *host) finish(p *process) {
 	p.end()
 	_ = p.server.Close()
 	p.handler.Close()
+	p.inspector.awaitApplied()
 	_ = p.node.Close() // of a crash: what it still writes goes nowhere
 	<-p.served
 	_ = p.trans.Close()

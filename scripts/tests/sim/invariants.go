@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -66,6 +67,10 @@ type inspector struct {
 	name  string
 	life  context.Context
 	found sync.Once
+
+	applying   atomic.Bool        // the state machine is at an entry
+	readStalls chan time.Duration // for the next reader of the log
+	compact    chan struct{}      // buffer of one: see compactSoon
 }
 
 // find ignores what a process does after its crash.
@@ -102,8 +107,57 @@ func (in *inspector) Started(r *raft.Raft) {
 func (in *inspector) compactOften(r *raft.Raft) {
 	rng := in.w.newRand()
 	for in.life.Err() == nil {
-		rest(in.life, between(rng, 0, 6*time.Second))
+		select {
+		case <-time.After(between(rng, 0, 6*time.Second)):
+		case <-in.compact:
+		case <-in.life.Done():
+			return
+		}
 		_ = r.Snapshot().Error() // there may be nothing new
+	}
+}
+
+// compactSoon brings the next snapshot forward, in a world with short logs.
+func (in *inspector) compactSoon() {
+	select {
+	case in.compact <- struct{}{}:
+	default:
+	}
+}
+
+// StoreLogs checks that entries fit the stored term, and follow the same entry as on all other disks.
+func (in *inspector) StoreLogs(entries []*raft.Log) error {
+	first, last := entries[0], entries[len(entries)-1]
+	if term := in.storedTerm(); last.Term > term {
+		in.find("stores entry %d of term %d while it is in term %d", last.Index, last.Term, term)
+	}
+	var before raft.Log
+	want := in.w.written.termBefore(position{first.Index, first.Term})
+	if want != 0 && in.mounted.GetLog(first.Index-1, &before) == nil && before.Term != want {
+		in.find("stores entry %d behind one of term %d, and another node behind one of term %d", first.Index, before.Term, want)
+	}
+	return in.mounted.StoreLogs(entries)
+}
+
+// Create counts the snapshots that contradict the log.
+func (in *inspector) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
+	if own := in.d.termAt(index); own != 0 && own != term {
+		in.w.effects.count(snapshotMeetsDivergent)
+	}
+	return in.mounted.Create(version, index, term, c, cIndex, trans)
+}
+
+// checkSent checks that a message has nothing of a later leader's log.
+func (in *inspector) checkSent(request any) {
+	switch q := request.(type) {
+	case *raft.AppendEntriesRequest:
+		if q.PrevLogTerm > q.Term || slices.ContainsFunc(q.Entries, func(e *raft.Log) bool { return e.Term > q.Term }) {
+			in.find("sends an append of term %d from the log of a later term", q.Term)
+		}
+	case *raft.InstallSnapshotRequest:
+		if q.LastLogTerm > q.Term {
+			in.find("sends a snapshot of term %d in term %d", q.LastLogTerm, q.Term)
+		}
 	}
 }
 
@@ -146,7 +200,7 @@ func (in *inspector) checkRaft(r *raft.Raft, cache *storedMembers) error {
 	want := snapshot.Configuration.Servers
 	for _, index := range slices.Backward(in.w.written.memberChanges()) {
 		var entry raft.Log
-		if index <= snapshot.Index || in.GetLog(index, &entry) != nil || entry.Type != raft.LogConfiguration {
+		if index <= snapshot.Index || in.mounted.GetLog(index, &entry) != nil || entry.Type != raft.LogConfiguration {
 			continue
 		}
 		at := position{index, entry.Term}
@@ -165,6 +219,14 @@ func (in *inspector) checkRaft(r *raft.Raft, cache *storedMembers) error {
 	return nil
 }
 
+// awaitApplied waits until the state machine has taken the entries that are queued for it. A Raft that
+// shuts down never answers their futures, and a goroutine that waits for one keeps its whole world in memory.
+func (in *inspector) awaitApplied() {
+	for in.applying.Load() {
+		time.Sleep(time.Millisecond)
+	}
+}
+
 // inspectedFSM checks each entry that a process applies.
 type inspectedFSM struct {
 	raft.FSM
@@ -173,6 +235,8 @@ type inspectedFSM struct {
 }
 
 func (f *inspectedFSM) Apply(entry *raft.Log) any {
+	f.in.applying.Store(true)
+	defer f.in.applying.Store(false)
 	result := f.FSM.Apply(entry)
 	if result == nil || !f.in.live() { // it was not applied
 		return result

@@ -37,7 +37,7 @@ func lateName(how, kind string) string { return how + " " + kind }
 
 // lateKinds are the names under which a long run must have counted arrivals.
 func lateKinds() (names []string) {
-	for _, kind := range []raftKind{emptyAppends, appends, memberChanges, snapshots, probes, preVotes, votes, timeoutNows} {
+	for _, kind := range []raftKind{emptyAppends, appends, overlaps, memberChanges, snapshots, probes, preVotes, votes, timeoutNows} {
 		names = append(names, lateName("late", kind.name), lateName("repeated", kind.name))
 	}
 	for _, kind := range []httpKind{joins, moves, claims, forwards, questions} {
@@ -71,6 +71,14 @@ func (l *lateMessages) upTo(most time.Duration) time.Duration {
 		most >>= l.rng.IntN(14)
 	}
 	return between(l.rng, 0, most)
+}
+
+// jitter returns the extra delay of a message between distant nodes, by which others overtake it.
+func (l *lateMessages) jitter(distance time.Duration) time.Duration {
+	if !l.happens(0.1) {
+		return 0
+	}
+	return l.upTo(4 * distance)
 }
 
 func (l *lateMessages) count(how, kind string) {

@@ -23,6 +23,7 @@ type raftKind struct {
 var (
 	emptyAppends  = raftKind{"heartbeat or empty append", 0.0002, 0.005}
 	appends       = raftKind{"append", 0.0002, 0.01}
+	overlaps      = raftKind{"overlapping append", 0.0004, 0.01}
 	memberChanges = raftKind{"change of the members", 0.05, 0.8}
 	snapshots     = raftKind{"snapshot", 0.2, 0.8}
 	probes        = raftKind{"probe", 0.002, 0.05}
@@ -44,11 +45,18 @@ func (m raftMessage) isLarge() bool {
 	return ok && len(q.Entries) > 0 || m.data != nil
 }
 
+func isOverlapping(q *raft.AppendEntriesRequest) bool {
+	return bytes.HasSuffix(q.Addr, []byte(" overlap"))
+}
+
 func (m raftMessage) kind() raftKind {
 	switch q := m.request.(type) {
 	case *raft.AppendEntriesRequest:
 		if slices.ContainsFunc(q.Entries, func(e *raft.Log) bool { return e.Type == raft.LogConfiguration }) {
 			return memberChanges
+		}
+		if len(q.Entries) > 0 && isOverlapping(q) {
+			return overlaps
 		}
 		if len(q.Entries) > 0 {
 			return appends

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -132,6 +133,23 @@ func (w *world) progress() {
 			w.wrong.add(fmt.Sprintf("%s after everything healed, %s: %v", healBound, name, err))
 		}
 	}
+}
+
+// newPost returns a request for one node.
+func (w *world) newPost(ctx context.Context, h *host, path, body string) *http.Request {
+	q, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+h.name+":80"+path, strings.NewReader(body))
+	w.must(err)
+	return q
+}
+
+// statusOf sends a request once, for the record. It returns 0 if there is no answer.
+func (l *load) statusOf(q *http.Request) int {
+	resp, err := l.reader.RoundTrip(q)
+	if err != nil {
+		return 0
+	}
+	resp.Body.Close()
+	return resp.StatusCode
 }
 
 func leaseName(i int) string    { return fmt.Sprintf("job/%d", i) }

@@ -29,7 +29,7 @@ func (w *world) reportTime() time.Duration {
 }
 
 // loneEvery is how many faults there are for one of loneFaults.
-const loneEvery = 16
+const loneEvery = 14
 
 // loneFaults meet no other fault. They check what the cluster reports, and a copy whose member is
 // down or cut off from the start is beyond what a node can detect (P9).
@@ -41,6 +41,7 @@ var loneFaults = []fault{
 	{"a node has a false Raft address", 1, followWithFalseRaft},
 	{"a leader behind a firewall gives way", 2, firewallLeader},
 	{"all restart, and DNS is late", 1, restartWithLateDNS},
+	{"two nodes swap their addresses", 2, swapAddresses},
 }
 
 func moveOne(w *world, r *rand.Rand) bool { return w.move(r, w.victims(r)[:1]) }
@@ -79,6 +80,25 @@ func (w *world) move(r *rand.Rand, movers []*host) bool {
 		return !slices.ContainsFunc(movers, func(h *host) bool { return !w.recorded(h) })
 	})
 	return true
+}
+
+// swapAddresses restarts two nodes, each at the other's address, where its messages for that one reach itself.
+func swapAddresses(w *world, r *rand.Rand) bool {
+	if !mayMove() || !w.calm() {
+		return false
+	}
+	pair := w.victims(r)[:2]
+	swapped := []place{w.net.places.of(pair[1].name), w.net.places.of(pair[0].name)}
+	for _, h := range pair {
+		h.absent.Store(true)
+		h.crash()
+	}
+	for i, h := range pair {
+		w.net.places.set(h.name, swapped[i])
+	}
+	w.startAll(pair)
+	w.calm()
+	return w.move(r, pair) // to addresses with their own names, by which clients find them
 }
 
 // recorded says that a node is ready, and recorded at the addresses that it advertises.

@@ -50,6 +50,8 @@ type link struct {
 	dropRaft, dropEntries atomic.Int32  // above 0: all of Raft's messages are lost, or those with entries or a snapshot
 	dropped               atomic.Uint64 // how many were
 	replies               heldReplies
+
+	appendsSent, lastAppendArrived atomic.Uint64 // numbers of overlapping appends with entries
 }
 
 func (n *network) link(from, to string) *link {

@@ -95,3 +95,35 @@ func dropEntries(w *world, r *rand.Rand) bool {
 	}
 	return dropped > 0
 }
+
+// disturbLeader lands one of the short faults that usually end a term.
+func disturbLeader(w *world, r *rand.Rand) bool {
+	ways := []func(*world, *rand.Rand) bool{transferLeader, transferToSome, cutLeader, muteLeader, holdLeader, crashLeader}
+	return ways[r.IntN(len(ways))](w, r)
+}
+
+// returnLinkByLink lets a minority miss what happens to the leader. Its Raft links then return one by
+// one, so that it may hear of the past before it hears of the present.
+func returnLinkByLink(w *world, r *rand.Rand) bool {
+	leader := w.leader()
+	if leader == nil {
+		return false
+	}
+	hosts := append(shuffled(r, w.others(leader)), leader)
+	away := 1 + r.IntN(len(hosts)/2)
+	links := w.across(hosts[:away], hosts[away:])
+	dropped := uint64(0)
+	for _, l := range links {
+		dropped -= l.dropped.Load()
+		l.dropRaft.Add(1)
+	}
+	time.Sleep(between(r, 0, 500*time.Millisecond))
+	disturbLeader(w, r)
+	r.Shuffle(len(links), func(i, j int) { links[i], links[j] = links[j], links[i] })
+	for _, l := range links {
+		time.Sleep(between(r, 0, 6*time.Second) / time.Duration(len(links)))
+		l.dropRaft.Add(-1)
+		dropped += l.dropped.Load()
+	}
+	return dropped > 0
+}

@@ -25,10 +25,11 @@ func raftAddress(host string) raft.ServerAddress { return raft.ServerAddress(hos
 // arrive (lateraft.go). If only the answer is lost, the other side has done what it was asked.
 type transport struct {
 	*memraft.Transport
-	net  *network
-	host string
-	life context.Context
-	late *lateMessages
+	net       *network
+	host      string
+	life      context.Context
+	late      *lateMessages
+	inspector *inspector
 }
 
 func (t *transport) hostOf(a raft.ServerAddress) string {
@@ -43,7 +44,7 @@ func (t *transport) over(from, to string) error {
 	ctx, cancel := context.WithTimeout(t.life, rpcBound)
 	defer cancel()
 	if t.net.distance > 0 {
-		rest(ctx, t.net.distance)
+		rest(ctx, t.net.distance+t.late.jitter(t.net.distance))
 	}
 	return l.pass(ctx)
 }
@@ -64,10 +65,27 @@ func (t *transport) carry(m raftMessage) error {
 	if l := t.net.link(t.host, to); m.isLarge() && l.dropEntries.Load() > 0 {
 		return t.lose(l)
 	}
+	if m.kind() == overlaps {
+		return t.carryOverlapping(to)
+	}
 	return t.over(t.host, to)
 }
 
+// carryOverlapping counts the appends that arrive out of order.
+func (t *transport) carryOverlapping(to string) error {
+	l := t.net.link(t.host, to)
+	number := l.appendsSent.Add(1)
+	if err := t.over(t.host, to); err != nil {
+		return err
+	}
+	if l.lastAppendArrived.Swap(number) > number {
+		t.late.w.effects.count(appendOvertaken)
+	}
+	return nil
+}
+
 func (t *transport) call(m raftMessage, send func() error) error {
+	t.inspector.checkSent(m.request)
 	to, kind := m.to, m.kind()
 	if t.late.happens(kind.withheld) {
 		rest(t.life, rpcBound)
@@ -102,7 +120,7 @@ func (t *transport) call(m raftMessage, send func() error) error {
 func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	args = new(*args) // Raft uses its own again, while this one may still be on its way
 	err := t.call(raftMessage{to: to, request: args}, func() error { return t.InmemTransport.AppendEntries(id, to, args, resp) })
-	if strings.HasSuffix(string(args.Addr), " overlap") {
+	if isOverlapping(args) {
 		t.countOverlap(resp, err)
 	}
 	return err

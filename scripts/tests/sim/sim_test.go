@@ -29,6 +29,7 @@ const manyWorlds = 50
 // failovers have been seen (SIM_FAILOVERS), or a check fails. SIM_SEED is the first
 // seed, otherwise it is of the time. The evidence of a failure goes to SIM_DIR.
 // Without SIM_NODES, odd seeds have three nodes and even ones five. SIM_LOG=1 prints the nodes' logs.
+// SIM_ROUND_TRIP makes the nodes of all worlds distant.
 func TestWorlds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long: 'make sim' runs it")
@@ -44,7 +45,7 @@ func TestWorlds(t *testing.T) {
 		var r *Report
 		began := time.Now()
 		o := Options{Seed: seed, Nodes: cmp.Or(nodes, 5-2*int(seed%2)), Faults: faultsPerWorld, Dir: os.Getenv("SIM_DIR")}
-		o.RoundTrip = []time.Duration{0, 8 * time.Millisecond, 30 * time.Millisecond}[seed%3]
+		o.RoundTrip = roundTrip(t, seed)
 		if os.Getenv("SIM_LOG") != "" {
 			o.Log = os.Stderr
 		}
@@ -73,6 +74,11 @@ func TestWorlds(t *testing.T) {
 	for _, name := range lateKinds() {
 		if sum.worlds >= manyWorlds && sum.landed[name] == 0 {
 			t.Errorf("no %s has arrived in %d worlds", name, sum.worlds)
+		}
+	}
+	for _, name := range []string{readerOutlastsTerm, snapshotMeetsDivergent, appendOvertaken, commitStallTrial} {
+		if sum.worlds >= manyWorlds && sum.landed[name] == 0 {
+			t.Errorf("not seen in %d worlds: %s", sum.worlds, name)
 		}
 	}
 	fmt.Print(sum.text(t.Failed()))
@@ -171,6 +177,18 @@ func logText(entries []check.Entry) []byte {
 		fmt.Fprintf(&b, "%d term %d %s\n", e.Index, e.Term, strings.Join(strings.Fields(text), " "))
 	}
 	return []byte(b.String())
+}
+
+func roundTrip(t *testing.T, seed uint64) time.Duration {
+	text := os.Getenv("SIM_ROUND_TRIP")
+	if text == "" {
+		return []time.Duration{0, 8 * time.Millisecond, 30 * time.Millisecond}[seed%3]
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 8*time.Millisecond || d > 30*time.Millisecond {
+		t.Fatalf("the round trip is %q, and must be from 8ms to 30ms, for which the checks' time limits are made", text)
+	}
+	return d
 }
 
 func number(t *testing.T, name string, otherwise int) int {

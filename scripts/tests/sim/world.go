@@ -84,6 +84,7 @@ type world struct {
 
 	lateMessages *lateMessages
 	invariants   invariants
+	effects      effects
 	shortLogs    bool // nodes take a snapshot every few seconds, and keep few entries
 
 	copy atomic.Pointer[host] // runs a copy of a node; nil: none does

@@ -40,6 +40,13 @@ func (w *written) add(termBefore uint64, logs []*raft.Log) {
 	}
 }
 
+// termBefore returns the term of the entry before one, or 0 if no disk has had both.
+func (w *written) termBefore(at position) uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.entries[at].termBefore
+}
+
 func (w *written) memberChanges() []uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
