@@ -40,7 +40,7 @@ func (w *world) sendBurst(h *host, count int, r *rand.Rand) {
 	var wg sync.WaitGroup
 	for i := range count {
 		ctx, cancel := context.WithTimeout(context.Background(), 15*time.Millisecond)
-		q := w.newPost(ctx, h, fmt.Sprintf("/v1/leases/burst/%d/acquire", i), `{"holder":"burst","ttl_ms":1000}`)
+		q := w.newPost(ctx, h, fmt.Sprintf("/v1/leases/burst/%d/acquire", i%4), `{"holder":"burst","ttl_ms":1000}`)
 		q.Header.Set(wire.HeaderIdempotencyKey, "burst-"+randomKey(r))
 		wg.Go(func() {
 			defer cancel()
