@@ -35,7 +35,7 @@ func (w *world) tryCommitStall(r *rand.Rand) (landed bool) {
 	defer stop()
 	time.Sleep(between(r, shortRenewal, 2*shortRenewal))
 
-	stall := shortTTL + between(r, 500*time.Millisecond, 2*time.Second)
+	stall := shortTTL + between(r, 500*time.Millisecond, time.Second)
 	how, heal := w.stallCommits(r, stall)
 	time.Sleep(stall - shortTTL)
 	index := w.liveness.index.Load()
@@ -53,7 +53,7 @@ func (w *world) tryCommitStall(r *rand.Rand) (landed bool) {
 
 // stallCommits stops commits in a random way that the nodes survive for so long.
 func (w *world) stallCommits(r *rand.Rand, stall time.Duration) (how string, heal func()) {
-	if stall < w.config.DiskBound*9/10 {
+	if stall < w.config.DiskBound && r.IntN(4) > 0 {
 		for _, h := range w.hosts {
 			h.disk.stall()
 		}
@@ -79,14 +79,16 @@ func (w *world) stallCommits(r *rand.Rand, stall time.Duration) (how string, hea
 	}
 }
 
-// A steadyHolder sends renewals at a fixed rate to whoever leads, without waiting for answers.
+// A steadyHolder sends renewals to whoever leads. Until the stall is over it waits for each answer, so
+// that its lease depends on the cluster clock standing still.
 type steadyHolder struct {
 	w     *world
 	grant *client.Grant
 
-	healed atomic.Bool // the stall is over
-	kept   atomic.Bool // a renewal that was sent after that has succeeded
-	lost   atomic.Bool
+	waiting atomic.Bool // for an answer
+	healed  atomic.Bool // the stall is over
+	kept    atomic.Bool // a renewal that was sent after that has succeeded
+	lost    atomic.Bool
 }
 
 func (s *steadyHolder) start() (stop func()) {
@@ -94,6 +96,9 @@ func (s *steadyHolder) start() (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for ; ctx.Err() == nil; rest(ctx, shortRenewal) {
+			if s.waiting.Load() && !s.healed.Load() {
+				continue
+			}
 			if leader := s.w.leader(); leader != nil {
 				wg.Go(func() { s.renewAt(ctx, leader) })
 			}
@@ -106,6 +111,8 @@ func (s *steadyHolder) start() (stop func()) {
 }
 
 func (s *steadyHolder) renewAt(ctx context.Context, h *host) {
+	s.waiting.Store(true)
+	defer s.waiting.Store(false)
 	healed := s.healed.Load()
 	q := s.w.newPost(ctx, h, "/v1/leases/"+s.grant.Name+"/renew", fmt.Sprintf(`{"token":%d}`, s.grant.Token))
 	switch status := s.w.load.statusOf(q); {

@@ -96,13 +96,16 @@ func dropEntries(w *world, r *rand.Rand) bool {
 	return dropped > 0
 }
 
-// disturbLeader lands one of the short faults that usually end a term.
+// disturbLeader has the leader hand over, or lands one of the short faults that usually end a term.
 func disturbLeader(w *world, r *rand.Rand) bool {
-	ways := []func(*world, *rand.Rand) bool{transferLeader, transferToSome, cutLeader, muteLeader, holdLeader, crashLeader}
+	if r.IntN(2) == 0 {
+		return transferLeader(w, r)
+	}
+	ways := []func(*world, *rand.Rand) bool{cutLeader, muteLeader, holdLeader, crashLeader}
 	return ways[r.IntN(len(ways))](w, r)
 }
 
-// returnLinkByLink lets a minority miss what happens to the leader. Its Raft links then return one by
+// returnLinkByLink lets a minority miss what happens to the leader. Its links then return one by
 // one, so that it may hear of the past before it hears of the present.
 func returnLinkByLink(w *world, r *rand.Rand) bool {
 	leader := w.leader()
@@ -112,18 +115,18 @@ func returnLinkByLink(w *world, r *rand.Rand) bool {
 	hosts := append(shuffled(r, w.others(leader)), leader)
 	away := 1 + r.IntN(len(hosts)/2)
 	links := w.across(hosts[:away], hosts[away:])
-	dropped := uint64(0)
+	held := uint64(0)
 	for _, l := range links {
-		dropped -= l.dropped.Load()
-		l.dropRaft.Add(1)
+		held -= l.heldBack()
+		l.cut()
 	}
-	time.Sleep(between(r, 0, 500*time.Millisecond))
+	time.Sleep(between(r, 500*time.Millisecond, 2500*time.Millisecond))
 	disturbLeader(w, r)
 	r.Shuffle(len(links), func(i, j int) { links[i], links[j] = links[j], links[i] })
 	for _, l := range links {
-		time.Sleep(between(r, 0, 6*time.Second) / time.Duration(len(links)))
-		l.dropRaft.Add(-1)
-		dropped += l.dropped.Load()
+		time.Sleep(between(r, 0, 2*time.Second) / time.Duration(len(links)))
+		l.heal()
+		held += l.heldBack()
 	}
-	return dropped > 0
+	return held > 0
 }
