@@ -46,7 +46,7 @@ func (w *world) tryCommitStall(r *rand.Rand) (landed bool) {
 	holder.healed.Store(true)
 	w.expect(healBound, "a renewal is answered after a stall", func() bool { return holder.kept.Load() || holder.lost.Load() })
 	if holder.lost.Load() {
-		w.wrong.add(fmt.Sprintf("P7: a lease of %s, renewed every %s, was lost when %s for %s", shortTTL, shortRenewal, how, stall))
+		w.wrong.add(fmt.Sprintf("P7: a renewing holder lost its lease of %s when %s for %s", shortTTL, how, stall))
 	}
 	return landed
 }
