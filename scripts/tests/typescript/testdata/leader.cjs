@@ -1,6 +1,8 @@
 // Writes under a lease until 50 writes in a row have gone straight to the leader,
 // or as many as the argument says have not.
+const console = require("node:console");
 const { subscribe } = require("node:diagnostics_channel");
+const process = require("node:process");
 const { withLease } = require("fencepost");
 
 const limit = Number(process.argv[2] ?? Infinity);
