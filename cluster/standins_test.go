@@ -14,7 +14,9 @@ import (
 func openAlone(t *testing.T, logs raft.LogStore, stable raft.StableStore) (*Node, error) {
 	_, trans := raft.NewInmemTransport("n1")
 	cfg := DefaultConfig()
-	cfg.Name, cfg.HTTPAddr, cfg.RaftAddr = "n1", "n1:80", "n1"
+	cfg.Name = "n1"
+	cfg.HTTPAddr = "n1:80"
+	cfg.RaftAddr = "n1"
 	cfg.Exit = func(why string) { t.Error(why) }
 	return OpenOn(cfg, StandIns{ID: "id1", ClusterID: "c1", Voters: map[string]string{"id1": "n1"}, Logs: logs, Stable: stable, Snapshots: raft.NewInmemSnapshotStore(), Transport: trans})
 }

@@ -41,7 +41,7 @@
 //	routes.go      where a candidate says it is
 //	probes.go      which process has an id, and may take part in elections
 //	order.go       overlapping appends are put in order
-//	join.go        those that have waited share a flush
+//	coalesce.go    those that have waited share a flush
 //	commits.go     how far this node is behind its leader
 //	late.go        snapshots and calls for an election that are no longer current
 //	snapshots.go   a snapshot whose sender has stopped is given up

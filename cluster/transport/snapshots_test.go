@@ -64,7 +64,10 @@ func TestP9_ASnapshotIsSentOnlyIfNeededAndCountsOnlyIfConfirmed(t *testing.T) {
 		success bool
 		err     error
 	}
-	yes, no, later, lost := reply{2, true, nil}, reply{2, false, nil}, reply{3, false, nil}, reply{2, true, io.EOF}
+	yes := reply{2, true, nil}
+	no := reply{2, false, nil}
+	later := reply{3, false, nil}
+	lost := reply{2, true, io.EOF}
 	for name, replies := range map[string][]reply{ // to the question, the snapshot and the confirmation
 		"the node has it":             {yes},
 		"the node is in a later term": {later},

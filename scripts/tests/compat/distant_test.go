@@ -24,7 +24,9 @@ func TestRollingUpgradeOfDistantNodes(t *testing.T) {
 		c := startDistantCluster(t, v)
 		written, stop := c.writeSteadily()
 		defer stop()
-		n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+		n1 := c.Nodes[0]
+		n2 := c.Nodes[1]
+		n3 := c.Nodes[2]
 		for _, step := range []struct {
 			upgrade, leader *nodes.Node
 			overlaps        bool
