@@ -227,18 +227,25 @@ func (w *worker) shared(ctx context.Context) {
 	}
 }
 
+// keptTTL is a short TTL that outlasts a hand-over of leadership. With new TLS connections, a hand-over
+// takes up to twenty round trips, and a renewal has little more than half the TTL to succeed in.
+func (w *worker) keptTTL() time.Duration {
+	return min(MinTTL+30*w.load.c.Distance, MaxTTL)
+}
+
 // kept holds a lease for longer than its TTL, as programs do.
 func (w *worker) kept(ctx context.Context) {
 	name := w.job()
+	ttl := w.keptTTL()
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), CallBound)
-	l, err := w.client.Acquire(bounded, name, client.TTL(MinTTL), client.Holder("keeper"))
+	l, err := w.client.Acquire(bounded, name, client.TTL(ttl), client.Holder("keeper"))
 	cancel()
 	w.answered("acquire "+name, err)
 	if err != nil {
 		return
 	}
 	w.load.remember(name, l.Token())
-	for end := time.Now().Add(testbed.Between(w.r, MinTTL, 3*MinTTL)); ctx.Err() == nil && time.Now().Before(end) && l.Err() == nil; {
+	for end := time.Now().Add(testbed.Between(w.r, ttl, ttl+2*MinTTL)); ctx.Err() == nil && time.Now().Before(end) && l.Err() == nil; {
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), CallBound)
 		guard := client.Latest
 		if w.r.IntN(2) == 0 {

@@ -46,6 +46,7 @@ type Cluster struct {
 	Proxies  []*ReplyProxy   // one before each node, or none
 	Wall     *Firewall       // nil: we are in no namespace of our own
 	Faults   *Timeline
+	Distance time.Duration // the round trip that AddDistance has put between the nodes
 	// Outlast prolongs a fault until a write commits, and reports whether none did. It is nil until the load runs.
 	Outlast func(context.Context) (stalled bool)
 

@@ -25,6 +25,7 @@ func (c *Cluster) AddDistance(roundTrip time.Duration) (err error) {
 		if err != nil {
 			return err
 		}
+		c.Distance = roundTrip
 		n.relay.SetDelay(roundTrip/2, roundTrip/5)
 		n.Flags = append(n.Flags, "--advertise-raft", n.relay.Addr())
 	}
