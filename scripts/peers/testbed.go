@@ -25,11 +25,12 @@ type cluster interface {
 	ProgramEnv(context.Context) ([]string, error)
 }
 
-// A testbed starts clusters and programs when they are first needed, and keeps them until it is closed.
+// A testbed starts clusters and programs when they are first needed, and keeps them until the distance changes.
 type testbed struct {
 	options   options
 	dir       string
 	installer installer
+	distance  systems.Distance // of all running clusters
 	clusters  map[string]cluster
 	programs  map[string]*systems.Program
 	started   []io.Closer
@@ -98,6 +99,9 @@ func clusterOf(contender string) string {
 }
 
 func (b *testbed) cluster(ctx context.Context, name string, distance systems.Distance) (cluster, error) {
+	if err := b.setDistance(distance); err != nil {
+		return nil, err
+	}
 	key := fmt.Sprint(name, " ", distance.RoundTrip)
 	if distance.Packets {
 		key += " packets"
@@ -121,6 +125,15 @@ func (b *testbed) cluster(ctx context.Context, name string, distance systems.Dis
 		return c, err
 	}
 	return c, warmUp(ctx, goRunner(c), b.warmUpTime(name), load.AcquireRelease, load.Write, load.Read)
+}
+
+// setDistance stops the clusters of another distance. Even idle, they would take processor time from later rows.
+func (b *testbed) setDistance(distance systems.Distance) error {
+	if distance == b.distance {
+		return nil
+	}
+	b.distance = distance
+	return b.close()
 }
 
 func (b *testbed) startCluster(ctx context.Context, name, dir string, distance systems.Distance) (cluster, error) {
@@ -246,5 +259,8 @@ func (b *testbed) close() error {
 	for _, started := range slices.Backward(b.started) {
 		err = errors.Join(err, started.Close())
 	}
+	b.started = nil
+	clear(b.clusters)
+	clear(b.programs)
 	return err
 }
