@@ -245,7 +245,9 @@ func (w *worker) kept(ctx context.Context) {
 		return
 	}
 	w.load.remember(name, l.Token())
-	for end := time.Now().Add(testbed.Between(w.r, ttl, ttl+2*MinTTL)); ctx.Err() == nil && time.Now().Before(end) && l.Err() == nil; {
+	hold := testbed.Between(w.r, ttl, ttl+2*MinTTL)
+	end := time.Now().Add(hold)
+	for ctx.Err() == nil && time.Now().Before(end) && l.Err() == nil {
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), CallBound)
 		guard := client.Latest
 		if w.r.IntN(2) == 0 {
