@@ -36,10 +36,15 @@ func openDir(t *testing.T, dir, name string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Open(Options{
+	s, err := Open(Options{
 		Dir: d, Identity: id, SaveIdentity: d.Save,
 		Exit: func(why string) { t.Errorf("the process ended: %s", why) }, Log: hclog.NewNullLogger(), DiskFull: newGauge(),
 	})
+	if err != nil {
+		return nil, err
+	}
+	s.journal.making.Wait() // or the scheduler would decide which file gets the first entries
+	return s, nil
 }
 
 func mustOpen(t *testing.T, dir string) *Store {
@@ -108,6 +113,9 @@ func killedDir(t *testing.T) string {
 		t.Fatal(err)
 	}
 	appendWrites(t, s, 21, 26)
+	if name := journalName(s.journal.active.id); name != "raft.journal1" {
+		t.Fatalf("the entries are in %s, which the tests don't damage", name)
+	}
 	killed := copied(t, dir) // nothing is written now
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
