@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -187,24 +188,57 @@ func gauge(t *testing.T, n *Node, name string, label ...string) float64 {
 	return 0
 }
 
+// countWins counts the elections that the node wins from now on. Polling would miss a leader that steps down at once.
+func (n *simNode) countWins() *atomic.Int32 {
+	wins := new(atomic.Int32)
+	n.life.member.Load().raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+		if state, ok := o.Data.(raft.RaftState); ok && state == raft.Leader {
+			wins.Add(1)
+		}
+		return false
+	}))
+	return wins
+}
+
+// A node may have to win once to learn that its disk is full.
+func TestFullNodesStandAgainOnlyWhenTheyHaveRoom(t *testing.T) {
+	for staysFull := range 3 {
+		inSim(t, func(t *testing.T, s *sim) {
+			l := s.leader()
+			var wins []*atomic.Int32
+			for _, n := range s.nodes {
+				wins = append(wins, n.countWins())
+				n.store.fails(pathError("write", syscall.ENOSPC))
+			}
+			if o, err := l.acquire("lost", time.Hour, ""); err == nil {
+				t.Fatalf("acknowledged, and on no disk: %v", o)
+			}
+			time.Sleep(time.Minute)
+			for i, n := range s.nodes {
+				if got := wins[i].Load(); got > 1 {
+					t.Errorf("%s won %d elections with a full disk", n.id, got)
+				}
+				if i != staysFull {
+					n.store.fails(nil)
+				}
+			}
+			s.asked("after")
+		})
+	}
+}
+
 // Right after its write has failed, the full node's log is as long as the others',
 // and it could win the election; but the others stand first, each time.
 func TestAFullNodeLetsOthersStandFirst(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		for round := range 12 {
 			full := s.leader()
+			wins := full.countWins()
 			full.store.fails(pathError("write", syscall.ENOSPC))
 			full.acquire(fmt.Sprint("lost", round), time.Hour, "")
-			left := false
-			for end := time.Now().Add(3 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
-				leads := full.life.member.Load().raft.State() == raft.Leader
-				if left && leads {
-					t.Fatalf("round %d: the full node was elected", round)
-				}
-				left = left || !leads
-			}
-			if !left {
-				t.Fatalf("round %d: it still leads", round)
+			s.leader(full)
+			if wins.Load() != 0 {
+				t.Fatalf("round %d: the full node was elected", round)
 			}
 			full.store.fails(nil)
 			time.Sleep(12 * time.Second)

@@ -264,6 +264,7 @@ func (n *Node) run(p *parts) error {
 		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.raftTimeout(),
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
 		RefusesHandOver: n.report.ownListDiffers,
+		OutOfRoom:       p.store.OutOfRoom,
 	})
 	var state raft.FSM = n.machine
 	if p.inspector != nil {

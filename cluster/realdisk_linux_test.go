@@ -121,6 +121,44 @@ func TestP9_ARealDiskIsFull(t *testing.T) {
 	})
 }
 
+// A node may stand in elections while the files of its log last, and again when it can make another.
+func TestALogRunsOutOfRoomLaterThanItsDisk(t *testing.T) {
+	onSmallDisk(t, 96, func(t *testing.T, dir string) {
+		s, err := openStore(t, dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		next := uint64(1)
+		appendEntry := func(size int) error {
+			err := s.StoreLog(&raft.Log{Index: next, Term: 1, Data: make([]byte, size)})
+			if err == nil {
+				next++
+			}
+			return err
+		}
+		if err := appendEntry(0); err != nil {
+			t.Fatal(err)
+		}
+		s.Retry() // the next file is made before the disk fills
+		free := fill(t, dir)
+		for _, size := range []int{3 << 20, 0} {
+			var err error
+			for err == nil && next < 100_000 {
+				err = appendEntry(size)
+			}
+			if s.Full() == nil || s.OutOfRoom() != (size == 0) {
+				t.Fatalf("an entry of %d bytes: %v; full: %v; out of room: %t", size, err, s.Full(), s.OutOfRoom())
+			}
+		}
+		free()
+		s.Retry()
+		if s.OutOfRoom() {
+			t.Error("still out of room after the disk was freed")
+		}
+	})
+}
+
 // A snapshot that finds no room leaves nothing, and gives its room back; the next
 // one, with room, is taken.
 func TestASnapshotWithoutRoomLeavesNothing(t *testing.T) {

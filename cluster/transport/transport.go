@@ -41,6 +41,8 @@ type Node struct {
 	SnapshotIdle time.Duration
 	// RefusesHandOver reports whether this node must not take over when its leader tells it to; nil: it may.
 	RefusesHandOver func() bool
+	// OutOfRoom reports whether the log can't take another entry; nil: it always can.
+	OutOfRoom func() bool
 }
 
 func (n Node) runningRaft() *raft.Raft {
@@ -79,6 +81,8 @@ const (
 
 // ErrResigned is the error of the messages that Resign suppresses.
 var ErrResigned = errors.New("this node has resigned as leader")
+
+var errOutOfRoom = errors.New("this node stands in no election until its disk has room")
 
 // Transport is the transport that Raft is given.
 //
@@ -147,6 +151,11 @@ func (t *Transport) hasResigned(term uint64) bool { return term != 0 && t.resign
 func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if r := t.resigned.Load(); args.Term > r.term && (time.Now().Before(r.abstainUntil) || t.abstains.Load() > 0) {
 		return ErrResigned
+	}
+	// A winner that can't store its first entry steps down, perhaps before its voters have heard from it. They
+	// double their timeouts, so it would win again and again. A majority that has room can elect one of its own.
+	if t.node.OutOfRoom != nil && t.node.OutOfRoom() {
+		return errOutOfRoom
 	}
 	return t.Network.RequestPreVote(id, to, args, resp)
 }

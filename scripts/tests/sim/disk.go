@@ -198,8 +198,9 @@ func (m *mounted) hasRoom(entries []*raft.Log) bool {
 	if m.d.full.Load() || m.d.hang != nil && m.d.fileEnds {
 		return false
 	}
-	last := entries[len(entries)-1]
-	m.reserved = position{last.Index, last.Term}
+	if last := entries[len(entries)-1]; last.Index != 0 { // 0: a candidate only asks
+		m.reserved = position{last.Index, last.Term}
+	}
 	return true
 }
 
