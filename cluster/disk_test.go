@@ -218,6 +218,9 @@ func TestFullNodesStandAgainOnlyWhenTheyHaveRoom(t *testing.T) {
 				if got := wins[i].Load(); got > 1 {
 					t.Errorf("%s won %d elections with a full disk", n.id, got)
 				}
+				if problems := n.Problems(); len(problems) > 0 {
+					t.Errorf("%s blames something other than its disk: %q", n.id, problems)
+				}
 				if i != staysFull {
 					n.store.fails(nil)
 				}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -28,13 +29,18 @@ func (n *Node) Problems() []string {
 }
 
 func (rp *reporter) electionProblems() []string {
+	mb := rp.life.member.Load()
 	isCopy := rp.copies.Abstains() != nil // Member.Problem says so
-	if isCopy || rp.life.member.Load() == nil || rp.life.knowsLeader() || rp.life.removed.Load() {
+	if isCopy || mb == nil || rp.life.knowsLeader() || rp.life.removed.Load() {
 		return nil
+	}
+	electionTime := max(electionExpected, electionsExpected*rp.cfg.Election)
+	if mb.store.OutOfRoom() {
+		electionTime = math.MaxInt64 // the disk explains why a reachable majority elects nobody
 	}
 	return rp.monitor.Problems(peers.Settings{
 		Peers: rp.cfg.Peers, URL: rp.cfg.httpURL(), RaftAddr: rp.cfg.advertiseRaft(),
-		ElectionTime: max(electionExpected, electionsExpected*rp.cfg.Election),
+		ElectionTime: electionTime,
 	})
 }
 
