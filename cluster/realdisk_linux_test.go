@@ -128,7 +128,10 @@ func TestALogRunsOutOfRoomLaterThanItsDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer s.Close()
+		defer func() { s.Close() }()
+		if err := s.SetUint64([]byte("CurrentTerm"), 1); err != nil {
+			t.Fatal(err)
+		}
 		next := uint64(1)
 		appendEntry := func(size int) error {
 			err := s.StoreLog(&raft.Log{Index: next, Term: 1, Data: make([]byte, size)})
@@ -149,6 +152,17 @@ func TestALogRunsOutOfRoomLaterThanItsDisk(t *testing.T) {
 			}
 			if s.Full() == nil || s.OutOfRoom() != (size == 0) {
 				t.Fatalf("an entry of %d bytes: %v; full: %v; out of room: %t", size, err, s.Full(), s.OutOfRoom())
+			}
+			if err := s.Close(); err != nil {
+				t.Fatal(err)
+			}
+			reopened, err := openStore(t, dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			s = reopened
+			if s.Full() == nil || s.OutOfRoom() != (size == 0) {
+				t.Fatalf("restarted after entries of %d bytes: full: %v; out of room: %t", size, s.Full(), s.OutOfRoom())
 			}
 		}
 		free()

@@ -139,6 +139,7 @@ func (j *journal) begin(d *disk) error {
 		if err := j.active.rewriteLast(); err != nil {
 			return err
 		}
+		j.room.Store(j.active.size - j.active.at)
 	} else if err := j.rotate(); err != nil {
 		return err
 	}

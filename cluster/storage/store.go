@@ -126,7 +126,7 @@ func (s *Store) Written() uint64 { return s.disk.written.Load() }
 // Full is why the disk counts as full; nil: it has room.
 func (s *Store) Full() error { return s.disk.fullError() }
 
-// OutOfRoom reports whether the disk is full, and the log has also used up the files that it had.
+// OutOfRoom reports whether the disk is full, and the log has also used up its files, but for a few pages.
 func (s *Store) OutOfRoom() bool {
 	return s.Full() != nil && !s.hasRoom([]*raft.Log{{Type: raft.LogNoop}})
 }
