@@ -239,6 +239,10 @@ func TestAFullNodeLetsOthersStandFirst(t *testing.T) {
 			wins := full.countWins()
 			full.store.fails(pathError("write", syscall.ENOSPC))
 			full.acquire(fmt.Sprint("lost", round), time.Hour, "")
+			time.Sleep(3 * time.Second)
+			if full.life.member.Load().raft.State() == raft.Leader {
+				t.Fatalf("round %d: it still leads", round)
+			}
 			s.leader(full)
 			if wins.Load() != 0 {
 				t.Fatalf("round %d: the full node was elected", round)
