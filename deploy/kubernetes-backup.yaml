@@ -52,7 +52,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: fencepost:0.6.0-dev
+              image: fencepost:0.6.0
               securityContext:
                 allowPrivilegeEscalation: false
                 capabilities:

@@ -93,7 +93,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: fencepost
-          image: fencepost:0.6.0-dev
+          image: fencepost:0.6.0
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:
