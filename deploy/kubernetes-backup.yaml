@@ -52,7 +52,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: fencepost:0.6.0
+              image: fencepost:0.7.0-dev
               securityContext:
                 allowPrivilegeEscalation: false
                 capabilities:

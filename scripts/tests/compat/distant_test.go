@@ -20,7 +20,7 @@ import (
 // Version 0.5.0 repeats entries in overlapping appends, and later ones have the follower order them.
 // With TLS and a round trip of 30 ms, each version leads the other, and no write fails.
 func TestRollingUpgradeOfDistantNodes(t *testing.T) {
-	forEach(t, []*version{v050}, func(t *testing.T, v *version) {
+	forEach(t, since(v050), func(t *testing.T, v *version) {
 		c := startDistantCluster(t, v)
 		written, stop := c.writeSteadily()
 		defer stop()

@@ -32,13 +32,14 @@ const (
 	asPasted = "set +e\n"
 )
 
-// A chartRelease is a release that has the chart. Its image has the tag VERSION-dev.
-type chartRelease struct{ version, commit string }
+// A chartRelease is a release that has the chart.
+type chartRelease struct{ version, imageTag, commit string }
 
 // chartReleases has the oldest first.
 var chartReleases = []chartRelease{
-	{"0.4.0", "a55bfa317274706ea7e3fb50bd0ddac69959a905"},
-	{"0.5.0", "5f0cd7b25907c1621b39e4ad69fc972aa56d2d25"},
+	{"0.4.0", "0.4.0-dev", "a55bfa317274706ea7e3fb50bd0ddac69959a905"},
+	{"0.5.0", "0.5.0-dev", "5f0cd7b25907c1621b39e4ad69fc972aa56d2d25"},
+	{"0.6.0", "0.6.0", "e5a6907490c30c063ec27643da79f93b3e6d9219"},
 }
 
 // scenario names the upgrade from this release, and its namespace.
@@ -86,7 +87,7 @@ func TestChart(t *testing.T) {
 		"fencepost:old": filepath.Join(os.Getenv("OLD_RELEASE"), "fencepost"),
 	}
 	for _, release := range chartReleases {
-		images["registry.example.com/fencepost:"+release.version+"-dev"] = filepath.Join(release.dir(), "fencepost")
+		images["registry.example.com/fencepost:"+release.imageTag] = filepath.Join(release.dir(), "fencepost")
 	}
 	r := startRunner(k, network, images)
 	var running sync.WaitGroup

@@ -226,7 +226,7 @@ func (r chartRelease) upgrade(o *operator) {
 	if r.version != "0.4.0" { // whose rollback would wait for the backups' volume
 		o.checkAtomicRollback()
 	}
-	o.run(upgrade + " --set image.tag=" + r.version + "-dev" + waiting)
+	o.run(upgrade + " --set image.tag=" + r.imageTag + waiting)
 	o.run("helm rollback fencepost 1")
 	samePods()
 

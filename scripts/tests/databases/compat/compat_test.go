@@ -22,6 +22,7 @@ var releases = []string{
 	"98bb882d60084bee5ac8953b986692328e863ef6", // 0.3.0
 	"a55bfa317274706ea7e3fb50bd0ddac69959a905", // 0.4.0
 	"5f0cd7b25907c1621b39e4ad69fc972aa56d2d25", // 0.5.0
+	"e5a6907490c30c063ec27643da79f93b3e6d9219", // 0.6.0
 }
 
 // sampleSince returns the releases from that index on. With SAMPLE_SEED, it keeps only the newest,
