@@ -201,12 +201,12 @@ func awaitRaft(ctx context.Context, closed <-chan struct{}, f raft.Future) error
 }
 
 // proposeShared is propose for a command that can share its entry.
-func (q *proposer) proposeShared(ctx context.Context, received time.Time, s *batch.Batcher, rank uint64, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
+func (q *proposer) proposeShared(ctx context.Context, received time.Time, s *batch.Batcher, u batch.Urgency, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
 	size, err := q.reserve(c)
 	if err != nil {
 		return Reply[*fsmpb.Outcome]{}, err
 	}
-	p := s.Propose(c, rank, size)
+	p := s.Propose(c, u, size)
 	reply, err := q.await(ctx, received, p.Done)
 	if err != nil && s.Withdraw(p) {
 		q.inFlight.Add(-size)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -137,6 +138,55 @@ func TestP7_AnEndedLeaseIsNotRenewed(t *testing.T) {
 			if o, err := l.renew("db", first); err != nil || o.Code != fsmpb.Code_CODE_LEASE_LOST {
 				t.Fatalf("the old token after %s: %v %v", time.Since(began), o, err)
 			}
+		}
+	})
+}
+
+// renewalTime is how long a renewal takes. It also returns the index of its entry.
+func (n *simNode) renewalTime(name string, token uint64, options RenewOptions) (time.Duration, uint64) {
+	began := time.Now()
+	r, err := n.RenewWith(n.s.t.Context(), []*fsmpb.Renewal{{Name: name, Token: token}}, options)
+	if err != nil || r.Outcome[0].Code != fsmpb.Code_CODE_OK {
+		n.s.t.Errorf("renewing %s: %v %v", name, r, err)
+	}
+	return time.Since(began), r.Index
+}
+
+func TestRenewalsThatCanWaitShareEntries(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		l := s.leader()
+		token := l.mustAcquire("db", time.Minute).Token
+		alone, first := l.renewalTime("db", token, RenewOptions{})
+		var holders sync.WaitGroup
+		for range 100 {
+			time.Sleep(10 * time.Millisecond)
+			holders.Go(func() {
+				took, index := l.renewalTime("db", token, RenewOptions{CanWait: true})
+				if took > alone+60*time.Millisecond || index > first+25 {
+					t.Errorf("a renewal took %s, and is in entry %d of this second", took, index-first)
+				}
+			})
+		}
+		holders.Wait()
+	})
+}
+
+func TestP7_OtherRenewalsDoNotWaitBesideThoseThatCan(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		l := s.leader()
+		long := l.mustAcquire("long", time.Minute).Token
+		short := l.mustAcquire("short", time.Second).Token
+		time.Sleep(100 * time.Millisecond)
+		alone, _ := l.renewalTime("long", long, RenewOptions{})
+		if took, _ := l.renewalTime("short", short, RenewOptions{CanWait: true}); took > alone+20*time.Millisecond {
+			t.Errorf("a lease near its end was renewed in %s, want about %s", took, alone)
+		}
+		var holder sync.WaitGroup
+		defer holder.Wait()
+		holder.Go(func() { l.renewalTime("long", long, RenewOptions{CanWait: true}) })
+		time.Sleep(time.Millisecond)
+		if took, _ := l.renewalTime("long", long, RenewOptions{}); took > alone+20*time.Millisecond {
+			t.Errorf("a renewal that can't wait took %s, want about %s", took, alone)
 		}
 	})
 }

@@ -156,7 +156,7 @@ func (n *Node) Write(ctx context.Context, received time.Time, c *fsmpb.Write) (R
 	if err := n.proposer.mayPropose(command); err != nil {
 		return Reply[*fsmpb.Outcome]{}, err
 	}
-	return n.proposer.proposeShared(ctx, received, n.writes, 0, command)
+	return n.proposer.proposeShared(ctx, received, n.writes, batch.Urgency{}, command)
 }
 
 // Release proposes a release. received is when the request came in.
@@ -179,7 +179,7 @@ func (n *Node) Release(ctx context.Context, received time.Time, c *fsmpb.Release
 	if err := n.proposer.mayPropose(command); err != nil {
 		return Reply[*fsmpb.Outcome]{}, err
 	}
-	return n.proposer.proposeShared(ctx, received, n.releases, 0, command)
+	return n.proposer.proposeShared(ctx, received, n.releases, batch.Urgency{}, command)
 }
 
 func (n *Node) mutate(ctx context.Context, received time.Time, c *fsmpb.Command) (Reply[*fsmpb.Outcome], error) {
@@ -206,7 +206,12 @@ func (n *Node) Renew(ctx context.Context, rs []*fsmpb.Renewal) (Reply[[]*fsmpb.O
 type RenewOptions struct {
 	// Queued is called if the renewals begin to wait for a log entry: from then on they are no work.
 	Queued func()
+	// CanWait lets the renewals wait some tens of milliseconds, to share their log entry with others.
+	CanWait bool
 }
+
+// minLeftToWaitMS is how much time each lease of a call must have left for CanWait to count.
+const minLeftToWaitMS = 1000
 
 // RenewWith is Renew with options.
 func (n *Node) RenewWith(ctx context.Context, rs []*fsmpb.Renewal, options RenewOptions) (Reply[[]*fsmpb.Outcome], error) {
@@ -239,7 +244,8 @@ func (n *Node) RenewWith(ctx context.Context, rs []*fsmpb.Renewal, options Renew
 	if queued := orContextQueued(ctx, options.Queued); queued != nil {
 		queued()
 	}
-	reply, err := n.proposer.proposeShared(ctx, time.Now(), n.renewals, call.leftMS, batch.RenewalsOf(call.renewals))
+	urgency := batch.Urgency{Rank: call.leftMS, CanWait: options.CanWait && call.leftMS >= minLeftToWaitMS}
+	reply, err := n.proposer.proposeShared(ctx, time.Now(), n.renewals, urgency, batch.RenewalsOf(call.renewals))
 	if err != nil {
 		return none, err
 	}

@@ -19,11 +19,15 @@ import (
 // meanwhile, and a lease is renewed only if it has time left when its entry is stamped (P7).
 const renewalPatience = 100 * time.Millisecond
 
+// lingerTime is how long after the start of an entry the commands that can wait start no other. An entry costs
+// the nodes as much as nine renewals in it. It is less than renewalPatience, so the longest wait stays the same.
+const lingerTime = 50 * time.Millisecond
+
 // maxOverlapping is how many entries may be in flight because followers are distant. It leaves most of the gate to others.
 const maxOverlapping = 40
 
 // A Batcher collects commands of one kind while an entry of theirs is in flight, and puts them
-// into the next one together. Nothing else delays a command: with no entry in flight, it is proposed at once.
+// into the next one together. With no entry in flight, a command is proposed at once, unless it can wait.
 type Batcher struct {
 	class    gate.Class // of the entries
 	gate     *gate.Gate
@@ -41,12 +45,21 @@ type Batcher struct {
 
 	patience *time.Timer // runs from the beginning of the last entry; nil until one needs it
 	overdue  bool        // it has run out, so the next entry may begin at once
+
+	lingerUntil time.Time   // lingerTime after the beginning of the last entry
+	linger      *time.Timer // wakes Run then; nil until a proposal needs it
+}
+
+// Urgency says how soon a command needs its entry.
+type Urgency struct {
+	Rank    uint64 // the lowest goes first, and among equals who came first
+	CanWait bool   // up to lingerTime, for others to share the entry
 }
 
 // A Proposal is a command that can share its entry.
 type Proposal struct {
 	command *fsmpb.Command
-	rank    uint64 // the lowest goes first, and among equals who came first
+	urgency Urgency
 	size    int64
 	Done    chan Verdict   // buffer of one
 	entry   *fsmpb.Command // that it was put into; nil: it waits
@@ -70,8 +83,8 @@ func New(of gate.Class, join func([]*Proposal) (*fsmpb.Command, int), g *gate.Ga
 }
 
 // Propose has a command wait for its entry. Its verdict comes through Done, unless it is withdrawn.
-func (s *Batcher) Propose(c *fsmpb.Command, rank uint64, size int64) *Proposal {
-	p := &Proposal{command: c, rank: rank, size: size, Done: make(chan Verdict, 1)}
+func (s *Batcher) Propose(c *fsmpb.Command, u Urgency, size int64) *Proposal {
+	p := &Proposal{command: c, urgency: u, size: size, Done: make(chan Verdict, 1)}
 	if s.add(p) && !s.proposeNow() {
 		await.Signal(s.wake)
 	}
@@ -82,14 +95,26 @@ func (s *Batcher) Propose(c *fsmpb.Command, rank uint64, size int64) *Proposal {
 func (s *Batcher) add(p *Proposal) (now bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at, _ := slices.BinarySearchFunc(s.waiting, p.rank, func(w *Proposal, rank uint64) int {
-		if w.rank <= rank {
+	at, _ := slices.BinarySearchFunc(s.waiting, p.urgency.Rank, func(w *Proposal, rank uint64) int {
+		if w.urgency.Rank <= rank {
 			return -1
 		}
 		return 1
 	})
 	s.waiting = slices.Insert(s.waiting, at, p)
-	return s.inFlight == 0 || s.overdue
+	return (s.inFlight == 0 || s.overdue) && !s.lingers()
+}
+
+// lingers reports whether all proposals still wait for company, and then has Run woken in time. The caller has the lock.
+func (s *Batcher) lingers() bool {
+	if len(s.waiting) == 0 || slices.ContainsFunc(s.waiting, func(p *Proposal) bool { return !p.urgency.CanWait }) {
+		return false
+	}
+	left := time.Until(s.lingerUntil)
+	if left > 0 && s.linger == nil {
+		s.linger = time.AfterFunc(left, func() { await.Signal(s.wake) })
+	}
+	return left > 0
 }
 
 // take removes what the next entry carries, and makes its command; nothing if no entry may begin. more: something is left.
@@ -102,6 +127,8 @@ func (s *Batcher) take() (taken []*Proposal, c *fsmpb.Command, more bool) {
 		return nil, nil, false
 	}
 	s.inFlight++
+	s.lingerUntil = time.Now().Add(lingerTime)
+	s.linger = nil // if it still fires, Run finds nothing due
 	c, n := s.join(s.waiting)
 	taken = s.waiting[:n:n]
 	for i, p := range taken {
@@ -144,7 +171,7 @@ func (s *Batcher) restartPatience(patience time.Duration) {
 }
 
 // mayBegin says the same as due. The caller has the lock.
-func (s *Batcher) mayBegin() bool { return s.more || s.overdue || s.inFlight == 0 }
+func (s *Batcher) mayBegin() bool { return s.more || (s.overdue || s.inFlight == 0) && !s.lingers() }
 
 // ended says that an entry is over.
 func (s *Batcher) ended() {

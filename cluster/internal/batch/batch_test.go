@@ -47,7 +47,7 @@ func TestAnEntryOfWritesIsBounded(t *testing.T) {
 func TestP7_TheLeastTimeLeftIsRenewedFirst(t *testing.T) {
 	s := New(gate.Leader, JoinRenewals, nil, nil, nil, func() time.Duration { return 0 })
 	for i, left := range []uint64{5000, 100, 9000, 100, 300} {
-		s.add(&Proposal{rank: left, command: RenewalsOf([]*fsmpb.Renewal{{Name: fmt.Sprint(i)}})})
+		s.add(&Proposal{urgency: Urgency{Rank: left}, command: RenewalsOf([]*fsmpb.Renewal{{Name: fmt.Sprint(i)}})})
 	}
 	var got []string
 	_, c, _ := s.take()
