@@ -40,7 +40,7 @@ numbers in it are strings, and bytes are base64:
 		Args: arguments(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir == "" {
-				return exit.UsageError(errors.New("--data-dir is missing: the data directory of a stopped node"))
+				return exit.UsageError(errors.New("--data-dir is missing: the data directory of a stopped node; the systemd unit uses /var/lib/fencepost"))
 			}
 			if to != 0 && from > to {
 				return exit.UsageError(fmt.Errorf("--from %d is after --to %d", from, to))

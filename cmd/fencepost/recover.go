@@ -47,7 +47,7 @@ run it again.`,
 		Args: arguments(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir == "" {
-				return exit.UsageError(errors.New("--data-dir is missing: the data directory of the surviving node"))
+				return exit.UsageError(errors.New("--data-dir is missing: the data directory of the surviving node; the systemd unit uses /var/lib/fencepost"))
 			}
 			if env.output == outputJSON && !yes {
 				return exit.UsageError(errors.New("-o json can't ask for confirmation: add --yes"))

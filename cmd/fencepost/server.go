@@ -12,6 +12,7 @@ import (
 
 	"fencepost/cluster"
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/installed"
 	"fencepost/cmd/fencepost/internal/options"
 	"fencepost/cmd/fencepost/internal/server"
 	"fencepost/httpapi"
@@ -43,6 +44,12 @@ SIGHUP reloads certificates, CAs and permissions at once. SIGTERM and SIGINT sto
 			config, err := env.serverConfig(cmd.Flags())
 			if err != nil {
 				return exit.UsageError(err)
+			}
+			if env.sources.InFile("data-dir") {
+				start := installed.Start{Name: cfg.Name, Config: env.config, DataDir: cfg.DataDir}
+				if err := start.Check(cmd.Context()); err != nil {
+					return err
+				}
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()

@@ -52,6 +52,11 @@ func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnin
 // Of says where the value of a flag came from, for an error about it.
 func (s Sources) Of(flag string) string { return cmp.Or(s[flag], "--"+flag) }
 
+// InFile reports whether the value of a flag came from the configuration file.
+func (s Sources) InFile(flag string) bool { return s[flag] != "" && s[flag] != variableSource(flag) }
+
+func variableSource(flag string) string { return "environment variable " + Variable(flag) }
+
 // hasMoreDocuments says whether anything follows the first YAML document.
 func hasMoreDocuments(raw []byte) bool {
 	d := yaml.NewDecoder(bytes.NewReader(raw))
@@ -90,7 +95,7 @@ func (s Sources) fromEnvironment(flags *pflag.FlagSet) error {
 		if f.Value.Type() == "bool" {
 			value = plainBool(value)
 		}
-		s[f.Name] = "environment variable " + Variable(f.Name)
+		s[f.Name] = variableSource(f.Name)
 		if err := flags.Set(f.Name, value); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", s.Of(f.Name), err))
 		}

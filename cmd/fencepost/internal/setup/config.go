@@ -24,7 +24,8 @@ const (
 	backupTokenFile = "backup.token"
 )
 
-const nodeConfig = `# Start this node with: fencepost server --config THIS-FILE
+const nodeConfig = `# Start this node with: sudo systemctl start fencepost
+# Only on a machine without that unit: fencepost server --config THIS-FILE
 # 'fencepost init' updates peers, expect and the addresses, and keeps your other changes.
 paths-from-config: true # the files below lie beside this one
 tls-cert: api.crt

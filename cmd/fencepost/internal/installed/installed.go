@@ -1,0 +1,113 @@
+// Package installed keeps a node that is started by hand from taking the wrong data directory.
+//
+// The systemd unit and the image pass --data-dir, which overrides the configuration file. Without
+// that flag, the same node would start empty, and replace the real member or form a second cluster.
+package installed
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"fencepost/cluster/datadir"
+	"fencepost/cmd/fencepost/internal/display"
+)
+
+// The paths in deploy/Containerfile.
+const (
+	imageProgram = "/fencepost"
+	imageDataDir = "/data"
+)
+
+// A Start is a server that takes its data directory from its configuration file.
+type Start struct{ Name, Config, DataDir string }
+
+// Check refuses the start if this machine keeps the node's data in another directory.
+func (s Start) Check(ctx context.Context) error {
+	if program, _ := os.Executable(); program == imageProgram {
+		return s.checkImage(imageDataDir)
+	}
+	return s.checkUnit(readUnit(ctx))
+}
+
+func (s Start) checkImage(volume string) error {
+	id, _ := datadir.ReadIdentity(volume)
+	if id.ClusterID == "" || id.Name != s.Name || sameFile(volume, s.DataDir) {
+		return nil
+	}
+	return s.refusal("the image", volume, "To use the image's directory, add: --data-dir "+volume)
+}
+
+func (s Start) checkUnit(u unit) error {
+	if !s.isNodeOf(u) || sameFile(u.dataDir, s.DataDir) {
+		return nil
+	}
+	// systemd creates the directory at the unit's first start. An empty one may be waiting for its volume.
+	if _, err := os.Lstat(u.dataDir); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if hasData(s.DataDir) && !hasData(u.dataDir) {
+		return nil
+	}
+	advice := fmt.Sprintf("Start the unit with:\n  sudo systemctl start fencepost\n"+
+		"Or run it in this terminal as the unit's user, because it can't open files that root leaves there:\n"+
+		"  sudo -u %s fencepost server --config %s --data-dir %s",
+		display.Quoted(cmp.Or(u.user, "root")), display.Quoted(u.config), display.Quoted(u.dataDir))
+	return s.refusal("fencepost.service", u.dataDir, advice)
+}
+
+func (s Start) refusal(starter, dir, advice string) error {
+	if hasData(s.DataDir) {
+		return fmt.Errorf("not started: this node has data in two directories: %s uses %s, and the configuration file names %s. "+
+			"Choose one with --data-dir, after reading docs/operations/runbook.md#a-node-has-two-data-directories\n%s", starter, dir, s.DataDir, advice)
+	}
+	return fmt.Errorf("not started: %s keeps this node's data in %s. In %s it would start empty, "+
+		"and replace the real member or issue old fencing tokens again.\n%s", starter, dir, s.DataDir, advice)
+}
+
+// isNodeOf tells the unit's node from others on the machine, which may have the same name.
+// It recognizes a copy of the node's folder by the Raft key.
+func (s Start) isNodeOf(u unit) bool {
+	if sameFile(s.Config, u.config) {
+		return true
+	}
+	folder, name := filepath.Split(s.DataDir)
+	key := raftPublicKey(folder)
+	return name == "data" && key != nil && bytes.Equal(key, raftPublicKey(filepath.Dir(u.config)))
+}
+
+// raftPublicKey returns nil unless 'fencepost init' has written the folder.
+func raftPublicKey(folder string) []byte {
+	text, _ := os.ReadFile(filepath.Join(folder, "raft.crt"))
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return nil
+	}
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		return nil
+	}
+	return cert.RawSubjectPublicKeyInfo
+}
+
+// hasData reports whether a directory is known to be a member's, even a damaged one.
+func hasData(dir string) bool {
+	if id, err := datadir.ReadIdentity(dir); err == nil {
+		return id.ClusterID != ""
+	}
+	_, err := os.Lstat(filepath.Join(dir, "raft.db"))
+	return err == nil
+}
+
+func sameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}
