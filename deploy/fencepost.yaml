@@ -6,6 +6,7 @@ server:
   raft-addr: 10.0.0.1:7101
   peers: [http://10.0.0.1:7001, http://10.0.0.2:7001, http://10.0.0.3:7001]
   expect: 3
+  # join-only: true # set this once the cluster has formed, so that empty nodes form no second one
   log-json: true
   auth-file: /etc/fencepost/auth.yaml # who may use the cluster: docs/operations/security.md
 # TLS with your own CA (docs/operations/tls.md); --peers are https then:

@@ -24,6 +24,7 @@ With names, it changes only those nodes. You can repeat it, also after an interr
 It changes no machine if the server would refuse a node's settings, or if a machine has a file
 that was changed there, or belongs to another node or cluster.
 It withdraws a CA or the old node secret only once every member has the successor.
+Once the cluster has formed, it sets join-only, so that empty nodes can't form another.
 
 It exits with 0 if all nodes have their files, whether they run or not, and with 1 if it has
 refused. It exits with 3 if it could not finish, such as with a machine that is unreachable. The
@@ -71,7 +72,7 @@ func newPushCommand(env *environment, directory func() setup.Directory) *cobra.C
 	f.BoolVar(&o.DryRun, "dry-run", false, "show what would change, and change nothing")
 	options.Declare(f, "dry-run", options.Check)
 	f.BoolVar(&o.Start, "start", false, "enable and start the systemd unit of nodes that are stopped")
-	f.BoolVar(&o.NewCluster, "new-cluster", false, "let --start form a new, empty cluster, although this directory has had one")
+	f.BoolVar(&o.NewCluster, "new-cluster", false, "let --start form a new, empty cluster, although this directory has had one; it lifts join-only until then")
 	f.BoolVar(&o.Restart, "restart", false, "restart nodes whose settings have changed, one at a time, while all others are ready")
 	f.StringArrayVar(&o.Overwrite, "overwrite", nil, "replace this NODE/FILE, although it was changed on the machine; you can repeat the flag")
 	f.StringVar(&o.NodeDir, "node-dir", "/etc/fencepost", "where the files go on each machine")

@@ -31,8 +31,8 @@ func TestRollingUpgradeOfDistantNodes(t *testing.T) {
 			upgrade, leader *nodes.Node
 			overlaps        bool
 		}{
-			{n1, n1, false}, // only released followers
-			{n2, n3, true},  // only the leader is released
+			{n1, n1, v.has(v060)}, // only released followers
+			{n2, n3, true},        // only the leader is released
 			{n3, n1, true},
 		} {
 			c.Terminate(step.upgrade)

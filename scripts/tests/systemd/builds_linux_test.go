@@ -24,6 +24,7 @@ var (
 	v020     = version{"0.2.0", "90f177254a181252384ae801ca39ac292c09df70"}
 	vNfpm    = version{"b602d08", "b602d08befbfb585a854cd9930e89d0a6ba47346"} // the first package that nfpm made
 	releases = testtools.Sample([]version{vNfpm, v010, v020})                 // in this order, it shares builds with the compatibility suite
+	v060     = version{"0.6.0", "e5a6907490c30c063ec27643da79f93b3e6d9219"}   // in every run: the last whose push sets no join-only
 	current  = version{name: "current"}
 )
 
@@ -91,7 +92,7 @@ func buildPackages(ctx context.Context, cache, dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	for _, v := range append([]version{current}, releases...) {
+	for _, v := range append([]version{current, v060}, releases...) {
 		script := releaseScript
 		source := filepath.Join(cache, v.name)
 		if v == current {

@@ -50,13 +50,14 @@ func (c serverConfig) listenPort() int {
 }
 
 // sameSettings says whether a running node would do the same with either configuration. Only a
-// node that starts looks at peers and expect.
+// node that starts looks at peers, expect and join-only.
 func sameSettings(a, b []byte) bool {
 	settings := func(text []byte) (top map[string]any) {
 		_ = yaml.Unmarshal(text, &top) // a damaged file differs from the directory's, which is valid
 		server, _ := top["server"].(map[string]any)
 		delete(server, "peers")
 		delete(server, "expect")
+		delete(server, "join-only")
 		return top
 	}
 	return reflect.DeepEqual(settings(a), settings(b))

@@ -33,6 +33,9 @@ type machine struct {
 	files     map[string]file
 	data      datadir.Identity // of the data directory; zero: there is none
 	service   service
+
+	otherDataDir string // has a member's data from a start by hand, while the unit's directory has none
+	joinOnly     string // supported or unsupported by the installed program; "": none was found
 }
 
 // lacks says that the machine is known not to have an address.
@@ -55,6 +58,7 @@ type service struct {
 	hasUnit bool   // fencepost.service runs the configuration in the pushed directory
 	active  bool
 	dataDir string // on the unit's command line
+	program string // that the unit runs, if it is fencepost itself
 }
 
 func (s service) running() bool { return s.active || s.socket != "" }
@@ -96,13 +100,35 @@ func (n *node) inspect() error {
 	if err := n.readService(); err != nil {
 		return err
 	}
-	dataDir := cmp.Or(n.machine.service.dataDir, parseConfig(n.has(configFile)).DataDir, "data")
-	identity := path.Join(dataDir, "node.json")
-	found, err := n.describe([]string{identity}, skew)
-	if content := found[identity].content; content != nil {
-		_ = json.Unmarshal(content, &n.machine.data) // the node itself reports a damaged file
+	lines, err := n.session.call(command("join_only_support", cmp.Or(n.machine.service.program, "fencepost")))
+	if err != nil {
+		return err
+	}
+	n.machine.joinOnly = fields(lines)["join-only"]
+	return n.findData()
+}
+
+func (n *node) findData() (err error) {
+	configured := cmp.Or(parseConfig(n.has(configFile)).DataDir, "data")
+	if !path.IsAbs(configured) {
+		configured = path.Join(n.machine.directory, configured)
+	}
+	n.machine.data, err = n.readIdentity(cmp.Or(n.machine.service.dataDir, configured))
+	if err != nil || n.hasData() {
+		return err
+	}
+	other, err := n.readIdentity(configured)
+	if other.ClusterID != "" {
+		n.machine.otherDataDir = configured
 	}
 	return err
+}
+
+func (n *node) readIdentity(dataDir string) (id datadir.Identity, err error) {
+	name := path.Join(dataDir, "node.json")
+	found, err := n.describe([]string{name}, 0)
+	_ = json.Unmarshal(found[name].content, &id) // the node itself reports a damaged file
+	return id, err
 }
 
 // clockSkew is by how much the machine's clock is at least ahead. A slow answer makes it smaller, never larger.
@@ -177,6 +203,9 @@ func (n *node) readService() error {
 		s.active = found["ActiveState"] == "active" || found["ActiveState"] == "reloading"
 		if match := regexp.MustCompile(`--data-dir[= ](\S+)`).FindStringSubmatch(found["ExecStart"]); match != nil {
 			s.dataDir = match[1]
+		}
+		if match := regexp.MustCompile(`argv\[\]=(\S+) server `).FindStringSubmatch(found["ExecStart"]); match != nil {
+			s.program = match[1]
 		}
 	}
 	n.machine.service = s

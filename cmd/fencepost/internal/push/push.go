@@ -6,6 +6,7 @@
 //  3. It installs as much as is safe (rotation.go), and waits until the nodes use it (observe.go).
 //     It repeats that until no node can go further.
 //  4. On request, it starts and restarts nodes (units.go).
+//  5. Once the cluster has formed, it keeps empty nodes from forming another (formed.go).
 package push
 
 import (
@@ -54,6 +55,8 @@ type node struct {
 	status  *cluster.PeerStatus // nil: it has not answered
 	pending error               // why it is not known to use the files on its machine
 
+	liftedConfig []byte // installed in place of the folder's until a new cluster has formed; usually nil
+
 	outcome
 }
 
@@ -62,6 +65,7 @@ type outcome struct {
 	installed   []string
 	overwritten []string
 	held        []string // why it lacks some of its folder
+	unprotected string   // why its machine or its folder lacks join-only
 	action      string   // started or restarted
 	unitFailure error    // why it was not started or restarted as asked, or is not ready after that
 }
@@ -94,10 +98,13 @@ func Run(ctx context.Context, export *setup.Export, o Options) (*Report, error) 
 	if err := p.refusal(); err != nil {
 		return nil, err
 	}
+	inParallel(p.reached(), func(n *node) { n.observe(ctx) })
+	if err := p.planJoinOnly(); err != nil {
+		return nil, err
+	}
 	if err := p.checkSettings(); err != nil {
 		return nil, err
 	}
-	inParallel(p.reached(), func(n *node) { n.observe(ctx) })
 	if err := p.refusalToStart(); err != nil {
 		return nil, err
 	}
@@ -105,7 +112,7 @@ func Run(ctx context.Context, export *setup.Export, o Options) (*Report, error) 
 	if err == nil {
 		p.restartNodes(ctx)
 		p.startNodes(ctx)
-		err = p.rememberCluster()
+		err = p.protectNewCluster(ctx)
 	}
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
@@ -233,6 +240,9 @@ func (p *push) planRound(clientsFirst bool) map[*node]map[string][]byte {
 	changes := map[*node]map[string][]byte{}
 	for _, n := range p.changeable() {
 		next := s.nextStep(n)
+		if n.liftedConfig != nil {
+			next.files[configFile] = n.liftedConfig
+		}
 		n.held = slices.Compact(slices.Sorted(slices.Values(next.held)))
 		if files := n.differing(next.files); len(files) > 0 {
 			changes[n] = files

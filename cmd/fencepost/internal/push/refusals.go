@@ -79,13 +79,23 @@ func (p *push) conflict(n *node, name string) string {
 	if !exists || f.checksum == setup.Checksum(n.Files[name]) || isSample(f.checksum) && !f.special {
 		return ""
 	}
-	why := "was changed on the machine, or is from another copy of this directory"
-	if replaced, known := p.export.Origin(n.Name, name, f.checksum); known && !f.special {
-		// Removing a principal on the machine can give exactly the file from before it was added.
-		if !f.written.After(replaced) {
+	checksums := []string{f.checksum}
+	if name == configFile { // a push from another copy of the directory may have added join-only
+		unmarked := setup.WithoutFormedMark(f.content)
+		if slices.Equal(unmarked, setup.WithoutFormedMark(n.Files[name])) {
 			return ""
 		}
-		why = "was changed back to an earlier version at " + f.written.UTC().Format(time.RFC3339)
+		checksums = append(checksums, setup.Checksum(unmarked))
+	}
+	why := "was changed on the machine, or is from another copy of this directory"
+	for _, checksum := range checksums {
+		if replaced, known := p.export.Origin(n.Name, name, checksum); known && !f.special {
+			// Removing a principal on the machine can give exactly the file from before it was added.
+			if !f.written.After(replaced) {
+				return ""
+			}
+			why = "was changed back to an earlier version at " + f.written.UTC().Format(time.RFC3339)
+		}
 	}
 	if name == permissionsFile {
 		why += differingPrincipals(parsePolicy(f.content), parsePolicy(n.Files[name]))

@@ -73,6 +73,12 @@ func (p *push) reportOn(n *node) NodeReport {
 	if r.NeedsRestart = n.needsRestart() && n.action == ""; r.NeedsRestart {
 		r.Notes = append(r.Notes, "uses the changed settings of "+configFile+" only after a restart; --restart does that")
 	}
+	if n.unprotected != "" {
+		r.Notes = append(r.Notes, n.unprotected)
+	}
+	if p.Start && !p.DryRun && !p.clusterExists() && (p.NewCluster || !p.hasFormed()) {
+		r.Notes = append(r.Notes, "has no cluster yet: push again once it has, so that empty nodes can't form another")
+	}
 	for _, name := range n.overwritten {
 		if slices.Contains(n.installed, name) && !p.DryRun {
 			r.Notes = append(r.Notes, "its own "+name+" is saved in "+path.Join(n.machine.directory, ".replaced"))

@@ -15,24 +15,6 @@ func (n *node) needsRestart() bool {
 	return n.running && identified && string(n.has(restartFile)) == socket+"\n"
 }
 
-// refusalToStart keeps --start from forming an empty cluster in place of the one that the directory has had.
-func (p *push) refusalToStart() error {
-	mayHaveData := func(n *node) bool { return n.failure != nil || n.machine.data.ClusterID != "" }
-	if !p.Start || p.NewCluster || p.export.Cluster() == "" || p.latestStatus() != nil || slices.ContainsFunc(p.nodes, mayHaveData) {
-		return nil
-	}
-	return fmt.Errorf("no machine was changed: none has the data of cluster %s, so the nodes would form a new one, without keys and with low fencing tokens.\n"+
-		"If the nodes have moved, bring their data directories. If the data is lost, follow 'All nodes are lost' in docs/operations/lost.md", p.export.Cluster())
-}
-
-func (p *push) rememberCluster() error {
-	latest := p.latestStatus()
-	if p.DryRun || latest == nil || latest.ClusterID == p.export.Cluster() {
-		return nil
-	}
-	return p.export.SetCluster(latest.ClusterID)
-}
-
 // startNodes starts the stopped nodes together, because none is ready before a majority runs.
 func (p *push) startNodes(ctx context.Context) {
 	if !p.Start {
@@ -43,7 +25,7 @@ func (p *push) startNodes(ctx context.Context) {
 		n.unitFailure = p.whyNotStart(n)
 	}
 	stopped = slices.DeleteFunc(stopped, func(n *node) bool { return n.unitFailure != nil })
-	formed := slices.ContainsFunc(p.reached(), func(n *node) bool { return n.machine.data.ClusterID != "" })
+	formed := slices.ContainsFunc(p.reached(), (*node).hasData)
 	running := len(stopped) + len(p.where(func(n *node) bool { return n.running }))
 	canBeReady := running == len(p.nodes) || formed && running > len(p.nodes)/2
 	inParallel(stopped, func(n *node) { p.control(ctx, n, "started", canBeReady, "enable", "--now") })
@@ -125,7 +107,8 @@ func (p *push) control(ctx context.Context, n *node, action string, awaitReady b
 		n.unitFailure = nil
 		if n.failure == nil && !n.running {
 			n.unitFailure = fmt.Errorf("has exited after it was %s: see 'journalctl -u fencepost' on %s", action, n.Host)
-			return true
+			// An empty node exits if its peers are slow to start, and systemd then tries again.
+			return n.hasData() || !slices.ContainsFunc(p.nodes, (*node).hasData)
 		}
 		if n.failure == nil && n.pending == nil && awaitReady {
 			if err := n.ready(ctx); err != nil {

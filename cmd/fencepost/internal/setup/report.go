@@ -82,6 +82,7 @@ func (p *plan) finishReport() *Report {
 			"  " + initCommand(p.dir, "push --start"),
 			"Without systemd, copy each folder to its machine, and run there:",
 			"  fencepost server --config FOLDER/" + configFile,
+			"  (once the cluster has formed, add 'join-only: true' under 'server:' in each such file)",
 			"Then, as the admin:",
 			"  export FENCEPOST_CONFIG=" + display.Quoted(r.AdminConfig),
 			"  fencepost cluster status",

@@ -1,0 +1,100 @@
+package push
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"fencepost/cmd/fencepost/internal/exit"
+)
+
+const (
+	folderConfig  = "nodes/n1/fencepost.yaml"
+	machineConfig = "etc/fencepost.yaml"
+	memberOfC1    = `{"name": "n1", "cluster_id": "c1"}`
+)
+
+// formedSite has a stopped node whose cluster has formed since the last push.
+func formedSite(t *testing.T) *site {
+	s := newSite(t, 1)
+	s.push(Options{}, exit.Done)
+	s.wantJoinOnly(false)
+	write(s.on("n1", "data/node.json"), memberOfC1)
+	return s
+}
+
+func (s *site) wantJoinOnly(want bool) {
+	s.Helper()
+	if config := read(s.on("n1", machineConfig)); strings.Contains(config, "join-only: true") != want {
+		s.Fatalf("want join-only to be %v on the machine, got:\n%s", want, config)
+	}
+}
+
+func TestNewClusterLiftsJoinOnlyWhileThereIsNoCluster(t *testing.T) {
+	s := formedSite(t)
+	before := read(s.here(folderConfig))
+	s.changesNothing(Options{DryRun: true}, exit.Done, configFile)
+	if read(s.here(folderConfig)) != before {
+		t.Fatal("a dry run has changed the folder")
+	}
+	anew := Options{Start: true, NewCluster: true}
+	s.push(anew, exit.Unavailable, "has exited")
+	s.wantJoinOnly(true)
+
+	must(0, os.RemoveAll(s.on("n1", "data")))
+	for range 2 {
+		s.push(anew, exit.Unavailable, "has no cluster yet")
+		s.wantJoinOnly(false)
+	}
+	s.changesNothing(Options{Start: true}, exit.Refused, "All nodes are lost")
+	s.push(Options{}, exit.Done)
+	s.wantJoinOnly(true)
+	s.checkInstalled("n1")
+}
+
+// A pipeline checks the directory out for each push, and never stores what the push has changed.
+func TestACopyOfTheDirectoryKeepsJoinOnly(t *testing.T) {
+	s := formedSite(t)
+	s.copy().push(Options{}, exit.Done)
+	s.copy().changesNothing(Options{}, exit.Done)
+
+	must(0, os.RemoveAll(s.on("n1", "data")))
+	write(s.here(folderConfig), read(s.here(folderConfig))+"  max-leases: 5000\n")
+	s.push(Options{}, exit.Done, configFile)
+	s.wantJoinOnly(true)
+}
+
+func TestAProgramWithoutJoinOnlyDoesNotGetIt(t *testing.T) {
+	s := formedSite(t)
+	for _, flags := range []string{"--data-dir", "--data-dir --join-only", "--data-dir"} {
+		must(0, os.WriteFile(s.on("n1", "fencepost"), []byte("#!/bin/sh\necho "+flags+"\n"), 0o700))
+		supported := strings.Contains(flags, "join-only")
+		if out := s.push(Options{}, exit.Done); strings.Contains(out, "too old") == supported {
+			t.Errorf("with %s, got:\n%s", flags, out)
+		}
+		s.wantJoinOnly(supported)
+	}
+}
+
+func TestJoinOnlyReplacesNoSymbolicLink(t *testing.T) {
+	s := formedSite(t)
+	must(0, os.Rename(s.on("n1", machineConfig), s.on("n1", "managed.yaml")))
+	must(0, os.Symlink(s.on("n1", "managed.yaml"), s.on("n1", machineConfig)))
+	s.changesNothing(Options{}, exit.Done, "symbolic link")
+}
+
+func TestTheUnitFormsNoClusterBesideOneThatWasStartedByHand(t *testing.T) {
+	s := formedSite(t)
+	must(0, os.Rename(s.on("n1", "data"), s.on("n1", "etc/data")))
+	s.changesNothing(Options{Start: true}, exit.Refused, "n1 has data in "+s.on("n1", "etc/data"))
+}
+
+func TestJoinOnlyNeedsNoRestart(t *testing.T) {
+	s := newSite(t, 1)
+	s.push(Options{}, exit.Done)
+	s.start("n1")
+	if out := s.push(Options{Start: true, Restart: true}, exit.Done, "running"); strings.Contains(out, "restart") {
+		t.Errorf("got:\n%s", out)
+	}
+	s.wantJoinOnly(true)
+}
