@@ -59,8 +59,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can't reload its {{ $labels.use }} files. Revoked credentials may still work, and a restart may fail."
           runbook_url: docs/operations/runbook.md#a-changed-file-is-rejected
+      - alert: FencepostPermissionsDiffer
+        # A push takes seconds, and Kubernetes up to two minutes to give all pods a changed Secret.
+        expr: max by (job) (fencepost_permissions_differ) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The nodes of {{ $labels.job }} use different permissions. Holders can lose their leases, and revoked credentials may still work.
+          runbook_url: docs/operations/runbook.md#permissions-differ
+      - alert: FencepostMemberProblem
+        expr: max by (job, member) (fencepost_member_problem) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.member }} of {{ $labels.job }} needs a repair. 'fencepost cluster status' says which."
+          runbook_url: docs/operations/runbook.md#symptoms
 
       # These can wait until the morning.
+      - alert: FencepostNodeCutOff
+        expr: fencepost_has_leader == 0 and on (job) max by (job) (fencepost_has_leader) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} runs, but has no contact with the leader. Clients that reach only this node can lose their leases."
+          runbook_url: docs/operations/runbook.md#a-node-is-down
       - alert: FencepostNodeDown
         expr: up{job=~"fencepost.*"} == 0
         for: 5m
@@ -94,6 +116,21 @@ groups:
         annotations:
           summary: The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
           runbook_url: docs/operations/tls.md#expired-certificates
+      - alert: FencepostCertificateProblem
+        # What FencepostCertificateExpires can't see, such as the end of the clients' CA.
+        expr: fencepost_certificate_problem == 1 unless on (job, instance) fencepost_certificate_expires_seconds < 7 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate or CA of {{ $labels.instance }} is not valid, or expires soon. 'fencepost cluster status' names it.
+          runbook_url: docs/operations/runbook.md#symptoms
+      - alert: FencepostAuthTokenExpires
+        expr: max by (job) (fencepost_auth_token_expiring) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: An auth token of {{ $labels.job }} expires within a week, or has just expired. Its holders then lose their leases.
+          runbook_url: docs/operations/runbook.md#symptoms
       - alert: FencepostBackupOld
         # For a daily backup. max_over_time bridges restarts, in which a node has no value or an earlier one.
         # abs catches a time in the future, from a leader with a wrong clock.

@@ -177,3 +177,45 @@ tests:
         exp_samples:
           - {labels: '{alertname="FencepostNoTargets", job="fencepost-a"}', value: 1}
           - {labels: '{alertname="FencepostNoTargets", job="fencepost-b"}', value: 1}
+
+  - name: two pushes, and a rolling upgrade in which each node is away for three minutes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="fencepost", instance="n3"}', values: '1x40'}
+      - {series: 'fencepost_permissions_differ{job="fencepost", instance="n1"}', values: '0 1 0 1 1 1 0x34'}
+      - {series: 'fencepost_permissions_differ{job="fencepost", instance="n2"}', values: '_x13 0x27'}
+      - {series: 'fencepost_has_leader{job="fencepost", instance="n1"}', values: '1x9 0x2 1x27'}
+      - {series: 'fencepost_has_leader{job="fencepost", instance="n2"}', values: '1x12 0x2 1x24'}
+      - {series: 'fencepost_has_leader{job="fencepost", instance="n3"}', values: '1x15 0x2 1x21'}
+      - {series: 'fencepost_member_problem{job="fencepost", instance="n3", member="n1"}', values: '0x9 1x2 0x27'}
+      - {series: 'fencepost_member_problem{job="fencepost", instance="n3", member="n2"}', values: '0x12 1x2 0x24'}
+      - {series: 'fencepost_member_problem{job="fencepost", instance="n1", member="n3"}', values: '0x15 1x2 0x21'}
+      - {series: 'fencepost_certificate_problem{job="fencepost", instance="n1"}', values: '0 1 0x38'}
+      - {series: 'fencepost_auth_token_expiring{job="fencepost", instance="n1"}', values: '0 1 0x38'}
+    promql_expr_test:
+      - {eval_time: 40m, expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])'}
+
+  - name: problems that the status names, and that are repaired after half an hour
+    interval: 1m
+    input_series:
+      - {series: 'up{job="fencepost", instance="n3"}', values: '1x40'}
+      - {series: 'fencepost_permissions_differ{job="fencepost", instance="n1"}', values: '1x30 0x9'}
+      - {series: 'fencepost_permissions_differ{job="fencepost", instance="n2"}', values: '1x30 0x9'}
+      - {series: 'fencepost_permissions_differ{job="fencepost-other", instance="n1"}', values: '0x40'}
+      - {series: 'fencepost_has_leader{job="fencepost", instance="n1"}', values: '0x30 1x9'}
+      - {series: 'fencepost_has_leader{job="fencepost", instance="n2"}', values: '1x40'}
+      - {series: 'fencepost_member_problem{job="fencepost", instance="n2", member="n1"}', values: '1x16 0x23'}
+      - {series: 'fencepost_member_problem{job="fencepost", instance="n3", member="n1"}', values: '0x16 1x13 0x9'}
+      - {series: 'fencepost_certificate_problem{job="fencepost", instance="n1"}', values: '1x30 0x9'}
+      - {series: 'fencepost_certificate_expires_seconds{job="fencepost", instance="n1", use="http"}', values: '2e7x40'}
+      - {series: 'fencepost_auth_token_expiring{job="fencepost", instance="n1"}', values: '1x30 0x9'}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="FencepostPermissionsDiffer", severity="critical"}', value: 1}
+          - {labels: '{alertname="FencepostMemberProblem", severity="critical"}', value: 1}
+          - {labels: '{alertname="FencepostNodeCutOff", severity="warning"}', value: 1}
+          - {labels: '{alertname="FencepostCertificateProblem", severity="warning"}', value: 1}
+          - {labels: '{alertname="FencepostAuthTokenExpires", severity="warning"}', value: 1}
+      - {eval_time: 32m, expr: 'ALERTS{alertstate="firing"}'}

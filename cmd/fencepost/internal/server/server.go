@@ -126,7 +126,10 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 		}
 		return err
 	}
-	server, handler, accepting := serverOf(l, node, wrap(node), cfg, opts, raftMetrics)
+	problems, stopWatching := watchProblems(node, cfg, opts.Access)
+	defer stopWatching()
+	opts.Gatherer = prometheus.Gatherers{node.Metrics(), raftMetrics, problems}
+	server, handler, accepting := serverOf(l, node, wrap(node), cfg, opts)
 	defer handler.Close()
 	stopProbes, err := serveProbes(probeAddr, node, server)
 	if err != nil {
@@ -142,6 +145,7 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 	case <-ctx.Done():
 	}
 	log.Info("stopping: handing over what can be handed over")
+	stopWatching()
 	err = node.Close() // new requests are refused from here on, and told so
 	drain, cancel := context.WithTimeout(context.Background(), drainBound)
 	defer cancel()
@@ -153,10 +157,9 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 }
 
 // serverOf is the API of a node, and what serves it.
-func serverOf(l net.Listener, node *cluster.Node, served httpapi.Node, cfg cluster.Config, opts httpapi.Options, raftMetrics prometheus.Gatherer) (*http.Server, *httpapi.Handler, net.Listener) {
+func serverOf(l net.Listener, node *cluster.Node, served httpapi.Node, cfg cluster.Config, opts httpapi.Options) (*http.Server, *httpapi.Handler, net.Listener) {
 	opts.Logger, opts.Version, opts.TLS, opts.Address = cfg.Logger.Named("http"), cfg.Version, cfg.HTTPTLS, cfg.HTTPAddr
 	opts.Peers = node
-	opts.Gatherer = prometheus.Gatherers{node.Metrics(), raftMetrics}
 	handler := httpapi.New(served, opts)
 	server := httpapi.NewServer(handler)
 	if cfg.HTTPTLS != nil {
