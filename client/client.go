@@ -109,6 +109,8 @@ type config struct {
 	log         *slog.Logger
 	hooks       Hooks
 	wrappers    []func(http.RoundTripper) http.RoundTripper
+
+	patienceGiven bool // by WithPatience
 }
 
 func defaultConfig() config {

@@ -74,6 +74,7 @@ func (o Once) check() error {
 // A run is successful if f returns nil before its context ends. So work is repeated if f fails, if the
 // process dies or loses the lease before the run is recorded, and perhaps after
 // [ErrNotRecorded]. With [Once.AtMostOnce], such work is left undone instead.
+// The record outlasts an outage as [OnceTurn.Record] says, but the end of ctx doesn't shorten the client's patience.
 func (c *Client) DoOnce(ctx context.Context, name string, once Once, f func(context.Context, *Lease, OnceRun) error, opts ...AcquireOption) (run OnceRun, ran bool, err error) {
 	t, err := c.NewOnceTurn(name, once)
 	if err != nil {
@@ -95,7 +96,7 @@ func (c *Client) DoOnce(ctx context.Context, name string, once Once, f func(cont
 		if ctx.Err() != nil { // f may have returned because of that
 			return context.Cause(ctx)
 		}
-		run, err = t.Record(context.WithoutCancel(ctx))
+		run, err = t.recordSuccess(context.WithoutCancel(ctx), ctx)
 		settled = err == nil
 		return err
 	}, append([]AcquireOption{Wait(t.Patience())}, opts...)...)
@@ -117,7 +118,7 @@ type OnceTurn struct {
 	version uint64 // of the key; 0: it does not exist
 	size    int    // of its value
 	run     OnceRun
-	write   Write // set once the run has begun
+	lease   *Lease // set once the run has begun
 }
 
 // NewOnceTurn starts this machine's attempt at a run of the job. It reads the clock now, so the period does not
@@ -195,6 +196,7 @@ func (t *OnceTurn) Begin(ctx context.Context, l *Lease) (run OnceRun, due bool, 
 	if t.once.AtMostOnce {
 		run.State = onceStarted
 	}
+	ctx = WithIdempotencyKey(ctx, "")
 	before := t.size
 	err = t.put(ctx, run, l.Guard(Held))
 	if err == nil && !t.once.AtMostOnce && t.size > before {
@@ -207,30 +209,8 @@ func (t *OnceTurn) Begin(ctx context.Context, l *Lease) (run OnceRun, due bool, 
 	case err != nil:
 		return run, false, fmt.Errorf("a run could not be recorded: %w", err)
 	}
-	// Not bound to the lease: the cluster takes the record until somebody else has the lease.
-	t.run, t.write = run, Write{Token: l.Token(), Lease: t.name}
-	if l.grant.Slots > 1 {
-		t.write.Guard = Held // the only guard of a lease with slots
-	}
+	t.run, t.lease = run, l
 	return run, true, nil
-}
-
-// Record records that the job has succeeded. Call it before you release the lease.
-// Its error matches [ErrNotRecorded], and also wraps the reason.
-func (t *OnceTurn) Record(ctx context.Context) (OnceRun, error) {
-	if t.write.Token == 0 {
-		return t.run, fmt.Errorf("%w: it has not begun", ErrNotRecorded)
-	}
-	if t.run.State != onceTrying {
-		return t.run, nil
-	}
-	done := t.run
-	done.State = onceDone
-	if err := t.put(ctx, done, t.write); err != nil {
-		return t.run, fmt.Errorf("%w: %w", ErrNotRecorded, err)
-	}
-	t.run = done
-	return done, nil
 }
 
 func (t *OnceTurn) put(ctx context.Context, run OnceRun, w Write) error {
@@ -239,7 +219,7 @@ func (t *OnceTurn) put(ctx context.Context, run OnceRun, w Write) error {
 		return err
 	}
 	w.ContentType = "application/json"
-	put, err := t.c.Put(WithIdempotencyKey(ctx, ""), t.key, value, w.If(t.version))
+	put, err := t.c.Put(ctx, t.key, value, w.If(t.version))
 	if err != nil {
 		return err
 	}

@@ -48,6 +48,7 @@ func WithConnectTimeout(d time.Duration) Option {
 func WithPatience(d time.Duration) Option {
 	return func(c *Client) error {
 		c.config.calls.Patience = d
+		c.config.patienceGiven = true
 		return mustBePositive("patience", d)
 	}
 }

@@ -42,6 +42,7 @@ func newLockCommand(env *environment) *cobra.Command {
 				return exit.UsageError(err)
 			}
 			k.Name, k.Argv, k.Timeout, k.WaitGiven = args[0], args[1:], env.timeout, cmd.Flags().Changed("wait")
+			k.TimeoutGiven = cmd.Flags().Changed("timeout")
 			if err := fence.apply(cmd.Flags(), env.sources, &k); err != nil {
 				return exit.UsageError(err)
 			}

@@ -35,6 +35,8 @@ func TestQuietLockPrintsOnlyWarningsAndFailures(t *testing.T) {
 	wantSilence(onceLock(t, c, "yearly --quiet --once-per 8760h --once-zone UTC", "echo ran"), "ran")
 	wantSilence(onceLock(t, c, "yearly --quiet --once-per 8760h --once-zone UTC", "echo ran"), "")
 	onceWant(t, onceLock(t, c, "job --quiet", "sleep 600 &"), 0, "", "left running")
+	onceWant(t, onceLock(t, c, "job --quiet --once-for B", "exit 3"), 3, "", "job failed: the command exited with 3\n")
+	onceWant(t, onceLock(t, c, "job --quiet --once-for B --at-most-once", "kill -9 $$"), 137, "", "job failed: the command was ended by signal 9")
 	unreachable := "job --quiet --conflict-exit-code 0 --wait 0s --timeout 100ms --endpoints " + testtools.DeadURL(t)
 	failed := cli.StartLock(t, c.Program, nil, strings.Fields(unreachable+" -- true")...)
 	onceWant(t, failed, cli.ExitNotAcquired, "", "not acquired")

@@ -68,7 +68,8 @@ def hooks_of(mode: str) -> fencepost.Hooks:
 def client_options(request: Fields) -> Fields:
     credentials = {name: request.get(name) for name in ("auth_token", "auth_token_file", "tls_ca", "tls_cert", "tls_key")}
     hooks = hooks_of(request["hooks"]) if request.get("hooks") else None
-    return {"endpoints": request["endpoints"], "patience": request["patience_ms"] / 1000, "hooks": hooks, **credentials}
+    patience = request["patience_ms"] / 1000 if "patience_ms" in request else None
+    return {"endpoints": request["endpoints"], "patience": patience, "hooks": hooks, **credentials}
 
 
 def lease_options(request: Fields) -> Fields:

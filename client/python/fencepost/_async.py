@@ -103,7 +103,7 @@ class AsyncClient(BaseClient):
                         if inspect.isawaitable(work := job(lease, turn.run())):  # a plain function has run by now
                             await work
                         check_has_run(work)
-                        await turn.record(lease)
+                        await turn.record(lease, extend=not self._patience_given)
         return turn.run()
 
 

@@ -106,7 +106,7 @@ class Client(BaseClient):
                     if inspect.iscoroutine(result):
                         raise TypeError("job has returned a coroutine, so it has not run: use AsyncClient")
                     check_has_run(result)
-                    run(turn.record(lease))
+                    run(turn.record(lease, extend=not self._patience_given))
         return turn.run()
 
 

@@ -28,7 +28,7 @@ interface Request extends Write {
   id: number;
   call: number;
   endpoints: string;
-  patience_ms: number;
+  patience_ms?: number;
   auth_token?: string;
   auth_token_file?: string;
   tls_ca?: string;

@@ -95,6 +95,11 @@ export class Lease {
   }
 
   /** @internal */
+  static send<T extends object>(lease: Lease, call: Call<T>, options: Abortable = {}): Promise<T> {
+    return Lease.#write(lease.#cluster, [lease], call, options);
+  }
+
+  /** @internal */
   static async txn(cluster: Cluster, operations: readonly LeaseOperation[], options: Abortable): Promise<TxnResult> {
     checkTransaction(operations, options, cluster.settings.log);
     const leases = new Set<Lease>();

@@ -1,12 +1,13 @@
+import { randomUUID } from "node:crypto";
 import type { LeaseOptions } from "./acquire.js";
 import { Calendar } from "./calendar.js";
 import type { Cluster } from "./cluster.js";
-import { describe, FencepostError, NotRecordedError } from "./errors.js";
-import { get } from "./keys.js";
-import { hold, type Lease } from "./lease.js";
+import { describe, FencepostError, NotRecordedError, OutcomeUnknownError, UnavailableError } from "./errors.js";
+import { get, putCall } from "./keys.js";
+import { hold, Lease } from "./lease.js";
 import { find, forgot, MAX_VALUES, parseRecord, rfc3339, type Run, type RunRecord, withRun } from "./record.js";
 import type { Renewer } from "./renewer.js";
-import { duration } from "./time.js";
+import { duration, Stopwatch } from "./time.js";
 
 interface PerPeriod {
   /** The length of a period, from a second to a year. Days begin at midnight, and weeks on Monday. */
@@ -40,6 +41,7 @@ export type OnceResult<T> = { ran: true; run: Run; result: T } | { ran: false; r
 const DAY_MS = 86_400_000;
 const MAX_VALUE_BYTES = 128;
 const MAX_KEY_BYTES = 512;
+const MAX_RECORD_MS = 5 * 60_000;
 
 function recordKey(lease: string, onceName: string | undefined): string {
   if (onceName === undefined) return `${lease}/once`;
@@ -108,11 +110,34 @@ class Turn {
 
   /** Says whether the record has grown. */
   async write(lease: Lease, run: Run): Promise<boolean> {
-    const value = Buffer.from(JSON.stringify(withRun(this.#record, run)));
+    const value = this.#encode(run);
     const grown = value.length > this.#stored.bytes;
-    const version = await lease.put(this.#key, value, { ifVersion: this.#stored.version, contentType: "application/json" });
+    const { version } = await Lease.send(lease, this.#put(lease, value));
     this.#stored = { version, bytes: value.length };
     return grown;
+  }
+
+  /** Outlasts the default patience while the lease is held. The signal ends only that extension. */
+  async recordSuccess(lease: Lease, run: Run, signal: AbortSignal | undefined): Promise<void> {
+    const call = { ...this.#put(lease, this.#encode(run)), key: randomUUID() };
+    const began = new Stopwatch();
+    try {
+      await Lease.send(lease, call);
+    } catch (first) {
+      const outage = first instanceof UnavailableError || first instanceof OutcomeUnknownError;
+      if (!outage || this.cluster.settings.patienceGiven || signal?.aborted) throw first;
+      await Lease.send(lease, { ...call, patienceMs: MAX_RECORD_MS - began.elapsedMs }, { signal }).catch((second: unknown) => {
+        throw first instanceof OutcomeUnknownError ? first : second;
+      });
+    }
+  }
+
+  #encode(run: Run): Buffer {
+    return Buffer.from(JSON.stringify(withRun(this.#record, run)));
+  }
+
+  #put(lease: Lease, value: Buffer): ReturnType<typeof putCall> {
+    return putCall(lease, this.#key, value, { ifVersion: this.#stored.version, contentType: "application/json" });
   }
 
   async #read(signal: AbortSignal | undefined): Promise<void> {
@@ -149,7 +174,7 @@ export async function once<T>(renewer: Renewer, name: string, options: OnceOptio
         signal.throwIfAborted(); // the job may have returned because of that
         if (run.state === "trying") {
           run = { ...run, state: "done" };
-          await turn.write(lease, run).catch((cause: unknown) => {
+          await turn.recordSuccess(lease, run, options.signal).catch((cause: unknown) => {
             throw new NotRecordedError(`the run of ${name} may not be recorded, so it may be repeated: ${describe(cause)}`, {
               cause,
             });

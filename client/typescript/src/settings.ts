@@ -29,6 +29,7 @@ export interface Settings {
   endpoints: string[];
   credentials: Credentials;
   patienceMs: number;
+  patienceGiven: boolean;
   hooks: Hooks | undefined;
   log: Log;
 }
@@ -59,6 +60,7 @@ export function settings(options: ClientOptions): Settings {
     endpoints: [...new Set(endpoints)],
     credentials: new Credentials({ ...tokenSources(options), ...(secure && tlsSources(options)) }, log),
     patienceMs: duration("patienceMs", options.patienceMs ?? 30_000, 0, MAX_PATIENCE_MS),
+    patienceGiven: typeof options.patienceMs === "number",
     hooks: options.hooks,
     log,
   };

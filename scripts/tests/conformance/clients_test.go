@@ -144,6 +144,7 @@ func cases() []testCase {
 		{"C14 once per period", oncePerPeriod},
 		{"C14 at most once", atMostOnce},
 		{"C14 a run that cannot be recorded", onceThatCannotBeRecorded},
+		{"C14 a success outlasts an outage", successOutlastsAnOutage},
 		{"C15 TLS and bearer tokens", bearerTokens},
 		{"C15 client certificates", clientCertificates},
 		{"C15 a revoked waiter", revokedWaiter},

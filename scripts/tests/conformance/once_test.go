@@ -108,3 +108,46 @@ func onceThatCannotBeRecorded(s *scene) {
 	job.want("failed")
 	equal(s, "a run that lost its lease is repeated", a.once(name, when).ran(), true)
 }
+
+// All jobs share one outage, because it has to be longer than the default patience.
+func successOutlastsAnOutage(s *scene) {
+	const shortTTL = client.DefaultPatience + 15*time.Second
+	a, when := s.start(), fields{"for": "monday"}
+	a.send("connect", fields{"endpoints": s.endpoints()}).want("ok")
+	refused := a.once(s.name("refused"), when)
+	unanswered := a.once(s.name("unanswered"), when)
+	cancelled := a.once(s.name("cancelled"), when)
+	limited := s.connect(fields{"patience_ms": 5000}).once(s.name("limited"), when)
+	expiring := a.send("once", acquisition(s.name("expiring"), shortTTL, patience), when)
+	jobs := []*call{refused, unanswered, cancelled, limited, expiring}
+	for _, job := range jobs {
+		job.token()
+	}
+
+	outage := s.proxy.Inject(faultproxy.Everything, faultproxy.Refuse("no_leader"))
+	lostAnswers := s.proxy.Inject(to(s.name("unanswered/once")), faultproxy.After(faultproxy.Reset))
+	for _, job := range jobs {
+		job.about("finish")
+	}
+	lostAnswers.Applied(s)
+	limited.want("failed")
+	s.timed().wantNotRecorded(expiring)
+	cancelled.running()
+	cancelled.about("cancel")
+	if l := cancelled.result(); !l.is("cancelled") {
+		s.wantNotRecorded(cancelled)
+	}
+
+	outage.Remove()
+	lostAnswers.Remove()
+	for name, job := range map[string]*call{"refused": refused, "unanswered": unanswered} {
+		job.want("ok")
+		equal(s, "another machine repeats the job "+name, s.runsHere(s.name(name), client.Once{For: "monday"}), false)
+	}
+}
+
+func (s *scene) wantNotRecorded(job *call) {
+	if l := job.result(); !l.is("failed") {
+		s.Fatalf("%s: got %s, want failed", job.what, l)
+	}
+}

@@ -86,6 +86,7 @@ class BaseClient:
             kind, auth_token = type(auth_token).__name__, None
             raise TypeError(f"auth_token must be str, not {kind}")
         self._hooks = check_hooks(hooks)
+        self._patience_given = patience is not None
         arguments = _Arguments(endpoints, auth_token, auth_token_file, tls, tls_ca, tls_cert, tls_key, patience)
         self._arguments = arguments if endpoints is None else None  # for reread_environment
         self._environment_version = _environment_version

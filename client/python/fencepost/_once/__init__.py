@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
 import inspect
@@ -9,6 +10,7 @@ import re
 import zoneinfo
 from collections.abc import Iterator, Mapping
 from datetime import datetime, timedelta, timezone, tzinfo
+from time import monotonic
 from typing import Any
 
 from .. import _keys
@@ -16,12 +18,13 @@ from .._arguments import check_name, check_seconds
 from .._client.lease import BaseLease
 from .._cluster.calls import Call, Request
 from .._cluster.nodes import Nodes
-from .._errors import Error, LeaseLost, NotRecorded, OutcomeUnknown, Refused
+from .._errors import Error, LeaseLost, NotRecorded, OutcomeUnknown, Refused, Unavailable
 from .periods import Calendar
 from .record import DONE, MAX_VALUE_BYTES, MAX_VALUES, STARTED, TRYING, Record, parse_time
 
 _JOB_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _MAX_KEY_BYTES = 512
+_MAX_RECORD_SECONDS = 300.0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -104,14 +107,11 @@ class Turn:
         self._ran = True
         return True
 
-    async def record(self, lease: BaseLease) -> None:
-        """Records that the job has succeeded."""
+    async def record(self, lease: BaseLease, extend: bool) -> None:
+        """Records that the job has succeeded. With extend, it outlasts the patience while the lease is held."""
 
         async def write() -> None:
-            try:
-                await Call(self._nodes, request).run()
-            except Error as e:
-                raise NotRecorded(f"the run of {self._name} may not be recorded, so it may be repeated: {e}") from e
+            await Call(self._nodes, request).run()
             self._settled = True
 
         lease.check()
@@ -120,7 +120,29 @@ class Turn:
             return
         request = self._put({**self._fields, "state": DONE})
         request.headers = {**request.headers, "Fencing-Guard": "latest"}  # accepted until somebody else has the lease
-        await self._nodes.driver.finish(write)
+        give_up = monotonic() + _MAX_RECORD_SECONDS
+        try:
+            try:
+                await self._nodes.driver.finish(write)
+            except (Unavailable, OutcomeUnknown) as outage:
+                if not extend:
+                    raise
+                await self._repeat(request, outage, lease, give_up)
+        except Error as e:
+            raise NotRecorded(f"the run of {self._name} may not be recorded, so it may be repeated: {e}") from e
+
+    async def _repeat(self, request: Request, outage: Error, lease: BaseLease, give_up: float) -> None:
+        """Sends the record again under its Idempotency-Key. Unlike the first call, this one can be cancelled."""
+        call = Call(self._nodes, dataclasses.replace(request, patience=give_up - monotonic(), before=lease.check))
+        call.unknown = isinstance(outage, OutcomeUnknown)
+        try:
+            await call.run()
+        except (LeaseLost, asyncio.CancelledError):
+            lost = lease._loss()
+            if not lost:
+                raise
+            raise (OutcomeUnknown(f"no answer has come: {lost}") if call.unknown else outage) from lost
+        self._settled = True
 
     @contextlib.contextmanager
     def settling(self) -> Iterator[None]:

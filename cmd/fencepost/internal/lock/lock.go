@@ -59,6 +59,7 @@ type Config struct {
 	Unset, Set   []string       // changes of its environment: NAME, and then NAME=value
 	KillAfter    time.Duration  // from TERM to KILL
 	Timeout      time.Duration  // of each call, beyond Wait
+	TimeoutGiven bool           // if not, a success is retried for longer
 	ConflictCode int            // the exit code if somebody else holds the lease
 	Quiet        bool           // print only warnings and failures
 	Stderr       Messages

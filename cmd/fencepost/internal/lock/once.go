@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"fencepost/client"
@@ -45,7 +46,7 @@ func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 	}
 	k.tellBoundary(run)
 	k.period = subjectOf(run)
-	return k.hold(l, func() error { return k.record(ctx, turn) })
+	return k.hold(l, func() error { return k.record(ctx, turn, l) })
 }
 
 // check reads the record before the lease is asked for, and waits for a cluster as long as
@@ -83,27 +84,63 @@ func (k *lock) notRun(run client.OnceRun, err error) error {
 	if run.State != "done" {
 		verb = "was already started"
 	}
-	job := k.Name
-	if k.Once.Name != "" {
-		job = fmt.Sprintf("job %s of %s", k.Once.Name, k.Name)
-	}
 	say(k.progress(), "%s", display.Printable(fmt.Sprintf("%s %s for %s: by %s with token %d, at %s",
-		job, verb, subjectOf(run), run.Holder, run.Token, run.Started.Format(time.RFC3339))))
+		k.job(), verb, subjectOf(run), run.Holder, run.Token, run.Started.Format(time.RFC3339))))
 	return nil
+}
+
+// job names the job in messages.
+func (k *lock) job() string {
+	if k.Once.Name == "" {
+		return k.Name
+	}
+	return fmt.Sprintf("job %s of %s", k.Once.Name, k.Name)
+}
+
+// tellFailure prints a line if the command has failed. Cron mails output, and ignores the exit code.
+func (k *lock) tellFailure(status syscall.WaitStatus) {
+	switch job := display.Printable(k.job()); {
+	case status.Signaled():
+		say(k.Stderr, "%s failed: the command was ended by signal %d (%s)", job, status.Signal(), status.Signal())
+	case status.ExitStatus() != 0:
+		say(k.Stderr, "%s failed: the command exited with %d", job, status.ExitStatus())
+	}
 }
 
 // record is for a command that has exited with 0. ctx has ended if we got TERM or INT: the
 // command got it too, and many exit with 0 then, with their work half done.
-func (k *lock) record(ctx context.Context, turn *client.OnceTurn) error {
+func (k *lock) record(ctx context.Context, turn *client.OnceTurn, l *client.Lease) error {
 	if ctx.Err() != nil && !k.Once.AtMostOnce {
 		return exit.With(ExitNotRecorded, errors.New("the command was asked to end, so its run is not recorded, and may be repeated"))
 	}
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), k.Timeout)
+	extension, endExtension := context.WithCancel(l.Context())
+	defer endExtension()
+	bounded, cancel := k.recordBound(extension)
 	defer cancel()
-	if _, err := turn.Record(bounded); err != nil {
+	var err error
+	k.untilSignal(endExtension, func() { _, err = turn.Record(bounded) })
+	if err != nil {
 		return exit.With(ExitNotRecorded, fmt.Errorf("the command succeeded, but %v", err))
 	}
 	return nil
+}
+
+// recordBound returns a context that lasts for the timeout. If that is the default, it then lasts as long as extension.
+func (k *lock) recordBound(extension context.Context) (context.Context, context.CancelFunc) {
+	if k.TimeoutGiven {
+		return context.WithTimeout(context.Background(), k.Timeout)
+	}
+	bounded, cancel := context.WithCancel(context.Background())
+	timeout := time.AfterFunc(k.Timeout, func() {
+		if extension.Err() == nil {
+			say(k.progress(), "the command succeeded: still trying to record that, while lease %s lasts", k.Name)
+		}
+		context.AfterFunc(extension, cancel)
+	})
+	return bounded, func() {
+		timeout.Stop()
+		cancel()
+	}
 }
 
 func subjectOf(run client.OnceRun) string { return cmp.Or(run.Value, run.Period.Format(time.RFC3339)) }

@@ -156,6 +156,9 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	if lost != nil && (!recording || k.Once.AtMostOnce) {
 		return exit.With(ExitLost, lost)
 	}
+	if k.RunsOnce() {
+		k.tellFailure(status)
+	}
 	k.dieOfInterrupt(status)
 	return result
 }

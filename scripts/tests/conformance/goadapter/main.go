@@ -33,7 +33,7 @@ type request struct {
 	CA                     string  `json:"tls_ca"`
 	Cert                   string  `json:"tls_cert"`
 	CertKey                string  `json:"tls_key"`
-	Patience               millis  `json:"patience_ms"`
+	Patience               *millis `json:"patience_ms"`
 	TTL                    millis  `json:"ttl_ms"`
 	Wait                   millis  `json:"wait_ms"`
 	Per                    millis  `json:"per_ms"`
@@ -202,10 +202,14 @@ func (a *adapter) run(ctx context.Context, c, earlier *call) (fields, error) {
 }
 
 func (a *adapter) connect(c *call) error {
-	cl, err := client.New([]string{c.Endpoints}, client.WithPatience(c.Patience.duration()), client.WithHooks(a.hooks(c.Hooks)),
-		client.WithBearerToken(c.AuthToken), client.WithBearerTokenFile(c.TokenFile), client.WithTLSFiles(c.CA, c.Cert, c.CertKey))
+	options := []client.Option{client.WithHooks(a.hooks(c.Hooks)),
+		client.WithBearerToken(c.AuthToken), client.WithBearerTokenFile(c.TokenFile), client.WithTLSFiles(c.CA, c.Cert, c.CertKey)}
+	if c.Patience != nil {
+		options = append(options, client.WithPatience(c.Patience.duration()))
+		a.patience.Store(int64(c.Patience.duration()))
+	}
+	cl, err := client.New([]string{c.Endpoints}, options...)
 	a.client.Store(cl)
-	a.patience.Store(int64(c.Patience.duration()))
 	return err
 }
 

@@ -136,7 +136,10 @@ public final class Adapter {
     }
 
     private static Fencepost connect(Document r) {
-        Fencepost.Builder builder = Fencepost.builder().endpoints(r.text("endpoints")).patience(Duration.ofMillis(r.number("patience_ms")));
+        Fencepost.Builder builder = Fencepost.builder().endpoints(r.text("endpoints"));
+        if (r.has("patience_ms")) {
+            builder.patience(Duration.ofMillis(r.number("patience_ms")));
+        }
         if (r.has("auth_token")) {
             builder.authToken(r.text("auth_token"));
         }

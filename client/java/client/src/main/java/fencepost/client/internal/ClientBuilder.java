@@ -38,6 +38,7 @@ public final class ClientBuilder implements Fencepost.Builder {
     private Path tlsKey;
     private SSLContext sslContext;
     private long patienceMs = 30_000;
+    private long recordPatienceMs = 5 * 60_000;
     private String holder;
 
     public ClientBuilder() {
@@ -88,6 +89,7 @@ public final class ClientBuilder implements Fencepost.Builder {
     @Override
     public Fencepost.Builder patience(Duration patience) {
         patienceMs = Time.millis("the patience", patience, 0, MAX_PATIENCE_MS);
+        recordPatienceMs = patienceMs;
         return this;
     }
 
@@ -109,7 +111,7 @@ public final class ClientBuilder implements Fencepost.Builder {
         Log log = new Log();
         Tls tls = urls.stream().anyMatch(BaseUrl::secure) ? tls() : Tls.fixed(null);
         Cluster cluster = new Cluster(urls, new Credentials(token(), tls, log), patienceMs, log);
-        return new Client(cluster, new Leases(cluster, holder, hooks));
+        return new Client(cluster, new Leases(cluster, holder, hooks, recordPatienceMs));
     }
 
     private List<BaseUrl> urls() {

@@ -194,6 +194,6 @@ final class LeaseCall implements LeaseRequest {
             throw new IllegalArgumentException("a job that runs once needs its lease alone, so it can't have slots");
         }
         LeaseCall waiting = options.waitMs == Options.UNSET ? with(copy -> copy.waitMs = defaultWaitMs) : this;
-        return new OnceCall(leases.cluster(), name, name + "/once", waiting, occasion, false);
+        return new OnceCall(leases, name, name + "/once", waiting, occasion, false);
     }
 }

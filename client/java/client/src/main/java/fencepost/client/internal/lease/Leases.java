@@ -18,10 +18,12 @@ public final class Leases {
     /** They have their own threads, so that hooks which block can't keep the work from hearing of a loss. */
     private final Callbacks hookCalls;
     private final Callbacks lossCalls;
+    private final long recordPatienceMs;
 
     /** The holder is null for the default. */
-    public Leases(Cluster cluster, String holder, List<Hooks> hooks) {
+    public Leases(Cluster cluster, String holder, List<Hooks> hooks, long recordPatienceMs) {
         this.cluster = cluster;
+        this.recordPatienceMs = recordPatienceMs;
         this.defaults = new Options().with(options -> {
             options.holder = holder;
             options.hooks = List.copyOf(hooks);
@@ -43,6 +45,11 @@ public final class Leases {
 
     Cluster cluster() {
         return cluster;
+    }
+
+    /** Returns how long the record of a job's success is retried, if its lease lasts that long. */
+    long recordPatienceMs() {
+        return recordPatienceMs;
     }
 
     Renewer renewer() {

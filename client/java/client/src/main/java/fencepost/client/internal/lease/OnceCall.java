@@ -11,7 +11,6 @@ import fencepost.client.Operation;
 import fencepost.client.Run;
 import fencepost.client.Task;
 import fencepost.client.Work;
-import fencepost.client.internal.cluster.Cluster;
 import fencepost.client.internal.http.Names;
 import fencepost.client.internal.once.Occasion;
 import fencepost.client.internal.once.RecordedRun;
@@ -24,13 +23,13 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.regex.Pattern;
 
 /** Runs a job under its lease, unless another run counts (C14). */
-record OnceCall(Cluster cluster, String name, String key, LeaseCall request, Occasion occasion, boolean recordsFirst)
+record OnceCall(Leases leases, String name, String key, LeaseCall request, Occasion occasion, boolean recordsFirst)
         implements OnceRequest {
     private static final Pattern JOB_NAME = Pattern.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}");
 
     @Override
     public OnceRequest atMostOnce() {
-        return new OnceCall(cluster, name, key, request, occasion, true);
+        return new OnceCall(leases, name, key, request, occasion, true);
     }
 
     /** A node checks the key's length at the first read, which comes before the lease is taken. */
@@ -40,7 +39,7 @@ record OnceCall(Cluster cluster, String name, String key, LeaseCall request, Occ
             throw new IllegalArgumentException("invalid job name \"" + job + "\": it must have 1 to 64 characters of A-Z a-z 0-9 . _ -, "
                     + "begin with a letter or digit, and not be \"once\"");
         }
-        return new OnceCall(cluster, name, name + "/once/" + job, request, occasion, recordsFirst);
+        return new OnceCall(leases, name, name + "/once/" + job, request, occasion, recordsFirst);
     }
 
     @Override
@@ -81,7 +80,7 @@ record OnceCall(Cluster cluster, String name, String key, LeaseCall request, Occ
 
         /** Returns the run that counts already, or else the beginning of a new one. */
         RecordedRun check() {
-            Entry entry = Reads.get(cluster, key).orElse(null);
+            Entry entry = Reads.get(leases.cluster(), key).orElse(null);
             if (entry != null && !entry.info().lease().isEmpty() && !entry.info().lease().equals(name)) {
                 throw new FencepostException(name + " can't record its runs: key " + key + " belongs to the lease " + entry.info().lease());
             }
@@ -128,7 +127,7 @@ record OnceCall(Cluster cluster, String name, String key, LeaseCall request, Occ
 
         private void recordSuccess(HeldLease lease, RecordedRun done) {
             try {
-                write(lease, done);
+                Writes.put(lease, put(encode(done)), leases.recordPatienceMs());
             } catch (FencepostException | IllegalStateException e) {
                 throw new NotRecordedException("the run of " + name + " may not be recorded, so it may be repeated: " + e.getMessage(), e);
             }
@@ -136,11 +135,19 @@ record OnceCall(Cluster cluster, String name, String key, LeaseCall request, Occ
 
         /** Returns whether the record has grown. */
         private boolean write(HeldLease lease, RecordedRun run) {
-            byte[] value = Names.utf8(record.with(run).toJson());
-            storedVersion = Writes.put(lease, Operation.put(key, value).ifVersion(storedVersion).contentType("application/json"));
+            byte[] value = encode(run);
+            storedVersion = Writes.put(lease, put(value));
             boolean grown = value.length > storedBytes;
             storedBytes = value.length;
             return grown;
+        }
+
+        private byte[] encode(RecordedRun run) {
+            return Names.utf8(record.with(run).toJson());
+        }
+
+        private Operation put(byte[] value) {
+            return Operation.put(key, value).ifVersion(storedVersion).contentType("application/json");
         }
     }
 }

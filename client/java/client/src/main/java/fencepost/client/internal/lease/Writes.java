@@ -19,14 +19,18 @@ public final class Writes {
     private Writes() { }
 
     static long put(HeldLease lease, Operation put) {
-        return writeKey(lease, "PUT", (TxnOperation) put).number("version");
+        return put(lease, put, lease.cluster().patienceMs());
+    }
+
+    static long put(HeldLease lease, Operation put, long patienceMs) {
+        return send(keyCall(lease, "PUT", (TxnOperation) put).patience(patienceMs), List.of(lease)).number("version");
     }
 
     static boolean delete(HeldLease lease, Operation delete) {
-        return writeKey(lease, "DELETE", (TxnOperation) delete).flag("deleted");
+        return send(keyCall(lease, "DELETE", (TxnOperation) delete), List.of(lease)).flag("deleted");
     }
 
-    private static Document writeKey(HeldLease lease, String method, TxnOperation write) {
+    private static Call keyCall(HeldLease lease, String method, TxnOperation write) {
         Request request = Request.of(method, "/v1/kv/" + Names.path(write.key()))
                 .header("Fencing-Token", Long.toString(lease.token()))
                 .header("Fencing-Guard", "held")
@@ -42,7 +46,7 @@ public final class Writes {
         if (write.value() != null) {
             request = request.body(write.value());
         }
-        return send(lease.cluster().change(write.toString(), request, Cluster.newKey(), "watermark"), List.of(lease));
+        return lease.cluster().change(write.toString(), request, Cluster.newKey(), "watermark");
     }
 
     static long txn(HeldLease lease, List<Operation> operations) {
