@@ -1,6 +1,7 @@
 
 -- Protects and unprotects the named tables. If one is busy, this releases all of them, waits for that one, and begins again.
 -- If it kept its locks, a job that writes two of the tables could die of a deadlock.
+-- Tables in constant use are never free at once, so a later attempt also waits briefly for the others, where that is safe.
 DO $$
 DECLARE
   usual     text := current_setting('lock_timeout');
@@ -8,7 +9,14 @@ DECLARE
   -- An earlier statement's locks can't be released.
   has_locks boolean := EXISTS (SELECT FROM pg_locks JOIN fencepost.tables t ON t.relation = pg_locks.relation
     WHERE pid = pg_backend_pid() AND mode IN ('ShareRowExclusiveLock', 'AccessExclusiveLock'));
+  -- A session looks for a deadlock once, after it has waited this long, and fails if it finds one.
+  detection interval := current_setting('deadlock_timeout');
+  -- How long the set-up may wait in all while it holds a table.
+  budget    interval := least('200ms', detection / 5, nullif(usual::interval, '0'));
+  spent     interval := '0';
+  began     timestamptz;
   waits     int := 0;
+  member    regclass;
   step      record;
   busy      regclass;
   blocked   boolean;
@@ -16,18 +24,57 @@ BEGIN
   PERFORM pg_advisory_xact_lock(hashtextextended('fencepost set-up', 0));
   FOR attempt IN 1..200 LOOP
     EXIT WHEN waits = 50; -- each wait holds up the writers of a table
+    IF NOT has_locks THEN
+      spent := '0';
+    END IF;
     BEGIN
       IF busy IS NOT NULL AND NOT has_locks THEN
         BEGIN
-          EXECUTE format('LOCK ONLY %s IN %s MODE', busy, CASE step.action WHEN 'protect' THEN 'SHARE ROW EXCLUSIVE' ELSE 'ACCESS EXCLUSIVE' END);
+          EXECUTE format('LOCK ONLY %s IN %s MODE', busy, step.lock_mode);
           waits := waits + 1;
         EXCEPTION WHEN insufficient_privilege OR wrong_object_type OR undefined_table THEN -- then the attempts poll
         END;
       END IF;
       PERFORM set_config('lock_timeout', '1', true); -- CREATE TRIGGER has no NOWAIT
-      FOR step IN SELECT action, name::regclass AS target, by_column FROM (VALUES
+      FOR step IN SELECT action, name::regclass AS target, by_column,
+          CASE action WHEN 'protect' THEN 'SHARE ROW EXCLUSIVE' ELSE 'ACCESS EXCLUSIVE' END AS lock_mode FROM (VALUES
         {tables}
       ) named (action, name, by_column) LOOP
+        -- lock_timeout limits each wait, not their sum. So lock the tables whose triggers will change one by one, parents first.
+        FOR member IN SELECT relation
+          FROM fencepost.root(step.target) root, fencepost.kept_resource(root) id, decode('00', 'hex') nul,
+            fencepost.family(root) WITH ORDINALITY f (relation, rank),
+            LATERAL (SELECT count(*) AS present, count(*) FILTER (WHERE (tgenabled = 'A' OR tgenabled = 'O' AND tgname <> 'fencepost_fence')
+                AND tgargs = convert_to(id, getdatabaseencoding()) || nul || coalesce(convert_to(step.by_column, getdatabaseencoding()) || nul, '')) AS intact
+              FROM pg_trigger WHERE tgrelid = relation AND tgname IN ('fencepost_fence', 'fencepost_guarded', 'fencepost_guarded_row')) triggers
+          WHERE attempt > 1 AND CASE step.action WHEN 'protect' THEN intact < 3 ELSE present > 0 END ORDER BY rank
+        LOOP
+          BEGIN
+            EXECUTE format('LOCK ONLY %s IN %s MODE NOWAIT', member, step.lock_mode);
+          EXCEPTION WHEN insufficient_privilege OR wrong_object_type OR undefined_table THEN -- then the change itself tries
+          WHEN lock_not_available THEN
+            IF spent >= budget OR EXISTS (
+              SELECT FROM pg_locks GROUP BY pid
+                HAVING bool_or(database = (SELECT oid FROM pg_database WHERE datname = current_database())) AND (
+                  -- A session in our way waits, perhaps for us. If we hold a weaker lock here, one that begins to wait fails at once.
+                  bool_or(relation = member AND mode <> 'SIReadLock' AND (step.action = 'unprotect' OR mode NOT IN ('AccessShareLock', 'RowShareLock')))
+                    AND (bool_or(NOT granted) OR pid = pg_backend_pid())
+                  -- A session is about to look for a deadlock, and the one in our way could close the cycle during our wait.
+                  OR clock_timestamp() - min(waitstart) BETWEEN 0.6 * detection AND 1.5 * detection)) THEN
+              RAISE;
+            END IF;
+            PERFORM set_config('lock_timeout', ceil(1000 * extract(epoch FROM budget - spent))::text, true);
+            began := clock_timestamp();
+            BEGIN
+              EXECUTE format('LOCK ONLY %s IN %s MODE', member, step.lock_mode);
+            EXCEPTION WHEN lock_not_available THEN
+              spent := budget;
+              RAISE;
+            END;
+            spent := spent + (clock_timestamp() - began);
+            PERFORM set_config('lock_timeout', '1', true);
+          END;
+        END LOOP;
         IF step.action = 'protect' THEN
           PERFORM fencepost.protect(step.target, step.by_column::name);
         ELSE

@@ -99,6 +99,7 @@ func TestCompatSetUpBesideAJob(t *testing.T) {
 	})
 	run("tables that are never free at once", func(p *shop.Shop) {
 		p.Client(`\connect `+p.Database+"\n"+forbidWaitingDDL, "")
+		p.Client("ALTER DATABASE "+p.Database+" SET deadlock_timeout = '50ms'", "") // shortens each attempt
 		p.Want(besideAlternatingJobs(p, p.Dialect.Plain(setUpOf(p, "@", "by@"))), "free at once")
 
 		defer keepWriting(p, "@", shop.AddToFirst)()

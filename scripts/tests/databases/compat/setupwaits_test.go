@@ -1,0 +1,176 @@
+package compat
+
+import (
+	"fmt"
+	"testing"
+
+	"fencepost/guard"
+	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/tests/databases/internal/must"
+	"fencepost/scripts/tests/databases/internal/shop"
+)
+
+// While it holds one table, the set-up waits briefly for the next, unless that could deadlock a job.
+func TestCompatSetUpOfBusyTables(t *testing.T) {
+	t.Parallel()
+	store := shop.NewStore(t, guard.Postgres)
+	count := 0
+	for name, test := range map[string]func(*shop.Shop){
+		"unprotect two tables":        func(p *shop.Shop) { unprotectBesideReaders(p, []string{"a@", "b@"}, "a@", "b@") },
+		"unprotect joined tables":     func(p *shop.Shop) { unprotectBesideReaders(p, []string{"a@", "b@"}, "a@", "b@, a@") },
+		"unprotect partitions":        func(p *shop.Shop) { unprotectBesideReaders(p, []string{"by@"}, "by@", "first@", "second@") },
+		"protect beside writers":      protectBesideWriters,
+		"a job has queued":            besideQueuedJob,
+		"a cycle closes later":        besideLateCycle,
+		"the waits share their limit": waitsShareTheirLimit,
+	} {
+		count++
+		t.Run(name, func(t *testing.T) {
+			p := store.EmptyDatabase(t, fmt.Sprint("busy", count))
+			for _, table := range []string{"a@", "b@", "c@"} {
+				p.Create(table, "(tenant int)")
+			}
+			p.Create("by@", "(tenant int) PARTITION BY LIST (tenant)")
+			p.Create("first@", "PARTITION OF by@ FOR VALUES IN (1)")
+			p.Create("second@", "PARTITION OF by@ FOR VALUES IN (2)")
+			test(p)
+		})
+	}
+}
+
+// protectAndPlanRemoval protects the tables, and returns the set-up that unprotects them.
+func protectAndPlanRemoval(p *shop.Shop, tables ...string) string {
+	p.SetUp(setUpOf(p, tables...))
+	var text string
+	for _, table := range tables {
+		text += must.Get(p.Dialect.Unprotect(p.SQL(table)))
+	}
+	return p.Dialect.Plain(text)
+}
+
+func wantProtected(p *shop.Shop, want int) {
+	if got := p.Number(p.Observer, "SELECT count(*) FROM fencepost.status WHERE protection = 'on'"); got != want {
+		p.T.Errorf("%d tables are protected, want %d", got, want)
+	}
+}
+
+func inBackground(p *shop.Shop, session shop.Executor, statements string) <-chan error {
+	done := make(chan error, 1)
+	go func() { done <- p.Exec(session, statements) }()
+	return done
+}
+
+// keepBusy repeats a statement in overlapping transactions of up to 0.1 seconds, so that its table is never free.
+func keepBusy(p *shop.Shop, statement string) (stop func()) {
+	const sessions = 3
+	stopping := make(chan struct{}, 1)
+	done := make(chan error)
+	for range sessions {
+		session := p.Begin(statement)
+		go func() {
+			var err error
+			for err == nil && len(stopping) == 0 {
+				err = p.Exec(session, "SELECT pg_sleep(0.1 - random() / 30); COMMIT AND CHAIN;"+statement)
+			}
+			done <- err
+		}()
+	}
+	return func() {
+		stopping <- struct{}{}
+		for range sessions {
+			p.Want(<-done, "")
+		}
+	}
+}
+
+func unprotectBesideReaders(p *shop.Shop, tables []string, reads ...string) {
+	text := protectAndPlanRemoval(p, tables...)
+	for _, from := range reads {
+		defer keepBusy(p, "SELECT FROM "+from)()
+	}
+	p.SetUp(text)
+	wantProtected(p, 0)
+}
+
+// The long writer of a table that needs no change is not in the way.
+func protectBesideWriters(p *shop.Shop) {
+	p.SetUp(setUpOf(p, "@", "by@"))
+	p.Begin("LOCK @, by@ IN ROW EXCLUSIVE MODE")
+	defer keepBusy(p, "DELETE FROM a@")()
+	defer keepBusy(p, "DELETE FROM b@")()
+	p.SetUp(setUpOf(p, "a@", "@", "by@", "b@"))
+	wantProtected(p, 4)
+}
+
+// queueBehindSetUp has the job read table a, for which the set-up waits.
+// It returns a statement with a %d, which sleeps until the job has waited that many milliseconds.
+func queueBehindSetUp(p *shop.Shop, job shop.Executor) (sleep string, done <-chan error) {
+	const queue = " FROM pg_locks WHERE relation = 'a@'::regclass AND waitstart IS NOT NULL"
+	poll.Eventually(p.T, "the set-up queues", func() bool { return p.Number(p.Observer, "SELECT count(*)"+queue) == 1 })
+	done = inBackground(p, job, "TABLE a@; COMMIT")
+	poll.Eventually(p.T, "the job queues", func() bool { return p.Number(p.Observer, "SELECT count(*)"+queue) == 2 })
+	return "SELECT pg_sleep_until(max(waitstart) + interval '%dms')" + queue + ";", done
+}
+
+// The job holds table b, and looks for a deadlock 0.1 seconds after the set-up gets table a.
+func besideQueuedJob(p *shop.Shop) {
+	text := protectAndPlanRemoval(p, "a@", "b@")
+	reader := p.Begin("TABLE a@")
+	job := p.Begin("TABLE b@")
+	p.Client("ALTER DATABASE "+p.Database+" SET deadlock_timeout = '1h'", "") // the set-up can't tell when the job looks
+	setUp := startSetUp(p, text)
+	sleep, jobDone := queueBehindSetUp(p, job)
+
+	p.Want(p.Exec(reader, fmt.Sprintf(sleep, 900)+"COMMIT"), "")
+
+	p.Want(<-jobDone, "")
+	p.Want(<-setUp, "")
+}
+
+// The holder of table b begins to wait for the queued job only after the set-up has got table a.
+func besideLateCycle(p *shop.Shop) {
+	text := protectAndPlanRemoval(p, "a@", "b@")
+	reader := p.Begin("TABLE a@")
+	holder := p.Begin("TABLE b@")
+	job := p.Begin("LOCK c@")
+	setUp := startSetUp(p, text)
+	sleep, jobDone := queueBehindSetUp(p, job)
+
+	holderDone := inBackground(p, holder, fmt.Sprintf(sleep, 970)+"LOCK c@; COMMIT")
+	p.Want(p.Exec(reader, fmt.Sprintf(sleep, 850)+"COMMIT"), "")
+
+	p.Want(<-jobDone, "")
+	p.Want(<-holderDone, "")
+	p.Want(<-setUp, "")
+}
+
+const (
+	countDrops = `CREATE SEQUENCE drops; GRANT ALL ON drops TO PUBLIC;
+CREATE FUNCTION count_drop() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM nextval('public.drops'); END $$;
+CREATE EVENT TRIGGER count_drop ON sql_drop EXECUTE FUNCTION count_drop()`
+	commitOnceAwaited = `DO $$ BEGIN
+	WHILE NOT EXISTS (SELECT FROM pg_locks WHERE relation = '%s'::regclass AND waitstart < clock_timestamp() - interval '130ms') LOOP
+		PERFORM pg_sleep(0.005);
+	END LOOP; END $$; COMMIT`
+)
+
+// Each table takes a wait of 130 ms, so the set-up must undo its work on the first two, and begin again.
+func waitsShareTheirLimit(p *shop.Shop) {
+	tables := []string{"a@", "b@", "c@"}
+	text := protectAndPlanRemoval(p, tables...)
+	p.Client(`\connect `+p.Database+"\n"+countDrops, "")
+	var readers []<-chan error
+	for _, table := range tables {
+		readers = append(readers, inBackground(p, p.Begin("TABLE "+table), fmt.Sprintf(commitOnceAwaited, table)))
+	}
+
+	p.SetUp(text)
+
+	for _, done := range readers {
+		p.Want(<-done, "")
+	}
+	const triggers = 9
+	if got := p.Number(p.Observer, "SELECT last_value FROM drops"); got <= triggers {
+		p.T.Errorf("%d triggers were dropped: the set-up kept its locks through all waits", got)
+	}
+}
