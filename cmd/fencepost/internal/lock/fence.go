@@ -4,9 +4,11 @@ package lock
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/pgfence"
 )
 
 // acquireFenced acquires the lease, and shuts its former holders out of the database, if there is one.
@@ -51,7 +53,11 @@ func (k *lock) recheckFence() {
 	defer cancel()
 	var err error
 	ended := k.untilSignal(cancel, func() { err = k.Fence.Recheck(ctx) })
-	if ended == nil && err != nil {
+	switch {
+	case ended != nil:
+	case errors.Is(err, pgfence.ErrPasswordRejected):
+		say(k.progress(), "could not check the fence again after the command: %v", err)
+	case err != nil:
 		say(k.Stderr, "warning: checking the fence after the command: %v", err)
 	}
 }

@@ -4,14 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
+// ErrPasswordRejected means that Recheck could not log in. A short-lived password may expire during any job.
+var ErrPasswordRejected = errors.New("the database no longer accepts the password")
+
 // Recheck fails if the login's database or a table was dropped or replaced since Raise, or has lost its protection.
 func (f *Fence) Recheck(ctx context.Context) error {
-	return f.inSession(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
+	err := f.inSession(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
 		var failures []error
 		if f.login {
 			failures = append(failures, f.recheckLogin(ctx, conn))
@@ -25,7 +30,27 @@ func (f *Fence) Recheck(ctx context.Context) error {
 		}
 		return errors.Join(failures...)
 	})
+	if rejectsPassword(err) {
+		return ErrPasswordRejected
+	}
+	return err
 }
+
+// rejectsPassword reports whether a host has rejected the password.
+// PAM, which checks RDS's tokens, and LDAP and RADIUS share their SQLSTATE with other refusals, such as a missing role.
+// Their messages may be translated, but keep the method's name.
+func rejectsPassword(err error) bool {
+	if hosts, ok := err.(interface{ Unwrap() []error }); ok {
+		return slices.ContainsFunc(hosts.Unwrap(), rejectsPassword)
+	}
+	refusal, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok {
+		return false
+	}
+	return refusal.Code == invalidPassword || refusal.Routine == "auth_failed" && passwordMethod.MatchString(refusal.Message)
+}
+
+var passwordMethod = regexp.MustCompile(`\b(PAM|LDAP|RADIUS)\b`)
 
 const databaseQuery = "SELECT oid AS id, datname AS name FROM pg_database WHERE datname = current_database()"
 

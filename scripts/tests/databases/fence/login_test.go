@@ -31,6 +31,7 @@ func TestLoginFence(t *testing.T) {
 			"a damaged fence":                    damagedFence,
 			"a plain dump that the owner loads":  ownerLoadsPlainDump,
 			"a replaced database":                replacedDatabase,
+			"a password that expires":            expiringPassword,
 			"serializable logins":                serializableLogins,
 			"the connection limit":               connectionLimit,
 			"dblink and postgres_fdw":            foreignConnections,

@@ -22,6 +22,19 @@ func replacedDatabase(d database) {
 	}
 }
 
+func expiringPassword(d database) {
+	d.asAdmin().run(setUp("--protect-login secret=@@"))
+	lock := func(flags, change string) string {
+		defer d.admin("ALTER ROLE secret LOGIN VALID UNTIL 'infinity'")
+		job := fmt.Sprintf(`env -u PGOPTIONS psql -q -U postgres -c "ALTER ROLE secret %s"`, change)
+		return d.as("secret").with("PGPASSWORD=hush").run("fencepost lock @@ --fence-login " + flags + " -- " + job + " 2>&1")
+	}
+	const expire = "VALID UNTIL 'yesterday'"
+	d.equal(lock("--quiet", expire), "")
+	d.contains(lock("", expire), "could not check the fence again")
+	d.contains(lock("--quiet", "NOLOGIN"), "warning", "not permitted to log in")
+}
+
 func connectionLimit(d database) {
 	d.admin("CREATE ROLE limited LOGIN IN ROLE shop")
 	d.asAdmin().run(setUp("--protect-login limited=@@"))
