@@ -6,7 +6,6 @@ import (
 	"io"
 	"regexp"
 	"strings"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -141,7 +140,7 @@ func checkPrincipalField(field string, value *yaml.Node) string {
 	case "token_sha256", "old_token_sha256", "certificate":
 		return unlessDecodes[string](value, "must be one text")
 	case "token_expires", "old_token_expires":
-		return unlessDecodes[time.Time](value, "must be a time such as 2030-01-31T18:00:00Z, or a date such as 2030-01-31 without quotes. "+
+		return unlessDecodes[expiry](value, "must be a time such as 2030-01-31T18:00:00Z, or a date such as 2030-01-31. "+
 			"A duration such as 90d works only with the flag --expires of 'fencepost auth'")
 	case "read", "acquire", "write", "watch":
 		return unlessDecodes[prefixList](value, `is no prefix, nor a list of them: write [a/, b/], or [""] for all names, or [] for none`)

@@ -3,7 +3,6 @@ package access
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/text/unicode/norm"
@@ -19,17 +18,17 @@ func (p *Principal) UnmarshalYAML(decode func(any) error) error {
 	*p = Principal{
 		TokenHash: strings.TrimSpace(typed.TokenHash), Certificate: strings.TrimRight(typed.Certificate, "\r\n"),
 		Read: typed.Read, Acquire: typed.Acquire, Write: typed.Write, Watch: typed.Watch, Admin: typed.Admin, Backup: typed.Backup,
-		TokenExpires: typed.TokenExpires.UTC(), OldTokenHash: strings.TrimSpace(typed.OldTokenHash), OldTokenExpires: typed.OldTokenExpires.UTC(),
+		TokenExpires: typed.TokenExpires.at.UTC(), OldTokenHash: strings.TrimSpace(typed.OldTokenHash), OldTokenExpires: typed.OldTokenExpires.at.UTC(),
 	}
 	return nil
 }
 
 // principal is a Principal as people write it.
 type principal struct {
-	TokenHash                   string    `yaml:"token_sha256"`
-	TokenExpires                time.Time `yaml:"token_expires"`
-	OldTokenHash                string    `yaml:"old_token_sha256"`
-	OldTokenExpires             time.Time `yaml:"old_token_expires"`
+	TokenHash                   string `yaml:"token_sha256"`
+	TokenExpires                expiry `yaml:"token_expires"`
+	OldTokenHash                string `yaml:"old_token_sha256"`
+	OldTokenExpires             expiry `yaml:"old_token_expires"`
 	Certificate                 string
 	Read, Acquire, Write, Watch prefixList
 	Admin, Backup               bool
@@ -40,7 +39,7 @@ type prefixList []string
 
 func (l *prefixList) UnmarshalYAML(n *yaml.Node) error {
 	if n.Kind != yaml.ScalarNode {
-		return n.Decode((*[]string)(l))
+		return setAsList(n).Decode((*[]string)(l))
 	}
 	prefix := strings.TrimRight(n.Value, "\r\n")
 	if prefix == "" || n.Tag == "!!bool" { // could mean all names, or none
@@ -48,6 +47,21 @@ func (l *prefixList) UnmarshalYAML(n *yaml.Node) error {
 	}
 	*l = prefixList{prefix}
 	return nil
+}
+
+// setAsList turns a YAML set into a list, and so it does with {}, which is PHP's empty array. It returns other nodes unchanged.
+func setAsList(n *yaml.Node) *yaml.Node {
+	if n.Kind != yaml.MappingNode || n.Tag != "!!set" && len(n.Content) > 0 {
+		return n
+	}
+	list := &yaml.Node{Kind: yaml.SequenceNode}
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		if n.Content[i+1].Tag != "!!null" {
+			return n
+		}
+		list.Content = append(list.Content, n.Content[i])
+	}
+	return list
 }
 
 // ReviewPrefix says why a prefix of names probably does not mean what its author thinks; nil if

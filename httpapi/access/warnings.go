@@ -50,7 +50,7 @@ func (p *Policy) prefixWarnings(name string, a Action) (all []error) {
 	field := string(a)
 	_, typed := p.file.find("principals", name, field)
 	isNull := func(n *yaml.Node) bool { return n.Tag == "!!null" }
-	if typed != nil && (isNull(typed) || slices.ContainsFunc(typed.Content, isNull)) {
+	if typed != nil && (isNull(typed) || slices.ContainsFunc(setAsList(typed).Content, isNull)) {
 		all = append(all, p.file.about(name, field, `%s has an empty value, which allows nothing: write [""] for all names, or [] for none`, a))
 	}
 	for _, prefix := range p.Principals[name].prefixes(a) {
