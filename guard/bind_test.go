@@ -138,3 +138,15 @@ func TestDoWorksOnlyBehindTheGuard(t *testing.T) {
 	wantError(t, db.Do(t.Context(), "a", Token{Lease: "payroll", Number: 9}, update), ErrStale)
 	fake.wantSent(t, "BEGIN, guard a, ROLLBACK")
 }
+
+// This depends on the name of a function in database/sql: see calledByDBConn.
+func TestAHandleLendsNoConnectionAfterItsLeaseHasEnded(t *testing.T) {
+	_, db := newFakeDatabase(t)
+	handle, lease := bindNewLease(t, db)
+	lease.end(errLeaseLost)
+	wantError(t, execUpdate(handle), errLeaseLost)
+
+	_, err := handle.Conn(t.Context())
+
+	wantError(t, err, errLeaseLost)
+}
