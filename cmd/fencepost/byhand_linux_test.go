@@ -16,7 +16,7 @@ const installedMachine = `
 "$PROGRAM" init n1=127.0.0.1 >/dev/null 2>&1
 cp -r fencepost-cluster/nodes/n1 etc
 mkdir bin var
-printf '#!/bin/sh\necho "ExecStart={ argv[]=fencepost server --config %s --data-dir %s ; }"; echo User=locks\n' "$PWD/etc/fencepost.yaml" "$PWD/var" >bin/systemctl
+printf '#!/bin/sh\necho "ExecStart={ argv[]=fencepost server --config %s --data-dir %s ; }"; echo User=locks; echo UnitFileState=enabled\n' "$PWD/etc/fencepost.yaml" "$PWD/var" >bin/systemctl
 chmod +x bin/systemctl
 PATH=$PWD/bin:$PATH
 member() { for dir; do mkdir -p $dir; echo '{"version": 2, "name": "n1", "id": "n1-1", "cluster_id": "c1"}' >$dir/node.json; done; }
@@ -32,13 +32,15 @@ func TestAStartByHandTakesNoOtherDataThanTheUnit(t *testing.T) {
 	for i, tt := range []struct{ script, want string }{
 		{"member var; start", refuses},
 		{"start", refuses},
+		{"rmdir var; start", refuses},
+		{"member var; sed -i s/enabled/disabled/ bin/systemctl; start", refuses},
 		{"member var; ln -s etc link; start --config link/fencepost.yaml", refuses},
 		{"member var; sed -i 's/data-dir: data/data-dir: other/' etc/fencepost.yaml; start", refuses},
 		{`member var; "$PROGRAM" init renew; start --config fencepost-cluster/nodes/n1/fencepost.yaml`, refuses},
 		{"member var etc/data; start", "two directories"},
 		{"member etc/data; touch var/node.json var/raft.db; start", "two directories"},
 		{"member etc/data; start", starts},
-		{"rmdir var; start", starts},
+		{"sed -i s/enabled/disabled/ bin/systemctl; start", starts},
 		{"member var; start --data-dir etc/data", starts},
 		{"member var; export FENCEPOST_DATA_DIR=etc/data; start", starts},
 		{"member var; ln -s ../var etc/data; start", starts},

@@ -10,9 +10,7 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/pem"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -46,14 +44,12 @@ func (s Start) checkImage(volume string) error {
 }
 
 func (s Start) checkUnit(u unit) error {
-	if !s.isNodeOf(u) || sameFile(u.dataDir, s.DataDir) {
+	if !filepath.IsAbs(u.dataDir) || !s.isNodeOf(u) || sameFile(u.dataDir, s.DataDir) {
 		return nil
 	}
-	// systemd creates the directory at the unit's first start. An empty one may be waiting for its volume.
-	if _, err := os.Lstat(u.dataDir); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if hasData(s.DataDir) && !hasData(u.dataDir) {
+	// An enabled unit's data may be on a volume that is not mounted, or unreadable for this user.
+	unitHasNode := hasData(u.dataDir) || u.enabled && !hasData(s.DataDir)
+	if !unitHasNode {
 		return nil
 	}
 	advice := fmt.Sprintf("Start the unit with:\n  sudo systemctl start fencepost\n"+

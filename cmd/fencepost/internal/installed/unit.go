@@ -15,6 +15,7 @@ type unit struct {
 	config  string
 	dataDir string // "": the unit leaves that to its configuration file
 	user    string
+	enabled bool
 }
 
 // readUnit asks systemd, because a drop-in may have changed the paths. Without an answer, as in
@@ -22,7 +23,7 @@ type unit struct {
 func readUnit(ctx context.Context) unit {
 	ctx, cancel := context.WithTimeout(ctx, systemctlTimeout)
 	defer cancel()
-	out, _ := exec.CommandContext(ctx, "systemctl", "show", "-p", "ExecStart", "-p", "Environment", "-p", "User", "fencepost.service").Output()
+	out, _ := exec.CommandContext(ctx, "systemctl", "show", "-p", "ExecStart,Environment,User,UnitFileState", "fencepost.service").Output()
 	after := func(prefixes ...string) string {
 		for _, prefix := range prefixes {
 			if match := regexp.MustCompile(prefix + `(\S+)`).FindSubmatch(out); match != nil {
@@ -35,5 +36,10 @@ func readUnit(ctx context.Context) unit {
 	if config == "" {
 		return unit{config: "/etc/fencepost/fencepost.yaml", dataDir: "/var/lib/fencepost", user: "fencepost"}
 	}
-	return unit{config: config, dataDir: after("--data-dir[= ]", "FENCEPOST_DATA_DIR="), user: after("(?m)^User=")}
+	return unit{
+		config:  config,
+		dataDir: after("--data-dir[= ]", "FENCEPOST_DATA_DIR="),
+		user:    after("(?m)^User="),
+		enabled: after("UnitFileState=") == "enabled",
+	}
 }

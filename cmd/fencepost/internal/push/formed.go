@@ -39,10 +39,25 @@ func (p *push) refusalToStart() error {
 	}
 	elsewhere := ""
 	for _, n := range p.where(func(n *node) bool { return n.machine.otherDataDir != "" }) {
-		elsewhere += fmt.Sprintf("%s has data in %s, but its unit uses %s.\n", n.Name, n.machine.otherDataDir, n.machine.service.dataDir)
+		elsewhere += n.Name + " " + n.otherDataNote() + ".\n"
 	}
 	return fmt.Errorf("no machine was changed: none has the data of %s, so the nodes would form a new one, without keys and with low fencing tokens.\n%s"+
 		"If the nodes have moved, bring their data directories. If the data is lost, follow 'All nodes are lost' in docs/operations/lost.md", cluster, elsewhere)
+}
+
+// wouldReplaceItself reports whether the unit lacks data that a start by hand has left elsewhere, and that may be a member's.
+func (p *push) wouldReplaceItself(n *node) bool {
+	if n.hasData() || n.machine.otherDataDir == "" {
+		return false
+	}
+	if latest := p.latestStatus(); latest != nil {
+		return slices.Contains(latest.Members, n.machine.otherID)
+	}
+	return !p.NewCluster
+}
+
+func (n *node) otherDataNote() string {
+	return fmt.Sprintf("has data in %s, but its unit uses %s", n.machine.otherDataDir, n.machine.service.dataDir)
 }
 
 // planJoinOnly puts join-only into the folders if the cluster has formed, and decides whether the machines get it.

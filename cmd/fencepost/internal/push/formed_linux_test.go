@@ -6,18 +6,20 @@ import (
 	"testing"
 
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 )
 
 const (
 	folderConfig  = "nodes/n1/fencepost.yaml"
 	machineConfig = "etc/fencepost.yaml"
-	memberOfC1    = `{"name": "n1", "cluster_id": "c1"}`
+	memberOfC1    = `{"name": "n1", "id": "n1-1", "cluster_id": "c1"}`
 )
 
 // formedSite has a stopped node whose cluster has formed since the last push.
 func formedSite(t *testing.T) *site {
 	s := newSite(t, 1)
-	s.push(Options{}, exit.Done)
+	s.push(Options{}, exit.Done, "push again")
 	s.wantJoinOnly(false)
 	write(s.on("n1", "data/node.json"), memberOfC1)
 	return s
@@ -96,5 +98,25 @@ func TestJoinOnlyNeedsNoRestart(t *testing.T) {
 	if out := s.push(Options{Start: true, Restart: true}, exit.Done, "running"); strings.Contains(out, "restart") {
 		t.Errorf("got:\n%s", out)
 	}
+	s.wantJoinOnly(true)
+}
+
+func TestTheUnitReplacesNoMemberThatWasStartedByHand(t *testing.T) {
+	s := newSite(t, 2)
+	s.push(Options{}, exit.Done)
+	byHand := s.start("n1", "--data-dir", s.on("n1", "etc/data"))
+	other := s.start("n2")
+	poll.Eventually(t, "n2 knows the members", func() bool { return strings.Contains(read(s.on("n2", "data/node.json")), `"known"`) })
+	for _, node := range []*nodes.Process{byHand, other} {
+		must(0, node.Kill())
+		s.push(Options{Start: true, Nodes: []string{"n1"}}, exit.Unavailable, "its unit would start empty", "has data in "+s.on("n1", "etc/data"))
+	}
+}
+
+func TestACopyWithJoinOnlyOffRecognizesTheMachinesFile(t *testing.T) {
+	s := formedSite(t)
+	write(s.here(folderConfig), read(s.here(folderConfig))+"  join-only: false\n")
+	s.copy().push(Options{}, exit.Done)
+	s.changesNothing(Options{}, exit.Done)
 	s.wantJoinOnly(true)
 }

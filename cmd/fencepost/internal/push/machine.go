@@ -34,7 +34,8 @@ type machine struct {
 	data      datadir.Identity // of the data directory; zero: there is none
 	service   service
 
-	otherDataDir string // has a member's data from a start by hand, while the unit's directory has none
+	otherDataDir string // has a member's data from a start by hand, and is not the unit's
+	otherID      string // that member's
 	joinOnly     string // supported or unsupported by the installed program; "": none was found
 }
 
@@ -114,11 +115,12 @@ func (n *node) findData() (err error) {
 		configured = path.Join(n.machine.directory, configured)
 	}
 	n.machine.data, err = n.readIdentity(cmp.Or(n.machine.service.dataDir, configured))
-	if err != nil || n.hasData() {
+	if err != nil {
 		return err
 	}
 	other, err := n.readIdentity(configured)
-	if other.ClusterID != "" {
+	if other.ClusterID != "" && other.ID != n.machine.data.ID {
+		n.machine.otherID = other.ID
 		n.machine.otherDataDir = configured
 	}
 	return err

@@ -82,7 +82,8 @@ func (p *push) conflict(n *node, name string) string {
 	checksums := []string{f.checksum}
 	if name == configFile { // a push from another copy of the directory may have added join-only
 		unmarked := setup.WithoutFormedMark(f.content)
-		if slices.Equal(unmarked, setup.WithoutFormedMark(n.Files[name])) {
+		protected, _ := setup.WithJoinOnly(n.Files[name])
+		if f.checksum == setup.Checksum(protected) || slices.Equal(unmarked, setup.WithoutFormedMark(n.Files[name])) {
 			return ""
 		}
 		checksums = append(checksums, setup.Checksum(unmarked))

@@ -76,7 +76,10 @@ func (p *push) reportOn(n *node) NodeReport {
 	if n.unprotected != "" {
 		r.Notes = append(r.Notes, n.unprotected)
 	}
-	if p.Start && !p.DryRun && !p.clusterExists() && (p.NewCluster || !p.hasFormed()) {
+	if n.machine.otherDataDir != "" {
+		r.Notes = append(r.Notes, n.otherDataNote()+": see docs/operations/runbook.md#a-node-has-two-data-directories")
+	}
+	if !p.DryRun && !p.clusterExists() && (p.NewCluster || !p.hasFormed()) {
 		r.Notes = append(r.Notes, "has no cluster yet: push again once it has, so that empty nodes can't form another")
 	}
 	for _, name := range n.overwritten {

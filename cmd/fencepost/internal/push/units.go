@@ -38,6 +38,8 @@ func (p *push) whyNotStart(n *node) error {
 	switch {
 	case !n.machine.service.hasUnit:
 		return fmt.Errorf("was not started: the machine has no fencepost.service for %s", n.machine.directory)
+	case p.wouldReplaceItself(n):
+		return errors.New("was not started: its unit would start empty, and replace the member; move the data to the unit's directory")
 	case n.machine.data.Removed:
 		return errors.New("was not started: it has been removed from the cluster; to bring it back, empty its data directory")
 	case slices.ContainsFunc(p.reached(), ofOtherCluster):
