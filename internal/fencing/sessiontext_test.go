@@ -44,3 +44,14 @@ func TestCommentsHideNoOtherStatement(t *testing.T) {
 		t.Error("a LOCK is allowed outside a transaction")
 	}
 }
+
+func TestTheBuiltInsAreThoseOfAllLanguages(t *testing.T) {
+	data, err := os.ReadFile("../../testdata/sql/builtins.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := "^(" + strings.Join(strings.Fields(string(data)), "|") + ")$"
+	if got := builtIn.String(); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -13,7 +13,7 @@ import unittest
 
 from fencepost import GuardSetupError, Lease, LeaseLost, StaleToken, fenced, refusal
 from fencepost._sql.effects import only_reads
-from fencepost._sql.sessiontext import changes_session
+from fencepost._sql.sessiontext import _BUILT_IN, changes_session
 from fencepost._sql.statements import Kind, classify, lock_or_snapshot
 
 from .servers import ROOT
@@ -110,6 +110,10 @@ class StatementsTest(unittest.TestCase):
             spread = [gap + case["text"].replace(" ", gap) + gap for gap in file["gaps"]]
             for text in case["text"], *map(str.upper, spread), *map(str.lower, spread):
                 self.assertEqual(changes_session(text, case["dialect"] == "mysql"), case["changes"], text)
+
+    def test_the_built_ins_are_those_of_all_languages(self) -> None:
+        words = STATEMENTS.with_name("builtins.txt").read_text().split()
+        self.assertEqual(_BUILT_IN.pattern, "|".join(words))
 
     def test_comments_dont_decide_whether_a_query_only_reads(self) -> None:
         for mysql in False, True:

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { changesSession } from "../src/postgres/sessiontext.js";
+import { BUILT_IN, changesSession } from "../src/postgres/sessiontext.js";
 import { firstAccess, type Kind, kindOf, mayAllowWrites, mustRunBare } from "../src/postgres/sqltext.js";
 
 /** See testdata/sql/README.md. */
@@ -45,6 +45,11 @@ test("a change to the session is found as in all languages", () => {
       assert.equal(changesSession(variant), changes, variant);
     }
   }
+});
+
+test("the built-ins are those of all languages", () => {
+  const words = readFileSync(join(__dirname, "../../../../testdata/sql/builtins.txt"), "utf8").trim().split("\n");
+  assert.equal(BUILT_IN.source, `^(${words.join("|")})$`);
 });
 
 test("a word in a comment is no option", () => {

@@ -94,6 +94,11 @@ class EffectTest {
     }
 
     @Test
+    void theBuiltInsAreThoseOfAllLanguages() throws IOException {
+        assertEquals(String.join("|", Files.readAllLines(CASES.resolve("builtins.txt"))), SessionText.BUILT_IN.pattern());
+    }
+
+    @Test
     void aBatchWithSetTransactionDoesNotPrecedeTheGuard() {
         assertEquals(KEEPS, Effect.of(List.of("SET TRANSACTION READ WRITE", "DELETE FROM t"), Dialect.POSTGRES));
     }
