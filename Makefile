@@ -63,7 +63,7 @@ docs: build ## regenerate the OpenAPI document, the reference pages and NOTICE f
 	$(GO) run -tags gendocs ./cmd/fencepost
 	$(GO) run ./scripts/cmd/gendocs $(BIN)
 
-ci: ## what CI runs: every suite, with sampled sizes (needs Debian 12, root and micromamba; CIFLAGS=--all: unsampled)
+ci: ## what CI runs: samples of all suites but overload, fleet, soak and kubelet (needs Debian 12, root and micromamba; CIFLAGS=--all: everything)
 	.ci/run $(CIFLAGS)
 
 ### Build and try
