@@ -21,7 +21,7 @@ func (d database) runGuide(heading string) {
 	var script, shown string
 	for _, block := range testdocs.Blocks(d.t, loginGuide, heading, "console") {
 		for line := range strings.Lines(block.Text) {
-			if command, ok := strings.CutPrefix(line, "$ "); ok {
+			if command, ok := strings.CutPrefix(line, "$ "); ok || strings.HasSuffix(script, "&&\n") {
 				script += command
 			} else {
 				shown += strings.ReplaceAll(regexp.QuoteMeta(strings.TrimSpace(line))+"…", "…", "(?s:.*)")
@@ -56,6 +56,8 @@ func TestLoginGuide(t *testing.T) {
 		d.equal(d.admin("SELECT token FROM fencepost_login.tokens"), "0")
 		d.runGuide("Dumps")
 		d.equal(d.run("psql -U shop -d copy -Atc \"SELECT to_regnamespace('fencepost_login'), total FROM report\""), "|7")
+		const withoutRandomKey = ` | grep -v '^\\.*restrict '`
+		d.equal(d.run("cat schema.sql"+withoutRandomKey), d.run("pg_dump -U shop --schema-only copy"+withoutRandomKey))
 		d.runGuide("Free the login")
 		d.run("psql -c 'TABLE report'")
 		d.awaitNoSession("jobs")
