@@ -62,8 +62,8 @@ func TestLeasesShowsTheLastRunOfAForgottenLease(t *testing.T) {
 		"GET /v1/leases": jsonAnswer(wire.Leases{Leases: []wire.Lease{}}),
 		"GET /v1/kv":     jsonAnswer(map[string]any{"keys": []keyDocument{{Key: "db/once", Lease: "db", Value: &record}}}),
 	})
-	out, _ := exitsWith(t, exitDone, "", "leases", "db", "-o", "json", "--endpoints", n.URL, "--timeout", "2m")
-	if !strings.Contains(out, `"leases": []`) || !strings.Contains(out, `"last_success": "2026-01-05T03:00:00Z"`) {
-		t.Errorf("got %s", out)
+	out, said := exitsWith(t, exitDone, "", "leases", "db", "-o", "json", "--endpoints", n.URL, "--timeout", "2m")
+	if said != "" || !strings.Contains(out, `"leases": []`) || !strings.Contains(out, `"last_success": "2026-01-05T03:00:00Z"`) {
+		t.Errorf("got %s%s", said, out)
 	}
 }

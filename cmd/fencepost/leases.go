@@ -148,7 +148,9 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
   succeeded
   running
   unfinished  no success is recorded: it has failed, unless you may not see that it is running
-  started     with --at-most-once, which records no result`,
+  started     with --at-most-once, which records no result
+
+'fencepost jobs' lists all such jobs.`,
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			all, err := allPages("leases", args, func(p client.Page) ([]wire.Lease, string, error) {
 				page, err := c.ListLeases(ctx, p)
@@ -175,7 +177,7 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 				lease = &all[0]
 			}
 			runs := env.lastRuns(ctx, c, lease, name)
-			if len(all) == 0 {
+			if len(all) == 0 && len(runs) == 0 {
 				fmt.Fprintf(env.stderr, "No lease on record begins with %q.\n", name)
 			}
 			if slices.ContainsFunc(all, func(l wire.Lease) bool { return l.Blocked }) {

@@ -197,7 +197,8 @@ func newSnapshotRestoreCommand(env *environment) *cobra.Command {
 }
 
 func restoreConfirmed(ctx context.Context, env *environment, i backupInfo) bool {
-	fmt.Fprintf(env.stdout, "%s has %d keys of cluster %s at index %d, taken %s.\nThey replace all keys of the cluster at %s.\nAll its leases end, and old tokens are refused.\n",
+	fmt.Fprintf(env.stdout, "%s has %d keys of cluster %s at index %d, taken %s.\nThey replace all keys of the cluster at %s.\nAll its leases end, and old tokens are refused.\n"+
+		"Runs of once-per jobs since the backup are forgotten, so those jobs can run again.\n",
 		i.File, i.Keys, i.ClusterID, i.Index, i.Taken, strings.Join(env.endpoints, ", "))
 	return confirmed(ctx, env)
 }

@@ -101,8 +101,9 @@ func TestRestoreAsksFirst(t *testing.T) {
 	n := newFakeNode(t, map[string]http.HandlerFunc{"POST /v1/snapshot/restore": jsonAnswer(wire.Restored{Restored: true, Index: 9, ClusterID: "c"})})
 	restore := []string{"snapshot", "restore", file, "--endpoints", n.URL}
 	for _, answer := range []string{"", "y\n", "no\nyes\n"} {
-		if code, _, stderr := command(t, answer, restore...); code != exitRefused || !strings.Contains(stderr, "nothing was changed") {
-			t.Errorf("after %q: exit %d, %s", answer, code, stderr)
+		code, prompt, stderr := command(t, answer, restore...)
+		if code != exitRefused || !strings.Contains(prompt, "jobs can run again") || !strings.Contains(stderr, "nothing was changed") {
+			t.Errorf("after %q: exit %d, %s%s", answer, code, prompt, stderr)
 		}
 	}
 	if code, _, _ := command(t, "yes\n", append(restore, "-o", "json")...); code != exitUsage {

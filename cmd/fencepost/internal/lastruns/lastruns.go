@@ -4,12 +4,9 @@ package lastruns
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"fencepost/client"
@@ -37,15 +34,14 @@ type Run struct {
 func Read(ctx context.Context, c *client.Client, lease *wire.Lease, readable []string) ([]Run, error) {
 	var runs []Run
 	base := lease.Name + "/once"
-	jobKey := regexp.MustCompile(`^(/[A-Za-z0-9][\w.-]{0,63})?$`)
-	for _, prefix := range within(base, readable) {
+	for _, prefix := range Within(base, readable) {
 		err := eachKey(ctx, c, prefix, func(key *client.Key) {
-			suffix := strings.TrimPrefix(key.Key, base)
-			if !jobKey.MatchString(suffix) || suffix == "/once" || cmp.Or(key.Lease, lease.Name) != lease.Name {
+			owner, job, ok := JobOf(key)
+			if !ok || owner != lease.Name {
 				return
 			}
 			if run, ok := lastIn(key, lease.Holders); ok {
-				run.Job = strings.TrimPrefix(suffix, "/")
+				run.Job = job
 				runs = append(runs, run)
 			}
 		})
@@ -54,20 +50,6 @@ func Read(ctx context.Context, c *client.Client, lease *wire.Lease, readable []s
 		}
 	}
 	return runs, nil
-}
-
-// within narrows prefixes to the keys of a lease's records. The results are sorted, and don't overlap.
-func within(base string, prefixes []string) (narrowed []string) {
-	for _, prefix := range slices.Sorted(slices.Values(prefixes)) {
-		if strings.HasPrefix(base, prefix) {
-			return []string{base}
-		}
-		covered := len(narrowed) > 0 && strings.HasPrefix(prefix, narrowed[len(narrowed)-1])
-		if strings.HasPrefix(prefix, base+"/") && !covered {
-			narrowed = append(narrowed, prefix)
-		}
-	}
-	return narrowed
 }
 
 func eachKey(ctx context.Context, c *client.Client, prefix string, see func(*client.Key)) error {
@@ -87,15 +69,9 @@ func eachKey(ctx context.Context, c *client.Client, prefix string, see func(*cli
 
 // lastIn returns false if the key is no record of runs.
 func lastIn(key *client.Key, holders []wire.Holder) (last Run, ok bool) {
-	var record struct{ Runs []client.OnceRun }
-	if json.Unmarshal(key.Value, &record) != nil {
-		return last, false
-	}
+	runs := Parse(key.Value)
 	states := map[string]string{"done": "succeeded", "started": "started", "trying": "unfinished"}
-	for _, r := range record.Runs { // oldest first
-		if states[r.State] == "" || r.Started.IsZero() {
-			return last, false
-		}
+	for _, r := range runs {
 		last = Run{
 			Key: key.Key, State: states[r.State], Started: stamp(r.Started), For: cmp.Or(r.Value, stamp(r.Period)),
 			Holder: r.Holder, Token: r.Token, LastSuccess: last.LastSuccess,
@@ -106,7 +82,7 @@ func lastIn(key *client.Key, holders []wire.Holder) (last Run, ok bool) {
 			last.State = "running"
 		}
 	}
-	return last, len(record.Runs) > 0
+	return last, len(runs) > 0
 }
 
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -71,3 +71,28 @@ func TestAnEndlessCheckPausesAndNamesTheCause(t *testing.T) {
 		}
 	})
 }
+
+func TestARecordGetsAtLeastTheTimeout(t *testing.T) {
+	const timeout = 10 * time.Second
+	for _, tt := range []struct {
+		given           bool
+		extension, want time.Duration
+	}{
+		{false, time.Second, timeout},
+		{false, time.Minute, time.Minute},
+		{true, time.Minute, timeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			k := &lock{Config: Config{Timeout: timeout, TimeoutGiven: tt.given, Quiet: true}}
+			extension, end := context.WithTimeout(t.Context(), tt.extension)
+			defer end()
+			began := time.Now()
+			bounded, cancel := k.recordBound(extension)
+			defer cancel()
+			<-bounded.Done()
+			if got := time.Since(began); got != tt.want {
+				t.Errorf("%+v: it ended after %s", tt, got)
+			}
+		})
+	}
+}

@@ -1,0 +1,117 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/cmd/fencepost/internal/jobs"
+	"fencepost/cmd/fencepost/internal/options"
+)
+
+const outputPrometheus = "prometheus"
+
+const jobsHelp = `List the jobs that run once per period or value ('fencepost lock --once-per'), unfinished
+ones first. You see up to 100,000 jobs whose records you may read: the keys NAME/once and
+NAME/once/JOB that begin with PREFIX. A job that has never run has no record.
+
+  failed             its last run has no success on record, and no longer holds the lease
+  running or failed  you may not read its lease, which would tell
+  running
+  started            with --at-most-once, which records no result: its start counts
+  succeeded
+
+Both times are when a run was started, so their ages include any wait for the lease. They
+are in your time zone, and with -o json in UTC. -o prometheus prints them for the textfile
+collector of node_exporter.
+
+With --max-age, it is a check for cron or a monitor. It lists only the jobs that have no
+success so recent, or a time over ten minutes in the future. -o prometheus still has all.
+
+Exit codes:
+
+  1  --max-age has found such a job
+  2  the command line is wrong
+  3  the cluster can't be asked or refuses, the list is cut short, or --max-age finds no job
+
+To retire a job, stop scheduling it, and delete its record:
+
+  fencepost lock NAME -- fencepost kv delete NAME/once`
+
+func newJobsCommand(env *environment) *cobra.Command {
+	var maxAge time.Duration
+	c := &cobra.Command{
+		Use: "jobs [PREFIX]", Short: "List once-per jobs, and check that they have succeeded", Long: jobsHelp, Args: arguments(0, "PREFIX"),
+		Annotations: map[string]string{outputsKey: outputPrometheus},
+		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
+			return env.listJobs(ctx, c, strings.Join(args, ""), maxAge)
+		}),
+	}
+	options.Duration(c.Flags(), &maxAge, "max-age", time.Second, options.MaxSpan, "fail unless every job has a success this recent, such as 26h for a nightly job")
+	options.Declare(c.Flags(), "max-age", options.Check)
+	return options.DeclareCommand(c, options.PrefixArgument)
+}
+
+// listJobs prints the jobs. Unless maxAge is 0, it also checks them.
+func (e *environment) listJobs(ctx context.Context, c *client.Client, prefix string, maxAge time.Duration) error {
+	all, cut := jobs.Find(ctx, c, prefix, e.readablePrefixes(ctx))
+	if exit.Code(cut) == exit.Usage {
+		return cut
+	}
+	if cut != nil && len(all) == 0 {
+		return exit.With(exit.Unavailable, fmt.Errorf("can't list the jobs: %w", cut))
+	}
+	now := time.Now()
+	check := maxAge > 0
+	overdue := jobs.Overdue(all, now, maxAge)
+	shown := all
+	if check && e.output != outputPrometheus {
+		shown = overdue
+	}
+	if err := e.printJobs(shown, now, cut == nil); err != nil {
+		return exit.With(exit.Unavailable, err)
+	}
+	switch {
+	case cut != nil:
+		return exit.With(exit.Unavailable, fmt.Errorf("the list is cut short after %d jobs: %w", len(all), cut))
+	case len(all) == 0 && check:
+		return exit.With(exit.Unavailable, fmt.Errorf("found no job: no record that you may read begins with %q", prefix))
+	case len(all) == 0 && e.output == outputText:
+		fmt.Fprintf(e.stderr, "Found no job: no record that you may read begins with %q.\n", prefix)
+	case len(overdue) > 0 && check:
+		return fmt.Errorf("no success in the last %s for %d of %d jobs: %s", maxAge, len(overdue), len(all), firstTitles(overdue))
+	}
+	return nil
+}
+
+func (e *environment) printJobs(list []jobs.Job, now time.Time, complete bool) error {
+	switch e.output {
+	case outputJSON:
+		return e.printJSON(map[string]any{"jobs": jobs.Documents(list, now), "complete": complete})
+	case outputPrometheus:
+		return jobs.PrintMetrics(e.stdout, list)
+	}
+	err := jobs.PrintTable(e.stdout, list, now)
+	if len(list) > 0 {
+		fmt.Fprintln(e.stderr, "Ages count from a run's start, and include any wait for the lease.")
+	}
+	return err
+}
+
+// firstTitles names as many jobs as fit into a message.
+func firstTitles(list []jobs.Job) string {
+	const most = 10
+	var titles []string
+	for _, job := range list[:min(len(list), most)] {
+		titles = append(titles, job.Title())
+	}
+	if len(list) > most {
+		titles = append(titles, "and others")
+	}
+	return strings.Join(titles, ", ")
+}
