@@ -2,6 +2,7 @@
 
 import { html, render, useState } from './preact/htm-preact.js'
 import { hasToken, setToken } from './api.js'
+import { Jobs } from './jobs.js'
 import { Keys } from './keys.js'
 import { Leases } from './leases.js'
 import { Nodes } from './nodes.js'
@@ -13,7 +14,7 @@ import { Warnings } from './warnings.js'
 const drawEveryMS = 100 // at the most, however much happens
 const countEveryMS = 500 // for what counts down
 
-const views = { leases: ['Leases', Leases], keys: ['Keys', Keys], refusals: ['Refused', Refusals], nodes: ['Nodes', Nodes] }
+const views = { leases: ['Leases', Leases], jobs: ['Jobs', Jobs], keys: ['Keys', Keys], refusals: ['Refused', Refusals], nodes: ['Nodes', Nodes] }
 
 // place is what the URL's fragment names: a view, and perhaps one item of it.
 function place() {
@@ -47,7 +48,7 @@ function App() {
 		<header class="top">
 			<a class="brand" href="#/leases"><img src="static/icon.svg" alt="" width="18" height="18" />fencepost</a>
 			<nav aria-label="Views">${Object.entries(views).map(([id, [label]]) => html`<a href=${'#/' + id} aria-current=${id === view ? 'page' : null}>${label}${badge[id]?.()}</a>`)}</nav>
-			<div class="who"><${Scope} /><${Connection} /><${Me} /></div>
+			<div class="who">${view !== 'jobs' && html`<${Scope} />`}<${Connection} /><${Me} /></div>
 		</header>
 		<${Trouble} />
 		<${Warnings} />

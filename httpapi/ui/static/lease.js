@@ -81,7 +81,9 @@ function Holder({ l, h, since }) {
 				...Object.entries(h.metadata),
 			].map(([name, value]) => [name, value || null])} />
 			<${Action} label="Release" title=${html`Release <bdi>${l.name}</bdi>?`} why=${why} act=${() => change('/v1/leases/' + path(l.name) + '/release', { token: h.token })}>
-				<p><strong>${h.holder}</strong> loses the lease at once, but may be at work until it notices. Its token ${h.token} can't write any more.</p>
+				<p><strong>${h.holder}</strong> loses the lease at once, but may be at work until it notices. The cluster's keys refuse its token ${h.token} from now on.</p>
+				<p><strong>A database or other storage refuses it only after it has seen a newer token.</strong> To stop those writes now, run this after the release, with the job's own fence flag and database settings:</p>
+				<pre>fencepost lock LEASE --fence-login --wait 0s -- true</pre>
 				${l.queue_length > 0 && html`<p>The next in the queue gets it.</p>`}
 			<//>
 			${why && html`<p class="muted">${why}</p>`}

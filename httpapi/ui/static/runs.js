@@ -6,17 +6,27 @@ import { Facts, Time, link } from './parts.js'
 import { may, store } from './store.js'
 
 const mostKeys = 100 // that are read for one prefix
-const jobSuffix = /^(\/(?!once$)[A-Za-z0-9][\w.-]{0,63})?$/
+const recordKey = /^(.+)\/once(?:\/([A-Za-z0-9][\w.-]{0,63}))?$/s
 const states = new Map([['done', ['good', 'succeeded']], ['started', ['', 'started, at most once']], ['trying', ['bad', 'unfinished']]])
 
 /**
- * runsIn returns the runs in a key, oldest first, or none if it is no record.
- * @param {{value_base64: string}} key
+ * jobOf returns whose record a key is, judged by its name and owner.
+ * @param {{key: string, lease: string}} key
+ * @returns {{lease: string, name: string} | null}
+ */
+export function jobOf(key) {
+	const [, lease, name = ''] = key.key.match(recordKey) ?? []
+	return lease && (key.lease || lease) === lease ? { lease, name } : null
+}
+
+/**
+ * runsIn returns the runs in a value, oldest first, or none if it is no record.
+ * @param {BufferSource} value
  * @returns {object[]}
  */
-function runsIn(key) {
+export function runsIn(value) {
 	try {
-		const { runs } = JSON.parse(new TextDecoder().decode(Uint8Array.from(atob(key.value_base64), c => c.charCodeAt(0))))
+		const { runs } = JSON.parse(new TextDecoder().decode(value))
 		const valid = r => states.has(r.state) && Date.parse(r.started) && Number.isInteger(r.token) && [r.started, r.holder, r.value ?? r.period].every(s => typeof s === 'string')
 		return runs.every(valid) ? runs : []
 	} catch {
@@ -38,9 +48,9 @@ export async function readJobs(lease) {
 		const { body } = await read('/v1/kv?' + new URLSearchParams({ prefix, values: true, limit: mostKeys, consistency: 'stale' }))
 		more ||= Boolean(body.next)
 		for (const key of body.keys) {
-			const suffix = key.key.slice(base.length)
-			const runs = jobSuffix.test(suffix) && (key.lease || lease) === lease ? runsIn(key) : []
-			if (runs.length > 0) jobs.set(key.key, { key: key.key, name: suffix.slice(1) || lease, runs })
+			const job = jobOf(key)
+			const runs = job?.lease === lease ? runsIn(Uint8Array.from(atob(key.value_base64), c => c.charCodeAt(0))) : []
+			if (runs.length > 0) jobs.set(key.key, { key: key.key, name: job.name || lease, runs })
 		}
 	}
 	return { jobs: [...jobs.values()], more }

@@ -20,6 +20,12 @@ const overflowing = `[...document.querySelectorAll('.holder, .detail, .list')].f
 	return inside.filter(e => e.getBoundingClientRect().right > edge).map(e => e.outerHTML.slice(0, 80))
 })`
 
+func signIn(p *browser.Page, token string) {
+	p.Await("it asks who is there", `document.querySelector('input[type=password]')`)
+	p.Must(fmt.Sprintf(`{ const i = document.querySelector('input'); i.value = %q; i.dispatchEvent(new Event('input')) }`, token), nil)
+	p.Must(`new Promise(drawn => setTimeout(drawn)).then(() => document.querySelector('form button').click())`, nil)
+}
+
 func TestWebPageShowsLastRunsAndFitsLongNames(t *testing.T) {
 	b := browser.Start(t)
 	c := prepare(t, nodes.Config{Count: 1, Permissions: true})
@@ -41,9 +47,7 @@ func TestWebPageShowsLastRunsAndFitsLongNames(t *testing.T) {
 	}
 	p := b.Open(c.Nodes[0].URL(), 1280, 1000)
 	openAs := func(token string) {
-		p.Await("it asks who is there", `document.querySelector('input[type=password]')`)
-		p.Must(fmt.Sprintf(`{ const i = document.querySelector('input'); i.value = %q; i.dispatchEvent(new Event('input')) }`, token), nil)
-		p.Must(`new Promise(drawn => setTimeout(drawn)).then(() => document.querySelector('form button').click())`, nil)
+		signIn(p, token)
 		p.Must(`location.hash = '#/leases/orders'`, nil)
 	}
 	shows := func(pattern string) {
