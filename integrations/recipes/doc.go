@@ -1,2 +1,3 @@
-// Package recipes tests the recipes of docs/guide/storage.md against MinIO and Redis.
+// Package recipes tests the recipes of docs/guide/storage.md against MinIO and Redis,
+// and the switch from another lock in docs/guide/comparison.md.
 package recipes

@@ -1,0 +1,117 @@
+package manual
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"fencepost/scripts/testkit/checkout"
+	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/testdocs"
+	"fencepost/scripts/testkit/testtools"
+)
+
+const recipesPage, monitoringPage = "docs/guide/recipes.md", "docs/operations/monitoring.md"
+
+// A recipeUser is a shell with one of the recipes' auth tokens.
+type recipeUser struct {
+	t   *testing.T
+	dir string
+	env []string
+}
+
+func newRecipeUser(t *testing.T, principal string) recipeUser {
+	c := nodes.Prepare(t, nodes.Config{Program: testtools.Program(t), Count: 1, Permissions: true})
+	rights := regexp.MustCompile(`auth add ` + principal + ` (.*) >`).FindStringSubmatch(checkout.Read(t, recipesPage))[1]
+	token, err := c.AddPrincipal(principal, strings.Fields(rights)...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.StartAll()
+	return recipeUser{t, t.TempDir(), []string{
+		"PATH=" + filepath.Dir(c.Program) + ":" + os.Getenv("PATH"), "FENCEPOST_ENDPOINTS=" + c.Endpoints(),
+		"FENCEPOST_AUTH_TOKEN=" + token, "FENCEPOST_TTL=10m", "FENCEPOST_TIMEOUT=2m",
+	}}
+}
+
+// want runs a script, checks its exit code and a part of its output, and returns the output.
+func (u recipeUser) want(script string, code int, text string) string {
+	u.t.Helper()
+	cmd := exec.CommandContext(u.t.Context(), "sh", "-ec", script)
+	cmd.Dir = u.dir
+	cmd.Env = u.env
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), text) {
+		u.t.Fatalf("%s: %v, want exit %d and %q:\n%s", script, err, code, text, out)
+	}
+	return string(out)
+}
+
+func TestRecipeLetsAStandbySeeItsLease(t *testing.T) {
+	t.Parallel()
+	newRecipeUser(t, "billing").want("fencepost lock billing --holder web2 -- fencepost leases billing", 0, "web2")
+}
+
+func TestRecipeLetsATeamPauseAJob(t *testing.T) {
+	t.Parallel()
+	u := newRecipeUser(t, "shop")
+	steps := testdocs.Blocks(t, recipesPage, "Pause a job", "sh")
+	const start = "fencepost lock nightly --once-for monday --wait 0s -- echo ran 2>/dev/null || echo $?\n"
+	u.want(strings.ReplaceAll(steps[0].Text+start+steps[1].Text+start, "nightly", "shop/report"), 0, "75\nreleased\nran\n")
+	u.want("fencepost jobs", 0, "shop/report  succeeded")
+}
+
+func TestRecipeChecksAJobByName(t *testing.T) {
+	t.Parallel()
+	testtools.Need(t, "jq")
+	u := newRecipeUser(t, "nightly")
+	u.want(testdocs.Blocks(t, monitoringPage, "A job has not succeeded", "sh")[1].Text, 0, "fine")
+	u.want("fencepost lock nightly --once-for monday --once-name mail --at-most-once -- true; ./check-job nightly 26 mail", 0, "")
+	u.want("fencepost lock nightly --once-for monday --once-name pay -- false || ./check-job nightly 26 pay", 2, "no success")
+	u.want("./check-job nightly 26 mai", 2, "no success")
+	u.want("./check-job nightly 0", 2, "no success")
+	u.want("./check-job other 26", 3, "forbidden")
+	u.want("./check-job nightly 26h", 3, "jq")
+}
+
+// alertTest is for promtool, whose clock begins at 0. Its arguments are the series of a failed and of a successful job.
+const alertTest = `
+rule_files: [rules.yaml]
+tests:
+  - interval: 1m
+    input_series: [{series: '%s', values: '%dx1800'}, {series: '%s', values: '%dx1800'}]
+    alert_rule_test:
+      - {eval_time: 25h, alertname: JobHasNotSucceeded, exp_alerts: [{exp_labels: {lease: shop/bad, name: a}}]}
+      - {eval_time: 27h, alertname: JobHasNotSucceeded, exp_alerts: [{exp_labels: {lease: shop/bad, name: a}}, {exp_labels: {lease: shop/good, name: a}}]}
+      - {eval_time: 31h, alertname: JobHasNotSucceeded, exp_alerts: [{}]}
+`
+
+func TestRecipeAlertsOnAJob(t *testing.T) {
+	t.Parallel()
+	testtools.Need(t, "promtool")
+	u := newRecipeUser(t, "shop")
+	u.want("fencepost lock shop/good --once-for monday --once-name a -- true", 0, "")
+	u.want("fencepost lock shop/bad --once-for monday --once-name a -- false", 1, "")
+	export := testdocs.Blocks(t, monitoringPage, "A job has not succeeded", "sh")[0].Text
+	var samples []any
+	for line := range strings.Lines(u.want(export+"promtool check metrics < jobs.prom; grep '^fencepost.*success' jobs.prom", 0, "")) {
+		var series string
+		var seconds int64
+		if _, err := fmt.Sscan(line, &series, &seconds); err != nil {
+			t.Fatal(err)
+		}
+		samples = append(samples, series, seconds-time.Now().Unix())
+	}
+	rules := testdocs.Blocks(t, monitoringPage, "A job has not succeeded", "yaml")[0].Text
+	for name, text := range map[string]string{"rules.yaml": rules, "test.yaml": fmt.Sprintf(alertTest, samples...)} {
+		if err := os.WriteFile(filepath.Join(u.dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	u.want("promtool test rules test.yaml", 0, "SUCCESS")
+}
