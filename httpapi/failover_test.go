@@ -1,11 +1,11 @@
 package httpapi
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httptrace"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -35,9 +35,7 @@ func followerOf(leaderURL string) *memory {
 }
 
 func postToken(h *Handler, verb string) *httptest.ResponseRecorder {
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, httptest.NewRequest("POST", "/v1/leases/a/"+verb, strings.NewReader(`{"token":1}`)))
-	return w
+	return serveOn(context.Background(), h, "POST", "http://n2/v1/leases/a/"+verb, `{"token":1}`, wire.HeaderCanWait, "true")
 }
 
 func TestAFormerLeaderLetsFewRenewalsWaitForAConnection(t *testing.T) {
@@ -59,7 +57,7 @@ func TestAFormerLeaderLetsFewRenewalsWaitForAConnection(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			node := followerOf(c.leader)
 			node.status.IsLeader = !c.neverLed
-			h := New(node, Options{Peers: noOtherPeers{}, Nodes: leaderFunc(func(r *http.Request) {
+			h := New(node, Options{Address: "n2", Peers: noOtherPeers{}, Nodes: leaderFunc(func(r *http.Request) {
 				if c.connects && r.Method == "POST" {
 					httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{})
 				}

@@ -17,8 +17,9 @@ import (
 
 // leases has the handlers of /v1/leases and /v1/renew.
 type leases struct {
-	service *service.Service
-	arrays  json.Options // to decode requests that have arrays
+	service   *service.Service
+	arrays    json.Options // to decode requests that have arrays
+	forwarder *forward.Forwarder
 }
 
 func (l leases) acquire(x *exchange) error {
@@ -89,12 +90,17 @@ func (l leases) cancel(x *exchange) error {
 	return respond(x, r, err)
 }
 
+func renewOptions(x *exchange) cluster.RenewOptions {
+	return cluster.RenewOptions{Queued: x.ticket.Leave, CanWait: forward.CanWait(x.r.Header)}
+}
+
 func (l leases) renew(x *exchange) error {
 	q := service.Renew{Attempt: x.attempt(), Name: x.name}
 	if err := document.Decode(x.body, &q.Renew); err != nil {
 		return err
 	}
-	q.Options.Queued = x.ticket.Leave
+	q.Options = renewOptions(x)
+	x.setMembers(l.forwarder.MembersDigest())
 	r, err := l.service.Renew(x.r.Context(), &x.caller, q)
 	return respond(x, r, err)
 }
@@ -104,7 +110,8 @@ func (l leases) renewMany(x *exchange) error {
 	if err := document.Decode(x.body, &q.RenewMany, l.arrays); err != nil {
 		return err
 	}
-	q.Options.Queued = x.ticket.Leave
+	q.Options = renewOptions(x)
+	x.setMembers(l.forwarder.MembersDigest())
 	r, err := l.service.RenewMany(x.r.Context(), &x.caller, q)
 	if x.note(r.Meta); err != nil {
 		return err

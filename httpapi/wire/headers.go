@@ -11,6 +11,8 @@ const (
 	HeaderFencingOpen  = "Fencing-Open"    // "true": a key that this creates belongs to no lease
 	HeaderRoute        = "Fencepost-Route" // RouteLocal: redirect instead of forwarding
 	HeaderRequestID    = "X-Request-Id"    // taken, or made, and always answered
+	// HeaderCanWait is "true" on a renewal that may wait some tens of milliseconds, to share its log entry with others.
+	HeaderCanWait = "Fencepost-Can-Wait"
 )
 
 // Headers of answers.
@@ -21,6 +23,8 @@ const (
 	HeaderCluster   = "Fencepost-Cluster" // id of the cluster, if known
 	HeaderLag       = "Fencepost-Lag-Ms"  // of a stale read
 	HeaderWatermark = "Fencing-Watermark" // of the key that was read
+	// HeaderMembers is a digest of the members' addresses, on the answer to a renewal or to PreferMinimal.
+	HeaderMembers = "Fencepost-Members"
 )
 
 // Headers between nodes.

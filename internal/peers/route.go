@@ -69,6 +69,19 @@ func (m *Monitor) HasLed(within time.Duration) bool {
 	return f.Leader.IsSelf || time.Since(f.ledUntil) < within
 }
 
+// CutOffSince reports whether this node has no way to a leader, and sees no election either.
+func (m *Monitor) CutOffSince() (since time.Time, cutOff bool) {
+	f := m.latest.Load()
+	switch {
+	case f.Leader.IsSelf || f.detour.URL != "" || f.electing:
+		return time.Time{}, false
+	case f.Leader.URL == "":
+		return f.since, true
+	}
+	leader := f.at(f.Leader.URL)
+	return leader.failingSince, leader.err != nil
+}
+
 // LeaderURL returns where the leader of a term answers if its recorded URL doesn't; "": nowhere else.
 func (m *Monitor) LeaderURL(id string, term uint64) string {
 	f := m.latest.Load()

@@ -2564,6 +2564,8 @@ export interface components {
         };
     };
     parameters: {
+        /** @description The renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. */
+        "Fencepost-Can-Wait": boolean;
         /** @description local: a follower redirects to the leader instead of forwarding. */
         "Fencepost-Route": "local";
         /** @description latest: the token must be on record. held: its lease must be live too. */
@@ -2633,6 +2635,8 @@ export interface components {
         "Fencepost-Lag-Ms": number;
         /** @description URL of the leader, if known. */
         "Fencepost-Leader": string;
+        /** @description A digest of the members' addresses. Only for a renewal, and for GET /v1/cluster with Prefer: return=minimal. */
+        "Fencepost-Members": string;
         /** @description Name of the node that answered. */
         "Fencepost-Node": string;
         /** @description Key to repeat the request with: the client's, or one that the server made, which can be used for at least 30 s more. Absent for renewals and joins, which may be repeated freely. */
@@ -2688,6 +2692,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -2720,6 +2725,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -2752,6 +2758,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -2794,6 +2801,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -2840,6 +2848,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -2912,6 +2921,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -2996,6 +3006,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3030,6 +3041,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3069,6 +3081,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3141,6 +3154,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3191,6 +3205,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3255,6 +3270,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3324,6 +3340,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3393,6 +3410,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3470,6 +3488,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3554,6 +3573,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3627,6 +3647,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3722,6 +3743,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3797,6 +3819,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3872,6 +3895,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -3941,6 +3965,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4028,6 +4053,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4123,6 +4149,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4207,6 +4234,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4277,6 +4305,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4319,6 +4348,8 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
+                /** @description The renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. */
+                "Fencepost-Can-Wait"?: components["parameters"]["Fencepost-Can-Wait"];
                 /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
@@ -4348,6 +4379,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4404,6 +4436,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4445,6 +4478,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4486,6 +4520,8 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
+                /** @description The renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. */
+                "Fencepost-Can-Wait"?: components["parameters"]["Fencepost-Can-Wait"];
                 /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
@@ -4521,6 +4557,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4588,6 +4625,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4649,6 +4687,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4725,6 +4764,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4834,6 +4874,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4921,6 +4962,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -4998,6 +5040,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;
@@ -5031,6 +5074,7 @@ export interface operations {
                     "Fencepost-Index": components["headers"]["Fencepost-Index"];
                     "Fencepost-Lag-Ms": components["headers"]["Fencepost-Lag-Ms"];
                     "Fencepost-Leader": components["headers"]["Fencepost-Leader"];
+                    "Fencepost-Members": components["headers"]["Fencepost-Members"];
                     "Fencepost-Node": components["headers"]["Fencepost-Node"];
                     "X-Request-Id": components["headers"]["X-Request-Id"];
                     [name: string]: unknown;

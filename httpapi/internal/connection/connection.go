@@ -4,20 +4,44 @@ package connection
 import (
 	"context"
 	"net"
+	"sync/atomic"
+	"time"
 
 	"fencepost/internal/hangup"
 )
 
 type key struct{}
 
+// state is what the requests of one connection share.
+type state struct {
+	conn   net.Conn
+	opened time.Time
+	polled atomic.Bool
+}
+
 // With is for the ConnContext of an http.Server.
-func With(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, key{}, c) }
+func With(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, key{}, &state{conn: c, opened: time.Now()})
+}
+
+func stateOf(ctx context.Context) *state {
+	if s, ok := ctx.Value(key{}).(*state); ok {
+		return s
+	}
+	return new(state)
+}
+
+// Opened returns when a request's connection was accepted.
+func Opened(ctx context.Context) time.Time { return stateOf(ctx).opened }
+
+// NotePoll notes that the client at a request's connection follows the members.
+func NotePoll(ctx context.Context) { stateOf(ctx).polled.Store(true) }
+
+// HasPolled reports whether NotePoll was called for a request's connection.
+func HasPolled(ctx context.Context) bool { return stateOf(ctx).polled.Load() }
 
 // Of returns a request's connection, or nil in tests that have none.
-func Of(ctx context.Context) net.Conn {
-	c, _ := ctx.Value(key{}).(net.Conn)
-	return c
-}
+func Of(ctx context.Context) net.Conn { return stateOf(ctx).conn }
 
 // TCP is the same, but below TLS and other wrappers.
 func TCP(ctx context.Context) net.Conn { return unwrap(Of(ctx)) }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fencepost/httpapi/internal/connection"
 	"fencepost/httpapi/internal/problem"
 	"fencepost/httpapi/wire"
 	"fencepost/internal/peers"
@@ -35,10 +36,15 @@ func (b *backlog) join() (leave func(), err error) {
 	return sync.OnceFunc(func() { b.waiting.Add(-1) }), nil
 }
 
-// joinBacklog admits any request but a renewal that finds the backlog full.
+// joinBacklog admits any request but a renewal that finds the backlog full, and whose client can do without it.
 func (f *Forwarder) joinBacklog(q *Request, to peers.Route) (leave func(), err error) {
-	if !q.Renews || !strings.HasPrefix(to.URL, "https:") || !f.monitor.HasLed(newLeaderFor) {
+	if !q.Renews || !q.followsLeader() || !strings.HasPrefix(to.URL, "https:") || !f.monitor.HasLed(newLeaderFor) {
 		return func() {}, nil
 	}
 	return f.backlog.join()
+}
+
+// followsLeader reports whether the client is one that retries at the leader. A plain HTTP holder may not retry at all.
+func (q *Request) followsLeader() bool {
+	return q.Direct && (CanWait(q.Header) || connection.HasPolled(q.Context()))
 }

@@ -106,6 +106,7 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to peers.Route)
 	if err != nil {
 		return err // nothing was sent; the leader's address is no URL
 	}
+	defer f.limitLingering(out.Header)()
 	transport := f.transport
 	if q.staysOpen() {
 		transport = f.long

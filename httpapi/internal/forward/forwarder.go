@@ -7,9 +7,11 @@ import (
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/time/rate"
 
 	"fencepost/cluster"
 	"fencepost/cluster/certs"
@@ -40,6 +42,8 @@ type Forwarder struct {
 	log       hclog.Logger
 	underway  *underway
 	backlog   backlog
+	lingering atomic.Int32  // see limitLingering
+	closes    *rate.Limiter // see ShouldClose
 	monitor   *peers.Monitor
 	monitored bool   // the monitor runs
 	stop      func() // ends it, if it is the Forwarder's own
@@ -69,6 +73,7 @@ func New(node Node, o Options) *Forwarder {
 		f.transport = f.monitor.Client()
 		f.long = f.monitor.Client().ForLongRequests()
 	}
+	f.closes = rate.NewLimiter(closesPerSecond, closesAtOnce)
 	f.underway = newUnderway(f.hopInUse)
 	return f
 }
@@ -106,6 +111,9 @@ func startMonitor(node Node, o Options) (_ *peers.Monitor, stop func()) {
 // NoteRequest counts a request that has arrived, which tells an overloaded leader from an unreachable one.
 func (f *Forwarder) NoteRequest() { f.monitor.NoteRequest() }
 
+// MembersDigest is the value of wire.HeaderMembers, or "".
+func (f *Forwarder) MembersDigest() string { return f.monitor.MembersDigest() }
+
 // Close ends the requests that are under way, and drops idle connections.
 func (f *Forwarder) Close() {
 	f.underway.close()
@@ -128,6 +136,8 @@ type Request struct {
 	Moves bool
 	// Renews says that it is a renewal, which goes on once it is sent, even if its client leaves.
 	Renews bool
+	// Direct says that it is addressed to this very node, and not to a load balancer.
+	Direct bool
 	// KeyLife is not 0 if the request lacks an Idempotency-Key. Key is then set to one that lasts so long.
 	KeyLife time.Duration
 	Key     string

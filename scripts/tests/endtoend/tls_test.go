@@ -120,6 +120,9 @@ func TestP7_TLSOnRealProcesses(t *testing.T) {
 		t.Errorf("the command under the lock wrote %q", got)
 	}
 	metrics := string(follower.Do("GET", "/metrics", "").Raw)
+	if c.API.Metric(follower, "fencepost_tls_handshake_wait_seconds_count") < 1 {
+		t.Error("the metrics count no handshake")
+	}
 	for _, use := range []string{"raft", "http"} {
 		if !strings.Contains(metrics, fmt.Sprintf(`fencepost_certificate_expires_seconds{use=%q} 7.7`, use)) { // 90 days
 			t.Errorf("no certificate of %s in the metrics", use)

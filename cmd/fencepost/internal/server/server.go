@@ -160,10 +160,12 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 func serverOf(l net.Listener, node *cluster.Node, served httpapi.Node, cfg cluster.Config, opts httpapi.Options) (*http.Server, *httpapi.Handler, net.Listener) {
 	opts.Logger, opts.Version, opts.TLS, opts.Address = cfg.Logger.Named("http"), cfg.Version, cfg.HTTPTLS, cfg.HTTPAddr
 	opts.Peers = node
+	tlsMetrics := prometheus.NewRegistry()
+	opts.Gatherer = prometheus.Gatherers{opts.Gatherer, tlsMetrics}
 	handler := httpapi.New(served, opts)
 	server := httpapi.NewServer(handler)
 	if cfg.HTTPTLS != nil {
-		l = tls.NewListener(l, cfg.HTTPTLS.ServerConfig())
+		l = tls.NewListener(l, measuredTLS(cfg.HTTPTLS, tlsMetrics))
 		server.ErrorLog = cfg.HTTPTLS.ErrorLog(server.ErrorLog)
 		count := server.ConnState
 		server.ConnState = func(c net.Conn, s http.ConnState) { count(c, s); cfg.HTTPTLS.Idle(c, s) }

@@ -1,0 +1,26 @@
+package server
+
+import (
+	"crypto/tls"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"fencepost/cluster/certs"
+)
+
+// measuredTLS returns the API's TLS configuration, and registers the metric of its handshakes.
+func measuredTLS(source *certs.Source, registry prometheus.Registerer) *tls.Config {
+	waits := promauto.With(registry).NewHistogram(prometheus.HistogramOpts{
+		Name:    "fencepost_tls_handshake_wait_seconds",
+		Help:    "Time that a TLS handshake of the API has waited for its turn. The count is the number of handshakes.",
+		Buckets: []float64{.001, .005, .02, .05, .1, .2, .5, 1, 2, 5},
+	})
+	config := source.ServerConfig()
+	awaitTurn := config.GetConfigForClient
+	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		defer prometheus.NewTimer(waits).ObserveDuration()
+		return awaitTurn(hello)
+	}
+	return config
+}
