@@ -55,12 +55,18 @@ call() {
     sent=$(now)
     left=$((limit - sent))
     [ "$left" -gt 0 ] || return 1
+    previous=$status
     attempt $((left < 2000 ? left : 2000)) "$@"
     case $status in
     200) return 0 ;;
-    'no answer' | 429 | 5??) nodes=${nodes#*,}${nodes%%,*}, ;;
+    'no answer' | 429 | 5??) ;;
+    404) # a proxy has no route, which may pass if it had one for the acquire
+      [ -n "$token" ] || return 1
+      [ "$previous" = 404 ] || echo "404 from a proxy at $node, still trying" >&2
+      ;;
     *) return 1 ;;
     esac
+    nodes=${nodes#*,}${nodes%%,*},
     sleep 0.1
   done
 }
@@ -92,7 +98,8 @@ keep() {
 # run COMMAND... keeps the lease while the command runs.
 run() {
   keep
-  FENCEPOST_TOKEN=$token "$@" &
+  # A command in the background would read /dev/null, so it gets our input through a copy.
+  { FENCEPOST_TOKEN=$token "$@" <&7 7<&- & } 7<&0
   worker=$!
   while kill -0 "$worker" 2>/dev/null; do
     keep
@@ -138,6 +145,7 @@ ttl=${TTL_MS:-15000}
 nodes=${FENCEPOST_ENDPOINTS:-http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003},
 id=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')
 token='' worker='' status='' writes=0
+(: 7<&0) 2>/dev/null || exec </dev/null # a closed input can't be copied
 trap finish EXIT
 trap 'fail interrupted' HUP INT TERM
 

@@ -139,3 +139,30 @@ func TestAPausedShellHolderStopsAndItsLateWriteIsRefused(t *testing.T) {
 	wantExit(t, holder, 1, "a write was not confirmed")
 	nodes.Expect(t, "the key", api.Do("GET", "/v1/kv/job/progress", ""), http.StatusNotFound, "not_found", "")
 }
+
+func TestTheShellHolderOutlastsA404OnlyWhereItGotItsLease(t *testing.T) {
+	t.Parallel()
+	_, proxy, env := nodeBehindProxy(t)
+	noRoute := proxy.Inject(faultproxy.PathEndsWith("/progress"), faultproxy.ErrorPage(http.StatusNotFound))
+	holder := startHolder(t, env, time.Hour, "1", "true")
+	awaitOutput(t, holder, "404 from a proxy")
+	noRoute.Remove()
+	wantExit(t, holder, 0, "finished step 1")
+
+	proxy.Inject(faultproxy.Everything, faultproxy.ErrorPage(http.StatusNotFound))
+	wantExit(t, startHolder(t, env, time.Hour, "1", "true"), 1, "did not get the lease: 404")
+}
+
+func TestTheShellHolderPassesItsInputOn(t *testing.T) {
+	t.Parallel()
+	testtools.Need(t, "curl", "jq")
+	_, _, env := nodeBehindProxy(t)
+	for line, want := range map[string]string{
+		`echo rows | sh -c "$0" holder.sh job 1 cat`: "rows\nfinished step 1",
+		`sh -c "$0" holder.sh job 1 cat <&-`:         "finished step 1",
+	} {
+		cmd := exec.Command("sh", "-c", line, checkout.Read(t, "examples/http/holder.sh"))
+		cmd.Env = append(env, "TTL_MS=3600000")
+		wantExit(t, launch(t, cmd), 0, want)
+	}
+}
