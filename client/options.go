@@ -132,6 +132,10 @@ func WithTLSFiles(ca, cert, key string) Option {
 // WithTransport replaces the HTTP transport, for tests and unusual networks. The client can't tell whether
 // your transport has sent a request that failed, so such a change counts as [ErrUnknown], not [ErrUnavailable].
 // For tracing, use [WithTransportWrapper].
+//
+// Over HTTP/2, as to a proxy, all retries share one connection, and a lease is lost if that one goes silent.
+// So allow only HTTP/1 in [http.Transport.Protocols], or set SendPingTimeout and PingTimeout in
+// [http.Transport.HTTP2], each to at most a tenth of the TTL.
 func WithTransport(rt http.RoundTripper) Option {
 	return func(c *Client) error {
 		c.config.calls.CustomTransport = true

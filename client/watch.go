@@ -92,6 +92,7 @@ type watcher struct {
 	stretch   retry.Stretch
 	alive     time.Time // when a connection last brought a message
 	compacted int       // how many nodes in a row no longer keep the next events
+	begun     bool
 	lastErr   error
 }
 
@@ -157,13 +158,16 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 	path, header := w.request()
 	resp, result := w.caller.Open(connection, node, path, header, w.stretch.Of(w.caller.Config.AttemptTimeout))
 	if resp == nil {
+		if w.begun {
+			w.caller.AwaitRoute(&result)
+		}
 		return result
 	}
 	defer resp.Body.Close()
-	if w.watch.Begun != nil {
+	if w.watch.Begun != nil && !w.begun {
 		w.watch.Begun()
-		w.watch.Begun = nil
 	}
+	w.begun = true
 
 	silence := time.AfterFunc(maxWatchSilence, func() { disconnect(call.Overdue(node, maxWatchSilence)) })
 	defer silence.Stop()

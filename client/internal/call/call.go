@@ -179,6 +179,9 @@ func (c *call) review(ctx context.Context, r retry.Result) retry.Result {
 	if !ok || r.Verdict != retry.Rejected {
 		return r
 	}
+	if c.req.Wait > Forever/2 {
+		c.AwaitRoute(&r)
+	}
 	switch {
 	case c.queued && refusal.busy(): // the waiter's previous request may still count against a limit
 		r.Verdict = retry.Unavailable

@@ -100,7 +100,7 @@ func (c *Caller) Retry(ctx context.Context, loop *retry.Loop, attempt func(*endp
 			return result
 		}
 		loop.Spare = c.Nodes.Spare()
-		result.Temporary = c.awaitsToken(result.Err)
+		result.Temporary = result.Temporary || c.awaitsToken(result.Err)
 		goesOn := result.Verdict == retry.Unavailable || result.Verdict == retry.Unknown || result.Temporary
 		if loop.Limits.Wait > 0 && goesOn && ctx.Err() == nil {
 			lasting := streak.add(began)
@@ -120,4 +120,20 @@ func (c *Caller) Retry(ctx context.Context, loop *retry.Loop, attempt func(*endp
 func (c *Caller) awaitsToken(err error) bool {
 	refusal, ok := errors.AsType[*Refusal](err)
 	return ok && refusal.Status == http.StatusUnauthorized && c.Credentials.Rotating(c.Config.Patience)
+}
+
+// LostRoute reports whether an attempt got a proxy's 404, although the client has reached the cluster before.
+// An ingress answers so while it is being reconfigured.
+func (c *Caller) LostRoute(err error) bool {
+	refusal, ok := errors.AsType[*Refusal](err)
+	foreign := ok && refusal.Status == http.StatusNotFound && refusal.Code == "" && refusal.Node == ""
+	return foreign && c.Nodes.HasWorked()
+}
+
+// AwaitRoute has an attempt retried if its route is lost, and logs that.
+func (c *Caller) AwaitRoute(r *retry.Result) {
+	if !c.Config.NoRetry && c.LostRoute(r.Err) {
+		r.Temporary = true
+		c.WarnOfOutage(r.Err)
+	}
 }

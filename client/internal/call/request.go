@@ -36,6 +36,8 @@ type Request struct {
 	// Ambiguous404 says that a 404 does not rule out that an earlier attempt was applied: an older
 	// node may lack the route, or that attempt may have removed what the call names.
 	Ambiguous404 bool
+	// CanWait lets a renewal wait a little for those of other clients.
+	CanWait bool
 
 	// Only for an acquire:
 	Wait     time.Duration                            // how long it may wait in the queue
@@ -124,6 +126,9 @@ func (r *Request) route() (method, path string) {
 
 // setHeaders adds the headers of the plain request.
 func (r *Request) setHeaders(req *http.Request) {
+	if r.CanWait {
+		req.Header.Set(wire.HeaderCanWait, "true")
+	}
 	switch op := r.Short.Op; {
 	case op == wire.StreamOpPut, op == wire.StreamOpDelete, op == wire.StreamOpFence:
 		r.Short.Write.setHeaders(req.Header)

@@ -125,7 +125,7 @@ func TestConnectionsAreWarmedOneAtATimeAndOnlyAfterAPromptPoll(t *testing.T) {
 	d := NewDiscovery(s, s.tasks)
 	afterPoll := func(what string, took time.Duration, want int32) {
 		t.Helper()
-		d.warm(took)
+		d.warmIfPrompt(took)
 		awaitPings(t, s)
 		if got := nodes[1].connections.Load() + nodes[2].connections.Load(); got != want {
 			t.Fatalf("%s: %d spare connections, want %d", what, got, want)

@@ -64,8 +64,14 @@ type statusError int
 
 func (s statusError) Error() string { return fmt.Sprintf("HTTP status %d", int(s)) }
 
+// A Listing is the answer to a poll.
+type Listing struct {
+	*wire.Cluster
+	digest string // of the members; an older node sends none
+}
+
 // Cluster returns the cluster's id, its clock and its members' addresses. The node asks nobody else.
-func (e *Endpoint) Cluster(ctx context.Context) (*wire.Cluster, error) {
+func (e *Endpoint) Cluster(ctx context.Context) (*Listing, error) {
 	req, err := e.HTTP.NewRequest(ctx, http.MethodGet, e.URL+"/v1/cluster?consistency=stale", nil)
 	if err != nil {
 		return nil, err
@@ -78,7 +84,11 @@ func (e *Endpoint) Cluster(ctx context.Context) (*wire.Cluster, error) {
 	if resp.StatusCode != http.StatusOK {
 		return nil, statusError(resp.StatusCode)
 	}
-	return decodeMembers(body)
+	cluster, err := decodeMembers(body)
+	if err != nil {
+		return nil, err
+	}
+	return &Listing{cluster, resp.Header.Get(wire.HeaderMembers)}, nil
 }
 
 // decodeMembers decodes only the fields that the client uses, since the whole status is slow to decode.

@@ -6,10 +6,9 @@ import (
 	"time"
 
 	"fencepost/client/internal/transport"
-	"fencepost/httpapi/wire"
 )
 
-// Polls are a third of a holder's requests, and can wait. So they give way to renewals.
+// A poll is needless while renewals show that the members are unchanged. Other polls can wait, so they give way to renewals.
 
 const (
 	// slowRenewal shows a cluster that has enough to do.
@@ -35,6 +34,29 @@ func (s *Set) NoteRenewal(took time.Duration) {
 	s.renewal = renewal{at: time.Now(), slow: took >= slowRenewal}
 }
 
+// A membersDigest is from the latest answer that had one.
+type membersDigest struct {
+	value string
+	at    time.Time
+}
+
+// NoteMembers notes the digest of the members in an answer, unless it is "".
+func (s *Set) NoteMembers(digest string) {
+	if digest == "" {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.members = membersDigest{digest, time.Now()}
+}
+
+// confirms reports whether a recent and quick renewal has shown that a listing, which may be nil, still holds.
+func (s *Set) confirms(l *Listing) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return l != nil && l.digest == s.members.value && time.Since(s.members.at) < pollEvery && !s.renewal.slow
+}
+
 func (s *Set) latestRenewal() renewal {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,7 +79,7 @@ func (s *Set) pickForPoll() *Endpoint {
 
 // askBesideRenewals asks a node for the members, or returns errPollSkipped. While leases are renewed often,
 // it asks only if that is quick, and leaves it to them to connect.
-func (d *Discovery) askBesideRenewals(ctx context.Context, node *Endpoint) (*wire.Cluster, error) {
+func (d *Discovery) askBesideRenewals(ctx context.Context, node *Endpoint) (*Listing, error) {
 	latest := d.set.latestRenewal()
 	if latest.isRecent() && time.Since(d.askedAt) < maxPollPause {
 		if latest.slow {

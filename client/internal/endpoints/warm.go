@@ -26,9 +26,11 @@ const (
 	maxWarmPause = 45 * time.Second
 	maxWarm      = 4 // nodes, beside the one in use
 	pingTimeout  = 8 * time.Second
-	// A spare without a connection is pinged after each poll, until quickPings in a row have failed.
+	// A spare without a connection is pinged at each turn, until quickPings in a row have failed.
 	// In a rolling restart, it is needed again within seconds.
 	quickPings = 3
+	// These are parts of the process's descriptors. The gap keeps a spare from being opened and closed in turn.
+	warmBelow, closeSparesFrom = 0.5, 0.75
 )
 
 // KeepWarm is Refresh for a client that holds or awaits a lease.
@@ -42,18 +44,42 @@ func (d *Discovery) KeepWarm() {
 	d.Refresh()
 }
 
-// warm follows a poll that has taken so long. It opens or refreshes at most one connection.
-func (d *Discovery) warm(pollTook time.Duration) {
-	now := time.Now()
+// warmIfPrompt follows a poll that has taken so long.
+func (d *Discovery) warmIfPrompt(pollTook time.Duration) {
 	d.mu.Lock()
 	if d.fastestPoll == 0 || pollTook < d.fastestPoll {
 		d.fastestPoll = pollTook
 	}
 	prompt := pollTook-d.fastestPoll < maxQueueing
+	d.mu.Unlock()
+	if prompt {
+		d.warm()
+	}
+}
+
+// warm opens or refreshes at most one connection. If the program needs the descriptors, it closes the spare ones instead.
+func (d *Discovery) warm() {
+	now := time.Now()
+	d.mu.Lock()
 	wanted := now.After(d.warmFrom) && now.Before(d.warmUntil)
 	d.mu.Unlock()
-	if wanted && prompt {
+	if !wanted {
+		return
+	}
+	switch used := transport.DescriptorsUsed(); {
+	case used >= closeSparesFrom:
+		d.set.closeSpares()
+	case used < warmBelow:
 		d.set.pingDueSpare(now)
+	}
+}
+
+func (s *Set) closeSpares() {
+	s.mu.Lock()
+	spares := s.spares()
+	s.mu.Unlock()
+	for _, e := range spares {
+		e.HTTP.DiscardIdle()
 	}
 }
 

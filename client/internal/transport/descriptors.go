@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"fmt"
+	"os"
 	"syscall"
 )
 
@@ -35,4 +36,21 @@ func leaveReserve(_, _ string, socket syscall.RawConn) error {
 			syscall.EMFILE, reserved, limit)
 	}
 	return nil
+}
+
+// DescriptorsUsed returns which part of its descriptors the process uses at least, from 0 to 1. It goes by the lowest free number.
+func DescriptorsUsed() float64 {
+	limit, known := descriptorLimit()
+	if !known {
+		return 0
+	}
+	probe, err := os.Open(os.DevNull)
+	if OutOfDescriptors(err) {
+		return 1
+	}
+	if err != nil {
+		return 0
+	}
+	defer probe.Close()
+	return float64(probe.Fd()) / float64(limit)
 }

@@ -30,6 +30,9 @@ const (
 	dialTimeout   = time.Second
 	// handshakeTimeout outlasts an attempt. A slow handshake goes on, and the next attempt uses its connection.
 	handshakeTimeout = 8 * time.Second
+	idleTimeout      = 90 * time.Second
+	// A wait is silent by design, so it would not notice that the network has forgotten its connection.
+	waitingIdleTimeout = 5 * time.Second
 )
 
 var errDialTimeout = fmt.Errorf("no connection within %s: %w", dialTimeout, context.DeadlineExceeded)
@@ -67,12 +70,12 @@ func New(config Config, lookup Lookup) *Pool {
 func (p *Pool) Direct(lookup Lookup) *Pool { return newPool(p.config, lookup, nil) }
 
 func newPool(config Config, lookup Lookup, proxy func(*http.Request) (*url.URL, error)) *Pool {
-	p := newSinglePool(config, dialer{lookup: lookup}, proxy)
-	p.Waiting = newSinglePool(config, dialer{lookup: lookup, control: leaveReserve}, proxy)
+	p := newSinglePool(config, dialer{lookup: lookup}, idleTimeout, proxy)
+	p.Waiting = newSinglePool(config, dialer{lookup: lookup, control: leaveReserve}, waitingIdleTimeout, proxy)
 	return p
 }
 
-func newSinglePool(config Config, dialer dialer, proxy func(*http.Request) (*url.URL, error)) *Pool {
+func newSinglePool(config Config, dialer dialer, idle time.Duration, proxy func(*http.Request) (*url.URL, error)) *Pool {
 	p := &Pool{config: config}
 	dialer.usage = &p.usage
 	// Nodes don't redirect our requests. So a redirect comes from something else, which must not get the token.
@@ -88,7 +91,7 @@ func newSinglePool(config Config, dialer dialer, proxy func(*http.Request) (*url
 		TLSClientConfig:     config.TLS,
 		TLSHandshakeTimeout: handshakeTimeout,
 		MaxIdleConnsPerHost: 64,
-		IdleConnTimeout:     90 * time.Second,
+		IdleConnTimeout:     idle,
 		DisableCompression:  true,
 	})
 	p.client.Transport = config.Wrapper.around(own)

@@ -136,6 +136,7 @@ export class Acquisition {
         signals: [this.#signal],
         patienceMs: this.#leftMs + cluster.settings.patienceMs,
         outage: this.#waitMs > 0 ? new Outage(cluster, what) : undefined,
+        awaitsRoute: this.#waitMs === Infinity,
         exchange: (node, message, signal) => this.#exchange(node, message, signal),
       });
     } catch (error) {

@@ -42,6 +42,8 @@ export interface Call<T> extends Message {
   maxAttemptMs?: number;
   /** The caller's, in which attempts stay open beyond the call. */
   hedge?: Hedge;
+  /** Whether it sits out the 404 of a proxy that has worked. */
+  awaitsRoute?: boolean;
   /** Is told of each failed attempt. */
   outage?: Outage | undefined;
   /** Replaces the hedge. The result is undefined if the request waits in a queue, and has to be sent again. */
@@ -97,6 +99,17 @@ export class Cluster {
     return error instanceof RefusedError && error.status === 401 && this.settings.credentials.rotating(this.settings.patienceMs);
   }
 
+  /**
+   * Whether an attempt got a proxy's 404, although the client has reached the cluster before. An ingress answers so
+   * while it is being reconfigured. If so, it logs that the caller keeps trying.
+   */
+  awaitsRoute(error: unknown): boolean {
+    const foreign = error instanceof RefusedError && error.status === 404 && !error.problem;
+    if (!foreign || !this.pool.worked) return false;
+    this.settings.log.repeated("lost route", `a proxy has no route to the cluster, and the client keeps trying: ${error.message}`);
+    return true;
+  }
+
   async call<T extends object>(call: Call<T>): Promise<Reply<T>> {
     const { key = randomUUID(), signals = [] } = call;
     const headers = { ...call.headers, ...(key && { "idempotency-key": key }) };
@@ -131,7 +144,8 @@ export class Cluster {
       if (problem && "reason" in problem && problem.reason === "cancelled") unknown = false;
       // A waiter that has a place can meet a limit because its last request still counts.
       const limited = queued && error instanceof RefusedError && error.status === 429;
-      if (verdict === "rejected" && !limited && !this.awaitsToken(error)) throw unknown ? giveUp(error) : error;
+      const temporary = limited || this.awaitsToken(error) || (call.awaitsRoute && this.awaitsRoute(error));
+      if (verdict === "rejected" && !temporary) throw unknown ? giveUp(error) : error;
       unknown ||= call.key !== null && (verdict === "unknown" || verdict === "queued");
       if (verdict === "queued") {
         [queued, failures] = [true, 0];
@@ -193,6 +207,7 @@ export class Cluster {
       const result = document ? { document, sent } : judge(call.what, node, answer, call.body?.length);
       if ("document" in result || result.verdict === "refused") {
         this.pool.answered(node);
+        if (call.purpose === "renewal") this.members.noteDigest(answer);
         this.hints.follow(node, answer, call.purpose, this.members.inUse);
       } else {
         this.pool.failed(node, false);

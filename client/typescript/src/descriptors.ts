@@ -1,5 +1,5 @@
 // All clients of a process share its file descriptors. When they run out, a request closes less urgent connections.
-import { readFileSync } from "node:fs";
+import { closeSync, openSync, readFileSync } from "node:fs";
 import type { ClientRequest } from "node:http";
 import type { Socket } from "node:net";
 import { now } from "./time.js";
@@ -20,6 +20,7 @@ const RESERVED_MS = 1000;
 interface Use {
   purpose: Purpose;
   request: ClientRequest | undefined;
+  endedAt?: number;
 }
 
 /** The open connections, oldest first. */
@@ -37,6 +38,18 @@ export function descriptorLimit(): number {
   return limit;
 }
 
+/** Which part of its descriptors the process uses at least, from 0 to 1. It goes by the lowest free number. */
+export function descriptorsUsed(): number {
+  if (descriptorLimit() === Infinity) return 0;
+  try {
+    const probe = openSync("/dev/null", "r");
+    closeSync(probe);
+    return probe / descriptorLimit();
+  } catch (error) {
+    return isShortage(error as NodeJS.ErrnoException) ? 1 : 0;
+  }
+}
+
 export function isShortage({ code }: NodeJS.ErrnoException): boolean {
   return code === "EMFILE" || code === "ENFILE";
 }
@@ -47,7 +60,15 @@ export function track(socket: Socket, request: ClientRequest, purpose: Purpose):
   if (!connections.has(socket)) socket.once("close", () => connections.delete(socket));
   const use: Use = { purpose, request };
   connections.set(socket, use);
-  request.once("close", () => (use.request = undefined));
+  request.once("close", () => {
+    use.request = undefined;
+    use.endedAt = now();
+  });
+}
+
+/** For how long a connection has had no request. */
+export function idleMs(socket: Socket): number {
+  return now() - (connections.get(socket)?.endedAt ?? now());
 }
 
 /** Whether a request may open a connection, or has to leave the descriptors to a more urgent one. */

@@ -18,6 +18,8 @@ const LONG_PAUSE_MS = 20_000;
 // A poll waits for a busy connection, so that a slow node gets no handshake for its sake.
 const MAX_BUSY_WAIT_MS = 5000;
 const BUSY_CHECK_MS = 100;
+/** For how long a renewal vouches for the members. */
+const DIGEST_MS = 5000;
 
 /** Pauses that double. */
 class Schedule {
@@ -41,6 +43,9 @@ export class Members {
   #probes = new Schedule(600_000);
   #told = { cluster: "", index: 0, urls: [] as string[] };
   #addresses: string[] = [];
+  /** The digest of the members in #told, and when a renewal last had the same. An older node sends none. */
+  #digest: Answer["headers"][string];
+  #confirmedAt = -Infinity;
   #hurried = false;
   #anyLeft = false;
   #users = 0;
@@ -75,6 +80,12 @@ export class Members {
   /** Notes how long the latest renewal has taken, with all its attempts. */
   noteRenewal(tookMs: number): void {
     this.#renewalsSlow = tookMs >= SLOW_RENEWAL_MS;
+  }
+
+  /** Takes the answer to a renewal, which can make the next poll needless. */
+  noteDigest({ headers }: Answer): void {
+    const unchanged = this.#digest !== undefined && headers["fencepost-members"] === this.#digest;
+    this.#confirmedAt = unchanged ? now() : -Infinity;
   }
 
   /** Polls until the returned function is called. An idle client sends nothing. */
@@ -125,6 +136,11 @@ export class Members {
   }
 
   async #poll(signal: Signal): Promise<void> {
+    if (now() - this.#confirmedAt < DIGEST_MS && !this.#renewalsSlow) {
+      this.#polledAt = now();
+      this.#warmer.warm(signal);
+      return this.#verify(signal);
+    }
     const node = await this.#awaitConnection(signal);
     const { credentials } = this.#settings;
     await credentials.refresh();
@@ -142,6 +158,7 @@ export class Members {
     if (!answer || answer.status >= 500 || cluster?.removed) return this.#pool.failed(node, !answer);
     this.#warmer.polled(tookMs, signal);
     if (!cluster?.cluster_id || cluster.nodes.length === 0) return;
+    this.#pool.worked = true;
     if (cluster.cluster_id === this.#told.cluster && cluster.index < this.#told.index) return; // this node lags
 
     this.#addresses = cluster.nodes.slice(0, MAX_MEMBERS).map((member) => member.http_addr);
@@ -149,7 +166,13 @@ export class Members {
     if (urls.join() !== this.#told.urls.join()) this.#probes = new Schedule(this.#probes.maxMs);
     this.#anyLeft ||= this.#told.urls.some((url) => !urls.includes(url));
     this.#told = { cluster: cluster.cluster_id, index: cluster.index, urls };
+    this.#digest = answer.headers["fencepost-members"];
+    await this.#verify(signal);
+  }
 
+  /** Makes the members usable that answer, if that check is due. */
+  async #verify(signal: Signal): Promise<void> {
+    const { urls } = this.#told;
     // Several endpoints of which none is a member are gateways. The client stays with them until a member leaves.
     const { configured } = this.#pool;
     const strangers = configured.flatMap((endpoint) =>

@@ -5,7 +5,7 @@ import * as https from "node:https";
 import { isIP, type Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import type { Credentials } from "./credentials.js";
-import { isShared, isShortage, makeRoom, mayConnect, type Purpose, track } from "./descriptors.js";
+import { idleMs, isShared, isShortage, makeRoom, mayConnect, type Purpose, track } from "./descriptors.js";
 import { describe } from "./errors.js";
 import { Scope } from "./scope.js";
 import { now, type Signal } from "./time.js";
@@ -46,6 +46,8 @@ export class NetworkError extends Error {
 const MAX_ANSWER_BYTES = 16 << 20;
 /** Nodes close an idle connection after 120 seconds. */
 const IDLE_MS = 90_000;
+/** A wait is silent by design, so it would not notice that the network has forgotten its connection. */
+const WAITER_IDLE_MS = 5000;
 /** How long a ping or a slow handshake may go on. Ending it would close a connection that a later attempt can use. */
 export const LINGER_MS = 8000;
 // With TLS 1.3, a server refuses our certificate after our side of the handshake, but before it reads the request.
@@ -166,6 +168,7 @@ export class Node {
     return new Promise((resolve, reject) => {
       if (signal.aborted) return reject(this.failure(signal.reason, false, signal));
       const agent = this.#agent(purpose);
+      if (purpose === "wait") closeLongIdle(agent);
       if (!mayConnect(purpose) && !hasIdle(agent)) return reject(shortage(false));
       let sent = false;
       const request = (this.#secure ? https : http).request({
@@ -261,6 +264,12 @@ function spellings(url: URL, address: string): string[] {
 
 function idleSockets(agent: http.Agent): Socket[] {
   return Object.values(agent.freeSockets).flatMap((sockets) => sockets ?? []);
+}
+
+function closeLongIdle(agent: http.Agent): void {
+  for (const socket of idleSockets(agent)) {
+    if (idleMs(socket) >= WAITER_IDLE_MS) socket.destroy();
+  }
 }
 
 function hasIdle(agent: http.Agent): boolean {

@@ -27,6 +27,8 @@ export class Pool {
   checkedUntil = -Infinity;
   /** How many calls have been answered. */
   answers = 0;
+  /** Whether a node has ever answered a call, a poll or a watch. */
+  worked = false;
   readonly #failures = new WeakMap<Node, { until: number; penaltyMs: number }>();
   readonly #ignoreHintsUntil = new WeakMap<Node, number>();
   #current: Node | undefined;
@@ -97,6 +99,7 @@ export class Pool {
     this.#failures.delete(node);
     this.#lastAnswered = node;
     this.answers++;
+    this.worked = true;
     this.checkedUntil = -Infinity; // the next silence may have another cause
   }
 

@@ -10,6 +10,8 @@ import { escape, type Schemas } from "./wire.js";
 const MAX_BATCH_LEASES = 1000;
 const MAX_BATCH_BYTES = 1_000_000;
 const MAX_OPEN_RENEWALS = 16;
+/** The least TTL with which a first attempt lets the leader wait for other renewals. */
+const MIN_TTL_TO_WAIT_MS = 1500;
 /** How a proxy that limits paths or sizes refuses a batch. */
 const BATCH_REFUSALS = [400, 403, 404, 405, 413];
 /** After this time, full batches are tried again at such a proxy. */
@@ -149,12 +151,16 @@ class Batch {
     const asked = [...this.#keepers];
     let succeeded = false;
     try {
+      const message = renewalOf(asked);
+      const canWait = this.#failures === 0 && this.#shortestTtlMs >= MIN_TTL_TO_WAIT_MS && this.#maxLeases === MAX_BATCH_LEASES;
       const { document, sent } = await this.#renewer.cluster.call<Renewed>({
-        ...renewalOf(asked),
+        ...message,
+        headers: { ...message.headers, ...(canWait && { "fencepost-can-wait": "true" }) },
         ...this.#retries(),
         what: "renew",
         expect: ["results", "expires_in_ms"], // the answer may be to an earlier attempt, which had the other form
         hedge: this.#hedge,
+        awaitsRoute: asked.length === 1, // for a batch, the proxy may only lack that path
       });
       succeeded = this.#settle(document.results ?? [document], sent);
     } catch (error) {

@@ -1,3 +1,4 @@
+import { descriptorsUsed } from "./descriptors.js";
 import type { Node } from "./node.js";
 import type { Pool } from "./pool.js";
 import { now, type Signal } from "./time.js";
@@ -11,6 +12,9 @@ const MIN_PAUSE_MS = 15_000;
 const MAX_PAUSE_MS = 45_000;
 /** A spare without a connection needs no pause until so many pings have failed. In a rolling restart, it is soon needed again. */
 const QUICK_PINGS = 3;
+// Parts of the process's descriptors. The gap keeps a spare from being opened and closed in turn.
+const WARM_BELOW = 0.5;
+const CLOSE_SPARES_FROM = 0.75;
 
 /**
  * Connects to the spare nodes ahead of time, while a lease is held or awaited. A TLS handshake costs a node
@@ -36,13 +40,20 @@ export class Warmer {
     };
   }
 
-  /** Follows a poll of the members. It opens or refreshes at most one connection. */
+  /** Follows a poll of the members. */
   polled(tookMs: number, signal: Signal): void {
     this.#fastestPollMs = Math.min(this.#fastestPollMs, tookMs);
-    const prompt = tookMs - this.#fastestPollMs < MAX_QUEUEING_MS;
+    if (tookMs - this.#fastestPollMs < MAX_QUEUEING_MS) this.warm(signal);
+  }
+
+  /** Opens or refreshes at most one connection. If the program needs the descriptors, it closes the spare ones instead. */
+  warm(signal: Signal): void {
     const wanted = this.#users > 0 && now() - this.#usedSince >= SHORT_JOB_MS;
-    if (!prompt || !wanted) return;
+    if (!wanted) return;
     const { spares } = this.#pool;
+    const used = descriptorsUsed();
+    if (used >= CLOSE_SPARES_FROM) spares.forEach((node) => node.closeIdleConnections());
+    if (used >= WARM_BELOW) return;
     const isDue = (node: Node) => now() >= this.#dueAt(node) || (!node.connected && node.failedPings < QUICK_PINGS);
     const due = spares.filter((node) => isDue(node) && !node.pinging);
     const [next] = due.sort((a, b) => this.#dueAt(a) - this.#dueAt(b));

@@ -95,7 +95,7 @@ async function* follow(
           // Nodes keep events from different indexes on, so each is asked.
           if (++compactions >= cluster.pool.nodes.length) throw error;
         } else if (error instanceof RefusedError && error.status !== 429 && !cluster.awaitsToken(error)) {
-          throw error;
+          if (position.messages === 0 || !cluster.awaitsRoute(error)) throw error;
         } else if (position.messages === 0 && now() - began >= cluster.settings.patienceMs) {
           throw error instanceof RefusedError
             ? error
@@ -144,6 +144,7 @@ async function* stream(
     if (response.statusCode !== 200 || !response.headers["content-type"]?.startsWith("text/event-stream")) {
       throw judge("watch", node, await node.read(response, scope.signal)).error;
     }
+    cluster.pool.worked = true;
     const parser = new StreamParser();
     position.newStream();
     scope.timeout(SILENCE_MS);

@@ -38,6 +38,7 @@ type Answer struct {
 	Status int
 	Header http.Header
 	Body   []byte
+	Close  bool // the client's connection ends with it
 }
 
 // Number returns a field of a JSON body, or 0 if there is no such number.
@@ -120,6 +121,9 @@ func (x *Exchange) Reply(a *Answer) {
 		body = x.hideNodes(header, body)
 	}
 	header.Del("Connection")
+	if a.Close {
+		header.Set("Connection", "close")
+	}
 	header.Set("Content-Length", strconv.Itoa(len(body)))
 	// Record the status before sending: once the client has the answer, it may hang up, and the test may check.
 	if x.Context().Err() == nil {

@@ -44,6 +44,7 @@ class Request:
     before: Callable[[], object] = lambda: None  # called before each attempt; its exception ends the call
     priority: Priority = Priority.NORMAL  # for a file descriptor
     stretch: int = 1  # multiplies the timeouts of an acquire or a stream, and doubles after each timeout
+    awaits_route: bool = False  # it sits out the 404 of a proxy that has worked
 
 
 class Answer(NamedTuple):
@@ -214,6 +215,9 @@ class Call:
             self.unknown = False
         if response.status == 401 and monotonic() < self._give_up and self._nodes.credentials.rotating(self._nodes.patience):
             return  # the token file may be replaced yet
+        if self._request.awaits_route and self._nodes.lost_route(response):
+            self._nodes.waiters.get().warn(f"{self._name}: still trying", str(refused))
+            return
         if of_proxy and (self._reached or self._attempts < len(self._nodes.all())):
             return  # another address may lead to a node
         if self.unknown and monotonic() < self._request.queue_until and (of_proxy or response.status == 429):

@@ -8,7 +8,7 @@ import math
 import urllib.parse
 import weakref
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from .. import _limits as limits
 from .._credentials.credentials import Credentials, authorization
@@ -19,7 +19,7 @@ from .._http.messages import Response
 from .._http.pool import Pool
 from .._http.pooled import Chore, PooledConnection
 from .._runtime.clock import monotonic
-from .._runtime.descriptors import Priority
+from .._runtime.descriptors import Priority, part_used
 from .._runtime.driver import Background, Driver
 from .._runtime.process import PerProcess
 from .members import Failure, Roster
@@ -29,6 +29,16 @@ from .waiters import Waiters
 _RETURN_SECONDS = 10.0  # after each failure in a row, before the client goes back to a leader that has failed it
 _POLL_DELAY_SECONDS = 0.1  # a client that is gone by then needs no members
 _MAX_POLL_DELAYS = 50  # while the node's connection is busy, so that a slow node gets no handshake for a poll
+# Parts of the process's descriptors. The gap keeps a spare from being opened and closed in turn.
+_WARM_BELOW = 0.5
+_CLOSE_SPARES_FROM = 0.75
+
+
+class _Listing(NamedTuple):
+    """The answer to a poll."""
+
+    cluster: Mapping[str, Any]
+    digest: str | None  # an older node sends none
 
 
 class Nodes:
@@ -45,6 +55,7 @@ class Nodes:
         self._leader: str | None = None  # as the last answer named it; None: no cluster has answered
         self._discovery, self._discovery_pause = Background(driver), 0.0
         self._roster = Roster(driver, credentials)
+        self._listing: _Listing | None = None
         self._pool = PerProcess(Pool)
         self.waiters = PerProcess(Waiters)
         self.pacing = PerProcess(Pacing)
@@ -128,6 +139,10 @@ class Nodes:
             self._leader, self._discovery_pause = leader, limits.MEMBERS_SECONDS / 5
         self.refresh()
 
+    def lost_route(self, response: Response) -> bool:
+        """Whether this is a proxy's 404, although the client has reached the cluster before. An ingress answers so while it is being reconfigured."""
+        return response.status == 404 and "fencepost-node" not in response.headers and self._leader is not None
+
     def failed(self, address: Address, silence: float = 0.0) -> None:
         """Leaves an address. One that has cost so many seconds of silence is passed over for a while."""
         known = self.all()
@@ -188,6 +203,18 @@ class Nodes:
         return self.pick()
 
     async def _discover(self) -> None:
+        listing = self._listing
+        address = self.pick()
+        if not (listing and address and self.pacing.get().confirms(listing.digest)):
+            await self._poll()
+            return
+        pool = self._pool.get()
+        if address in pool.busy or address in pool.addresses():  # else connections are not kept
+            self._warm(address, None)
+        self._discovery_pause = min(2 * self._discovery_pause, limits.MEMBERS_SECONDS)
+        await self._learn(address.endpoint.scheme, listing.cluster)  # a member may be due for another check or lookup
+
+    async def _poll(self) -> None:
         for _ in self.all():
             address = await self._pick_for_poll()
             if address is None:
@@ -209,19 +236,25 @@ class Nodes:
             cluster = response.document
             if response.status == 200 and cluster.get("cluster_id") and cluster.get("leader") and not cluster.get("removed"):
                 self.answered(address, response, background=True)
+                self._listing = _Listing(cluster, response.headers.get("fencepost-members"))
                 await self._learn(address.endpoint.scheme, cluster)
                 return
             if 200 < response.status < 500:
                 return  # we may not ask
             self.refused(address)  # its list may be outdated
 
-    def _warm(self, polled: Address, took: float) -> None:
+    def _warm(self, polled: Address, took: float | None) -> None:
         pool, pacing = self._pool.get(), self.pacing.get()
 
         def connected(address: Address) -> bool:
             return address in pool.busy or pool.is_connected(address)
 
-        if spare := pacing.next_to_warm(polled, took, self._spares(polled), connected):
+        spares = self._spares(polled)
+        used = part_used()
+        if used >= _CLOSE_SPARES_FROM:
+            for address in spares:
+                pool.close(address)
+        elif used < _WARM_BELOW and (spare := pacing.next_to_warm(polled, took, spares, connected)):
             Chore(self.driver, spare, self.credentials.tls, pool).warm(pacing.ping_answered)
 
     async def _learn(self, scheme: str, cluster: Mapping[str, Any]) -> None:

@@ -21,6 +21,7 @@ _MAX_IDLE = 64  # for renewals and releases, and as many for other requests
 _MAX_IDLE_WHEN_SCARCE = 16  # for a connection that was opened while descriptors were scarce
 _MAX_POOLS = 8  # in a process that keep connections, since a program may make a client for each lease
 _IDLE_SECONDS = 90.0  # longer than the pause between two pings; a node closes a connection after two minutes
+_WAITER_IDLE_SECONDS = 5.0  # a wait is silent by design, so it would not notice that the network has forgotten its connection
 
 _in_use: collections.deque[weakref.ref[Pool]] = collections.deque()
 
@@ -50,7 +51,8 @@ class Pool:
         self._close_outdated(tls)
         candidates = self._to(address)
         if priority is Priority.WAITER:
-            candidates = candidates[:-1]
+            oldest = clock.after(clock.clocks(), -_WAITER_IDLE_SECONDS)
+            candidates = [idle for idle in candidates[:-1] if clock.until(idle.since, oldest) > 0]
         for idle in candidates:
             if _may_use(idle, priority) and self._claim(idle):
                 return idle.socket

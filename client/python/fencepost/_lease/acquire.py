@@ -116,7 +116,8 @@ class Acquisition:
             return json.dumps({**fields, "wait_ms": math.ceil(left * 1000)}).encode()
 
         path = path_of("leases", self._name, "acquire")
-        return Request("POST", path, body, expect="token", queue_until=self.end, stretch=stretch, priority=Priority.WAITER if queue else Priority.NORMAL)
+        priority = Priority.WAITER if queue else Priority.NORMAL
+        return Request("POST", path, body, expect="token", queue_until=self.end, stretch=stretch, priority=priority, awaits_route=math.isinf(self.end))
 
     async def _await_turn(self, shortage: NoDescriptor) -> bool:
         """Waits outside the queue. True: ask now whether the lease is free, or waiters for other leases could starve this one."""

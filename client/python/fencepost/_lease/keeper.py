@@ -102,7 +102,7 @@ class Keeper:
         batches = [batch for band in bands.values() for batch in self._due_batches(band)]
         batches.sort(key=lambda batch: batch[0].deadline)
         for batch in batches[: max(0, _MAX_AWAITED - len(awaited))]:
-            await self._start(Renewal(self._nodes, batch))
+            await self._start(Renewal(self._nodes, batch, alone=len(batches) + len(awaited) <= _MAX_AWAITED))
         if lost and not self.driver.spawn(functools.partial(_report, lost), "fencepost reports losses"):
             await _report(lost)
         self._nodes.pacing.get().keep_warm()
@@ -149,6 +149,8 @@ class Keeper:
             self._schedule_next(renewal, error)
         if isinstance(error, Refused) and len(renewal.grants) > 1:
             await self._adapt(renewal.grants, error)
+        elif isinstance(error, Refused) and error.status == 404 and not error.code:
+            self._nodes.waiters.get().warn("a renewal has failed, and is retried", str(error))
         if error:
             log.log(logging.DEBUG if is_retry else logging.INFO, "renewing %d leases failed: %s", len(renewal.grants), error)
 

@@ -18,6 +18,8 @@ from .._runtime import clock
 from .._runtime.descriptors import Priority
 from .grant import Grant
 
+_MIN_SECONDS_TO_WAIT = 0.25  # the least timeout with which a first attempt lets the leader wait for other renewals
+
 
 def attempt_seconds(grants: Sequence[Grant]) -> float:
     """Renewals begin after a third of the TTL, so with a sixth for each attempt, two nodes can hang."""
@@ -28,9 +30,11 @@ class Renewal:
     """When it is overdue, the next attempt starts beside it. It stays open while its answer could extend a lease.
     Ending it would close its connection, so once it is overtaken, it still stays open until the next renewal is answered."""
 
-    def __init__(self, nodes: Nodes, grants: Sequence[Grant]) -> None:
+    def __init__(self, nodes: Nodes, grants: Sequence[Grant], alone: bool) -> None:
+        """alone says that no other renewal waits for this one to end."""
         self.grants = grants
         self._seconds = attempt_seconds(grants)
+        self._can_wait = alone and self._seconds >= _MIN_SECONDS_TO_WAIT and not any(grant.failure for grant in grants)
         self._nodes = nodes
         if len(grants) == 1:
             body: Mapping[str, Any] = {"token": grants[0].token}
@@ -50,11 +54,14 @@ class Renewal:
             raise self._unanswered("; ".join(nodes.unresolved()))
         await nodes.credentials.refresh()
         token = nodes.credentials.token
+        headers = {"Idempotency-Key": self._request.key, **authorization(token)}
+        if self._can_wait:
+            headers["Fencepost-Can-Wait"] = "true"
         try:
             with contextlib.closing(nodes.connection(address, self._seconds, Priority.HOLDER)) as connection:
                 await connection.open()
                 sent = clock.clocks()
-                await connection.send("POST", self._request.path, {"Idempotency-Key": self._request.key, **authorization(token)}, self._request.body())
+                await connection.send("POST", self._request.path, headers, self._request.body())
                 if not await self._receive(connection, sent, overdue):
                     return
         except NetworkError as e:
@@ -64,6 +71,7 @@ class Renewal:
         response = connection.response
         await nodes.credentials.note(token, response.status)
         if response.status == 200 and self._settle(response.document, sent):
+            nodes.pacing.get().note_members(response.headers.get("fencepost-members", ""))
             nodes.answered(address, response, background=True)
             return
         refused, of_proxy = refusal(address, response, token)

@@ -44,6 +44,18 @@ def is_scarce(descriptor: int) -> bool:
     return limit != resource.RLIM_INFINITY and descriptor >= limit // 4
 
 
+def part_used() -> float:
+    """Which part of its descriptors the process uses at least, from 0 to 1. It goes by the lowest free number."""
+    if sys.platform == "win32":
+        return 0.0
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    try:
+        with open(os.devnull, "rb", buffering=0) as probe:
+            return 0.0 if limit == resource.RLIM_INFINITY else probe.fileno() / limit
+    except OSError as e:
+        return 1.0 if e.errno in (errno.EMFILE, errno.ENFILE) else 0.0
+
+
 def open_socket(family: int, priority: Priority) -> socket.socket:
     """Raises NoDescriptor, or another OSError."""
     if priority is not Priority.HOLDER:

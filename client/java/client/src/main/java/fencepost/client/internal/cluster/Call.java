@@ -35,6 +35,7 @@ public final class Call {
     private Supplier<RuntimeException> stop = () -> null;
     private Sender sender;
     private Outage outage;
+    private boolean awaitsRoute;
     /** Whether an attempt may have been applied. */
     private boolean unknown;
     /** Whether a clean-up has put an interrupt aside. */
@@ -73,6 +74,12 @@ public final class Call {
 
     public Call logOutage() {
         outage = new Outage(cluster, what);
+        return this;
+    }
+
+    /** Says whether the call sits out the 404 of a proxy that has worked. */
+    public Call awaitRoute(boolean awaits) {
+        awaitsRoute = awaits;
         return this;
     }
 
@@ -145,7 +152,8 @@ public final class Call {
         }
         // A waiter that has a place can meet a limit because its last request still counts.
         boolean limited = queued && refusal.status() == 429;
-        if (!limited && !cluster.awaitsToken(refusal)) {
+        boolean temporary = limited || cluster.awaitsToken(refusal) || awaitsRoute && cluster.awaitsRoute(refusal);
+        if (!temporary) {
             throw unknown ? giveUp(refusal) : refusal;
         }
     }
@@ -222,6 +230,7 @@ public final class Call {
         Document document = answer.status() == 200 ? Document.parse(answer.body()) : Document.EMPTY;
         if (expected.stream().anyMatch(document::has)) {
             if (request.purpose() == Purpose.RENEWAL) {
+                cluster.members().noteDigest(answer);
                 cluster.pool().renewed(attempt.node(), leader);
             } else {
                 cluster.pool().answered(attempt.node(), leader);

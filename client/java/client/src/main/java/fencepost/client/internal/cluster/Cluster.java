@@ -111,6 +111,18 @@ public final class Cluster {
         return error instanceof RefusedException refused && refused.status() == 401 && credentials.rotating(patienceMs);
     }
 
+    /**
+     * Returns whether an attempt got a proxy's 404, although the client has reached the cluster before. An ingress answers so
+     * while it is being reconfigured. If so, it logs that the caller keeps trying.
+     */
+    public boolean awaitsRoute(RefusedException refused) {
+        if (refused.status() != 404 || refused.code().isPresent() || !pool.network().hasWorked()) {
+            return false;
+        }
+        log.repeated("lost route", "a proxy has no route to the cluster, and the client keeps trying: " + refused.getMessage());
+        return true;
+    }
+
     /** Returns null if such requests need not wait for their turn. */
     Semaphore turns(Purpose purpose) {
         return turns.get(purpose);

@@ -53,6 +53,9 @@ public final class Members {
     private volatile long lastUsed;
     private volatile boolean renewalsSlow;
     private volatile long polledAt = -Time.FOREVER;
+    /** The digest of the members in the view, and when a renewal last had the same. An older node sends none. */
+    private volatile String digest = "";
+    private volatile long confirmedAt = -Time.FOREVER;
     private volatile boolean closed;
     /** Whoever sets this may use the fields below. */
     private final AtomicBoolean polling = new AtomicBoolean();
@@ -81,6 +84,12 @@ public final class Members {
     /** Takes how long the latest renewal has taken, with all its attempts. */
     public void noteRenewal(long tookMs) {
         renewalsSlow = tookMs >= SLOW_RENEWAL_MS;
+    }
+
+    /** Takes the answer to a renewal, which can make the next poll needless. */
+    void noteDigest(Answer answer) {
+        boolean unchanged = !digest.isEmpty() && digest.equals(answer.header("fencepost-members"));
+        confirmedAt = unchanged ? Time.now() : -Time.FOREVER;
     }
 
     void close() {
@@ -114,6 +123,12 @@ public final class Members {
     /** It waits a while for a busy connection, so that a slow node gets no handshake for the sake of a poll (C25). */
     private void pollUnlessBusy() throws NetworkException {
         long began = Time.now();
+        if (began - confirmedAt < MAX_POLL_PAUSE_MS && !renewalsSlow) {
+            polledAt = began;
+            warmer.warm(pool.pick());
+            adopt(view); // a member that did not answer may be due for another check
+            return;
+        }
         while (inUse() && !givesWay()) {
             Node node = pool.pick();
             if (!node.allBusy() || Time.now() - began >= MAX_BUSY_WAIT_MS) {
@@ -148,6 +163,7 @@ public final class Members {
         View next = new View(cluster.text("cluster_id"), cluster.number("index"), urls(cluster, node.url().secure()));
         boolean lags = next.cluster.equals(view.cluster) && next.index < view.index;
         if (!next.cluster.isEmpty() && !next.urls.isEmpty() && !lags) {
+            digest = answer.header("fencepost-members");
             adopt(next);
         }
     }

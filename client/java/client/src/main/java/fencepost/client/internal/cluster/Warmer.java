@@ -1,5 +1,6 @@
 package fencepost.client.internal.cluster;
 
+import fencepost.client.internal.http.Descriptors;
 import fencepost.client.internal.http.Node;
 import fencepost.client.internal.http.Pinger;
 import fencepost.client.internal.runtime.Time;
@@ -15,6 +16,9 @@ public final class Warmer {
     private static final long SHORT_JOB_MS = 1000;
     /** A poll that takes this much longer than the fastest shows a cluster that has enough to do. */
     private static final long MAX_QUEUEING_MS = 100;
+    /** Parts of the process's descriptors. The gap keeps a spare from being opened and closed in turn. */
+    private static final double WARM_BELOW = 0.5;
+    private static final double CLOSE_SPARES_FROM = 0.75;
 
     private final Pool pool;
     private final AtomicInteger leases = new AtomicInteger();
@@ -37,11 +41,22 @@ public final class Warmer {
         leases.decrementAndGet();
     }
 
-    /** Opens or refreshes at most one connection, after a poll of the node in use that has taken so long. */
+    /** Follows a poll of the node in use that has taken so long. */
     void afterPoll(Node inUse, long tookMs) {
         fastestPollMs = Math.min(fastestPollMs, tookMs);
+        if (tookMs - fastestPollMs < MAX_QUEUEING_MS) {
+            warm(inUse);
+        }
+    }
+
+    /** Opens or refreshes at most one connection. If the program needs the descriptors, it closes the spare ones instead. */
+    void warm(Node inUse) {
+        if (Descriptors.usedAtLeast(CLOSE_SPARES_FROM)) {
+            pool.spares(inUse).forEach(Node::closeIdleConnections);
+            return;
+        }
         boolean needed = leases.get() > 0 && Time.now() - neededSince >= SHORT_JOB_MS;
-        if (!needed || tookMs - fastestPollMs >= MAX_QUEUEING_MS) {
+        if (!needed || Descriptors.usedAtLeast(WARM_BELOW)) {
             return;
         }
         pool.spares(inUse).stream()

@@ -1,6 +1,7 @@
 package fencepost.client.internal.http;
 
 import fencepost.client.internal.runtime.Time;
+import java.io.File;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -30,6 +31,16 @@ public final class Descriptors {
         } catch (IOException notLinux) {
             return Integer.MAX_VALUE;
         }
+    }
+
+    /** Returns whether the process uses at least this part of its descriptors, as far as the system says. */
+    public static boolean usedAtLeast(double part) {
+        int count = (int) (part * LIMIT);
+        if (!new File("/proc/self/fd/" + count).exists()) {
+            return false; // the lowest free number is handed out, so this saves nearly all listings
+        }
+        String[] open = new File("/proc/self/fd").list();
+        return open == null || open.length >= count;
     }
 
     static void waitBegins(Exchange wait) {

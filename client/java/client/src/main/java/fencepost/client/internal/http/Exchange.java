@@ -62,7 +62,7 @@ public final class Exchange implements AutoCloseable {
     }
 
     static Exchange begin(Node node, Request request, long limitMs) throws NetworkException {
-        Connection idle = node.takeIdle();
+        Connection idle = node.takeIdle(request.purpose());
         if (idle != null) {
             Exchange exchange = beginOn(idle, node, request);
             exchange.silence = limitMs == Time.FOREVER ? null : new Silence(node, limitMs);
@@ -163,13 +163,21 @@ public final class Exchange implements AutoCloseable {
             node.giveBack(connection);
         }
         close();
-        return parser.take();
+        return take();
     }
 
     /** Like poll, for a stream. It returns the head with the new part of the body, and null until there is a head. */
     public Answer pollPart(long timeoutMs) throws NetworkException {
         read(timeoutMs);
-        return parser.hasHead() ? parser.take() : null;
+        return parser.hasHead() ? take() : null;
+    }
+
+    private Answer take() {
+        Answer answer = parser.take();
+        if (!answer.header("fencepost-node").isEmpty()) {
+            node.network().noteWorked();
+        }
+        return answer;
     }
 
     /** Returns whether the whole response has been read. */

@@ -15,6 +15,7 @@ public final class Network {
     private final ReentrantLock starting = new ReentrantLock();
     /** Is replaced when a call is answered, so that a late answer to its check counts for no other call. */
     private volatile AtomicLong checkedAt = new AtomicLong(-Time.FOREVER);
+    private volatile boolean worked;
 
     public Network(Supplier<List<Node>> nodes) {
         this.nodes = nodes;
@@ -26,6 +27,15 @@ public final class Network {
         Collections.rotate(others, -Math.max(0, others.indexOf(node)));
         others.remove(node);
         return others;
+    }
+
+    /** Returns whether a node, and not just a proxy, has ever answered. */
+    public boolean hasWorked() {
+        return worked;
+    }
+
+    void noteWorked() {
+        worked = true;
     }
 
     /** Returns when a check was last answered. */

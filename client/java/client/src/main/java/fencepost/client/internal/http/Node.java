@@ -17,6 +17,8 @@ import javax.net.ssl.SSLContext;
 public final class Node {
     /** Nodes close an idle connection after two minutes. */
     private static final long IDLE_MS = 90_000;
+    /** A wait is silent by design, so it would not notice that the network has forgotten its connection. */
+    private static final long WAITER_IDLE_MS = 5000;
     private static final long SWEEP_MS = 15_000;
 
     private final BaseUrl url;
@@ -150,11 +152,14 @@ public final class Node {
     }
 
     /** Returns null if there is none. */
-    Connection takeIdle() {
+    Connection takeIdle(Purpose purpose) {
         checking.lock();
         try {
             Connection connection = firstUsable();
-            return connection != null && idle.remove(connection) ? connection : null;
+            if (connection == null || purpose == Purpose.WAIT && connection.idleMs() >= WAITER_IDLE_MS) {
+                return null;
+            }
+            return idle.remove(connection) ? connection : null;
         } finally {
             checking.unlock();
         }

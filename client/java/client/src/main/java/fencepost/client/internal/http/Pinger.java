@@ -60,7 +60,7 @@ public final class Pinger {
         if (!running.compareAndSet(false, true)) {
             return;
         }
-        Connection idle = node.takeIdle();
+        Connection idle = node.takeIdle(Purpose.CHECK);
         if (idle == null) {
             running.set(false);
             return;

@@ -141,7 +141,7 @@ final class Acquisition {
         }
         Reply reply;
         try {
-            reply = call.patience(leftMs() + cluster.patienceMs()).sender(sender).run();
+            reply = call.patience(leftMs() + cluster.patienceMs()).awaitRoute(waitMs > Time.FOREVER / 2).sender(sender).run();
         } catch (OutcomeUnknownException unknown) {
             cancel(key);
             throw Objects.requireNonNullElse(cluster.stopReason(what), unknown);

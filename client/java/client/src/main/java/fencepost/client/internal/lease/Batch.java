@@ -25,6 +25,8 @@ final class Batch {
     private static final int MAX_BYTES = 1_000_000;
     private static final int MAX_OPEN_RENEWALS = 16;
     private static final long MAX_PAUSE_MS = 500;
+    /** The least TTL with which a first attempt lets the leader wait for other renewals. */
+    private static final long MIN_TTL_TO_WAIT_MS = 1500;
     /** How a proxy that limits paths or sizes refuses a batch. */
     private static final Set<Integer> BATCH_REFUSALS = Set.of(400, 403, 404, 405, 413);
 
@@ -129,8 +131,15 @@ final class Batch {
             firstAttemptAt = Time.now();
         }
         try {
+            Request request = renewalOf(asked);
+            if (failures == 0 && shortestTtlMs >= MIN_TTL_TO_WAIT_MS && group.maxLeases() == Renewer.MAX_BATCH_LEASES) {
+                request = request.header("Fencepost-Can-Wait", "true");
+            }
             // The answer may be to an earlier attempt, which had the other form.
-            Reply reply = oneAttempt(cluster.read("renew", renewalOf(asked), "results", "expires_in_ms")).sender(hedge).run();
+            Reply reply = oneAttempt(cluster.read("renew", request, "results", "expires_in_ms"))
+                    .awaitRoute(asked.size() == 1) // for a batch, the proxy may only lack that path
+                    .sender(hedge)
+                    .run();
             succeeded = settle(reply);
         } catch (FencepostException e) {
             fail(asked, e);

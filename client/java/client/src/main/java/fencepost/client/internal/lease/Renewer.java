@@ -16,9 +16,10 @@ import java.util.concurrent.locks.ReentrantLock;
 
 /** Renews the leases of a client in batches, and watches their deadlines (C19). */
 public final class Renewer {
+    static final int MAX_BATCH_LEASES = 1000;
+
     /** The renewers that have leases, or have just had some. */
     private static final Set<Renewer> ACTIVE = ConcurrentHashMap.newKeySet();
-    private static final int MAX_BATCH_LEASES = 1000;
     /** How many batches are being renewed at once, each by a thread. */
     private static final int MAX_RENEWALS = 64;
     /** After this time, full batches are tried again at a proxy that has refused them. */

@@ -160,7 +160,7 @@ final class Watcher implements Watch {
             return compactions >= cluster.pool().nodes().size() ? refused : null;
         }
         if (refused != null && refused.status() != 429 && !cluster.awaitsToken(refused)) {
-            return refused;
+            return begun && cluster.awaitsRoute(refused) ? null : refused;
         }
         if (begun || began.elapsedMs() < cluster.patienceMs()) {
             return null;

@@ -1,0 +1,101 @@
+//go:build conformance && linux
+
+package conformance
+
+import (
+	"net/http"
+	"time"
+
+	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/faultproxy"
+	"fencepost/scripts/testkit/poll"
+)
+
+// onOpenConnections matches the requests on the connections that have been used so far.
+func (s *scene) onOpenConnections() faultproxy.Match {
+	open := map[string]bool{}
+	for _, x := range s.proxy.Seen(faultproxy.Everything) {
+		open[x.RemoteAddr] = true
+	}
+	return func(x *exchange) bool { return open[x.RemoteAddr] }
+}
+
+// behindOneAddress leaves the client no way in but the address that it returns.
+func (s *scene) behindOneAddress() fields {
+	s.proxy.Inject(members, faultproxy.ErrorPage(http.StatusNotFound))
+	return fields{"endpoints": s.proxy.Fronts()[0].URL()}
+}
+
+func cutOffNodeBehindABalancer(s *scene) {
+	lease := s.connect(s.behindOneAddress()).hold(s.name("job"), 10*time.Second)
+	s.renewed(lease)
+	header := http.Header{"Content-Type": {wire.ContentTypeProblem}, wire.HeaderNode: {"n1"}}
+	refused := s.proxy.Inject(s.onOpenConnections(), func(x *exchange) {
+		x.Reply(&faultproxy.Answer{Status: 503, Header: header, Close: true, Body: []byte(`{"status":503,"code":"no_leader"}`)})
+	})
+	refused.Landed(s)
+	s.renewed(lease)
+	lease.finish()
+}
+
+func ingressLosesItsRoute(s *scene) {
+	from := s.index()
+	token := s.take(s.name("wanted"))
+	waiter, watcher, holder := s.connect(), s.connect(), s.connect()
+	wait := waiter.ask(s.name("wanted"), time.Hour, forever)
+	s.queue(s.name("wanted"), 1)
+	poll.Eventually(s, "the waiter polls twice", func() bool { return len(s.proxy.Seen(members)) > 1 })
+	watch := watcher.send("watch", fields{"prefix": s.prefix, "from": from})
+	watch.next(0)
+	lease := holder.hold(s.name("job"), 18*time.Second)
+
+	noRoute := s.proxy.Inject(faultproxy.Everything, faultproxy.ErrorPage(http.StatusNotFound))
+	s.proxy.Down()
+	s.must(s.proxy.Up())
+	waiter.awaitLog("proxy", "not", "fencepost")
+	watcher.awaitLog("proxy", "not", "fencepost")
+	holder.awaitLog("proxy", "not", "fencepost")
+	holder.get(s.name("k")).want("refused")
+	noRoute.Remove()
+
+	s.renewed(lease)
+	lease.finish()
+	s.release(s.name("wanted"), token)
+	wait.token()
+	wait.finish()
+	s.sawAll(watch, from)
+}
+
+func ingressThatNeverHadARoute(s *scene) {
+	s.proxy.Inject(faultproxy.Everything, faultproxy.ErrorPage(http.StatusNotFound))
+	a := s.connect()
+	a.ask(s.name("job"), time.Hour, forever).want("refused")
+	a.send("watch", fields{"prefix": s.prefix, "from": s.index()}).want("refused")
+}
+
+// A wait would not notice a forgotten connection, because it expects silence.
+func waitAfterAnIdleTime(s *scene) {
+	a := s.connect(s.behindOneAddress())
+	slow := s.proxy.Inject(acquires, faultproxy.Delay(300*time.Millisecond)) // so that each has its own connection
+	var first []*call
+	for _, name := range []string{"a", "b", "c"} {
+		first = append(first, a.ask(s.name(name), time.Hour, forever))
+	}
+	for _, lease := range first {
+		lease.token()
+		lease.finish()
+	}
+	slow.Remove()
+	time.Sleep(7 * time.Second) // the idle time
+
+	nat := s.proxy.Inject(s.onOpenConnections(), faultproxy.Hang)
+	lease := a.ask(s.name("job"), time.Hour, forever)
+	lease.token()
+	nat.Remove()
+	for _, x := range nat.Hits() {
+		if acquires(x) {
+			s.timed().Errorf("the wait was sent on a forgotten connection")
+		}
+	}
+	lease.finish()
+}
