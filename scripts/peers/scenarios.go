@@ -85,6 +85,12 @@ func goScenarios(duration time.Duration) []scenario {
 	return scenarios
 }
 
+// holdingScenarios last for three renewals of each holder, by default.
+func holdingScenarios(duration time.Duration) []scenario {
+	turn := load.Turn{Work: load.Hold, Callers: 400, Clients: 400, Duration: duration * 25 / 2}
+	return []scenario{{golang, "400 quiet holders", turn, []string{oursTLS, etcd, baselineTLS}, fewerRounds}}
+}
+
 func lightScenarios(callers string, duration time.Duration) []scenario {
 	var scenarios []scenario
 	for _, work := range []load.Work{load.Write, load.AcquireRelease} {
@@ -145,6 +151,7 @@ func programScenarios(language, unit, library string, duration time.Duration) []
 func chooseScenarios(o options) ([]scenario, error) {
 	all := slices.Concat(
 		goScenarios(o.turn),
+		holdingScenarios(o.turn),
 		lightScenarios(lightAtLeader, o.turn),
 		lightScenarios(lightSpread, o.turn),
 		programScenarios(python, "thread", kazoo, o.turn),
@@ -165,6 +172,9 @@ func chooseScenarios(o options) ([]scenario, error) {
 		s.contenders = slices.DeleteFunc(slices.Clone(s.contenders), func(name string) bool {
 			return name != ours && o.without.MatchString(name) || isBaseline(name) && o.baseline == ""
 		})
+		if !slices.Contains(s.contenders, ours) && !slices.Contains(s.contenders, oursTLS) {
+			continue
+		}
 		s.rounds = cmp.Or(o.rounds, s.rounds)
 		if o.smoke {
 			s.turn = shrink(s.turn)

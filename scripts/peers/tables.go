@@ -73,6 +73,7 @@ func sections() []section {
 	add("Operations a second, with TLS and permissions", goAtFullSpeed, throughput, []string{oursTLS}, ours, zooKeeper, baselineTLS)
 	add("Latency in ms, with TLS and permissions", goAtLightLoad, latency, []string{oursTLS}, ours, zooKeeper, baselineTLS)
 	add("Operations a second, without the stream", goAtFullSpeed, throughput, []string{oursHTTP}, ours, zooKeeper, baselineHTTP)
+	add("The servers' processor time, in % of a core", holding, []report.Figure{report.ServerPercent}, []string{oursTLS}, etcd, baselineTLS)
 	for _, language := range []string{python, typeScript, java} {
 		add("Locks a second in "+language, inLanguage(language), throughput, []string{ours, oursTLS}, kazoo, etcd3, curator, baseline)
 	}
@@ -95,8 +96,10 @@ func loadedSections() []section {
 }
 
 func inLanguage(language string) func(scenario) bool {
-	return func(s scenario) bool { return s.language == language && !distant(s) }
+	return func(s scenario) bool { return s.language == language && !distant(s) && !holding(s) }
 }
+
+func holding(s scenario) bool { return s.turn.Work == load.Hold }
 
 func distant(s scenario) bool { return s.turn.RoundTrip > 0 }
 

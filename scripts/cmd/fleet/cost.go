@@ -8,7 +8,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
+
+// maxDelay is how long the clients may wait for their own scheduler. Beyond it, they take healthy nodes for silent.
+const maxDelay = time.Second
 
 // A cost is what an event has cost the fleet.
 type cost struct {
@@ -16,6 +20,7 @@ type cost struct {
 	lostPlaces  int // in the queues
 	terms       uint64
 	connections float64 // for each client
+	cores       float64 // that all nodes together have used
 }
 
 // measure lets an event happen, and waits until all its effects show.
@@ -35,6 +40,8 @@ func (f *fleet) measure(ctx context.Context, e event) (c cost, err error) {
 		return c, err
 	}
 
+	stopMeter := meterCores(f.cluster.Nodes)
+	defer stopMeter()
 	if err := e.happen(f, ctx, leader); err != nil {
 		return c, err
 	}
@@ -42,6 +49,7 @@ func (f *fleet) measure(ctx context.Context, e event) (c cost, err error) {
 		return c, err
 	}
 
+	c.cores = stopMeter()
 	accepted, err := acceptedConnections()
 	if err != nil {
 		return c, err
@@ -116,6 +124,9 @@ func parsePassiveOpens(snmp string) (int, error) {
 	return 0, errors.New("/proc/net/snmp has no count of PassiveOpens")
 }
 
+// void reports whether the generator was the limit, so that the event says nothing about the nodes' capacity.
+func (c cost) void() bool { return c.delay > maxDelay }
+
 func (c cost) judge(e event, maxConnections float64) error {
 	var failures []error
 	if len(c.lost) > 0 {
@@ -130,6 +141,9 @@ func (c cost) judge(e event, maxConnections float64) error {
 	limit := maxConnections * float64(e.failovers)
 	if limit > 0 && c.connections > limit {
 		failures = append(failures, fmt.Errorf("%s: each client cost %.2f connections, and the limit is %g", e.name, c.connections, limit))
+	}
+	if len(failures) > 0 && c.void() {
+		return fmt.Errorf("%s: the run is void, because the clients waited up to %.1f s to run: use fewer -holders, and a lower -quota", e.name, c.delay.Seconds())
 	}
 	return errors.Join(failures...)
 }

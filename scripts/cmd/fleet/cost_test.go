@@ -17,6 +17,7 @@ func TestWhatFailsAnEvent(t *testing.T) {
 		{cost{connections: 2.1}, 1, "2.10 connections"},
 		{cost{reports: reports{lost: []string{"late"}}}, 1, "1 leases were lost; the first: late"},
 		{cost{reports: reports{ended: []string{"refused"}}}, 1, "1 waits or watches ended"},
+		{cost{reports: reports{lost: []string{"late"}, delay: 2 * maxDelay}}, 1, "the run is void"},
 		{cost{lostPlaces: 4}, 1, "4 waiters lost their place"},
 	} {
 		got := fmt.Sprint(test.cost.judge(event{name: "e", failovers: test.failovers}, 2))

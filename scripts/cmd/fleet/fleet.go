@@ -49,9 +49,10 @@ type worker struct {
 
 // reports are what has gone wrong for clients.
 type reports struct {
-	lost  []string // the cause of each lost lease
-	ended []string // the same for waits and watches
-	late  int      // renewals that came after 'fencepost lock' would have stopped its job
+	lost  []string      // the cause of each lost lease
+	ended []string      // the same for waits and watches
+	late  int           // renewals that came after 'fencepost lock' would have stopped its job
+	delay time.Duration // the longest that a goroutine of the clients has waited to run
 }
 
 func startFleet(ctx context.Context, s settings) (*fleet, error) {
@@ -157,6 +158,9 @@ func (w *worker) readReports(stdout io.Reader) {
 			w.reports.lost = append(w.reports.lost, cause)
 		case "late":
 			w.reports.late++
+		case "delay":
+			delay, _ := time.ParseDuration(cause) // the worker has printed a Duration
+			w.reports.delay = max(w.reports.delay, delay)
 		default:
 			w.reports.ended = append(w.reports.ended, cause)
 		}
@@ -176,6 +180,7 @@ func (w *worker) takeReports(all *reports) error {
 	all.lost = append(all.lost, w.reports.lost...)
 	all.ended = append(all.ended, w.reports.ended...)
 	all.late += w.reports.late
+	all.delay = max(all.delay, w.reports.delay)
 	w.reports = reports{}
 	return nil
 }

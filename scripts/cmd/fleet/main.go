@@ -4,6 +4,8 @@
 //
 // For each event, it prints the lost leases, the renewals that came so late that 'fencepost lock' would have
 // stopped its job, the waiters that lost their place, the new terms, and the new connections for each client.
+// It also prints the cores that the nodes have used, and how long the clients have waited for their own scheduler.
+// If that was over a second, the event is void: it has measured the generator. -quota makes the nodes the limit.
 //
 //	make fleet FLEETFLAGS='-holders 300 -ttl 5s -quota 0.25 -events pause-leader'
 package main
@@ -67,14 +69,20 @@ func (s settings) run(ctx context.Context) error {
 	defer f.close()
 
 	fmt.Printf("%d holders, and %d clients that wait or watch\n", s.holders, f.clients()-s.holders)
-	fmt.Printf("%-18s %11s %13s %11s %6s %22s\n", "EVENT", "LOST LEASES", "LATE RENEWALS", "LOST PLACES", "TERMS", "CONNECTIONS PER CLIENT")
+	fmt.Printf("%-18s %11s %13s %11s %6s %22s %12s %16s\n",
+		"EVENT", "LOST LEASES", "LATE RENEWALS", "LOST PLACES", "TERMS", "CONNECTIONS PER CLIENT", "NODES' CORES", "GENERATOR DELAY")
 	var failures []error
 	for _, e := range events {
 		cost, err := f.measure(ctx, e)
 		if err != nil {
 			return fmt.Errorf("%s: %w", e.name, err)
 		}
-		fmt.Printf("%-18s %11d %13d %11d %6d %22.2f\n", e.name, len(cost.lost), cost.late, cost.lostPlaces, cost.terms, cost.connections)
+		fmt.Printf("%-18s %11d %13d %11d %6d %22.2f %12.2f %14.2f s",
+			e.name, len(cost.lost), cost.late, cost.lostPlaces, cost.terms, cost.connections, cost.cores, cost.delay.Seconds())
+		if cost.void() {
+			fmt.Print("  VOID")
+		}
+		fmt.Println()
 		failures = append(failures, cost.judge(e, s.maxConnections))
 		if len(cost.lost) > 0 {
 			break // the later events would meet a smaller fleet

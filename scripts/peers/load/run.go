@@ -33,6 +33,7 @@ type Result struct {
 	Median, P99 time.Duration // latency
 	ServerCPU   time.Duration // of all servers together, for one operation
 	ClientCPU   time.Duration // of this process, for one operation
+	ServerCores float64       // of all servers together; only for Hold, which has no other figure
 
 	// Only an open loop has these.
 	RoundTrips    float64 // the median latency
@@ -54,6 +55,9 @@ func Run(ctx context.Context, service Service, turn Turn) (result Result, err er
 	leader, err := service.Leader(ctx)
 	if err != nil {
 		return Result{}, err
+	}
+	if turn.Work == Hold {
+		return measureHolding(ctx, service, turn)
 	}
 	clients, err := createAll(turn.Clients, func(int) (Client, error) { return service.Connect(ctx, leader) })
 	defer func() { err = errors.Join(err, forAll(clients, Client.Close)) }()

@@ -23,6 +23,9 @@ func P99Millis(r load.Result) float64 { return in(time.Millisecond, r.P99) }
 // ServerMicros is the servers' processor time for one operation.
 func ServerMicros(r load.Result) float64 { return in(time.Microsecond, r.ServerCPU) }
 
+// ServerPercent is the servers' processor time, in percent of a core.
+func ServerPercent(r load.Result) float64 { return 100 * r.ServerCores }
+
 // ClientMicros is the clients' processor time for one operation.
 func ClientMicros(r load.Result) float64 { return in(time.Microsecond, r.ClientCPU) }
 

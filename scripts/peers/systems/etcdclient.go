@@ -28,8 +28,26 @@ func (e *Etcd) Connect(ctx context.Context, leader string) (load.Client, error) 
 	return &etcdClient{conn: conn, session: session}, nil
 }
 
-func dialEtcd(address string) (*clientv3.Client, error) {
-	return clientv3.New(clientv3.Config{Endpoints: []string{address}, Logger: zap.NewNop()})
+// Keep holds a mutex with a client and a session of its own.
+func (e *Etcd) Keep(ctx context.Context, name string) (end func() error, err error) {
+	conn, err := dialEtcd(e.Addresses()...)
+	if err != nil {
+		return nil, err
+	}
+	session, err := concurrency.NewSession(conn, concurrency.WithContext(ctx), concurrency.WithTTL(int(load.HoldTTL.Seconds())))
+	if err != nil {
+		closeEtcd(conn)
+		return nil, err
+	}
+	holder := &etcdClient{conn: conn, session: session}
+	if _, err := holder.Acquire(ctx, name); err != nil {
+		return nil, errors.Join(err, holder.Close())
+	}
+	return holder.Close, nil // revoking a lease fails if it has expired
+}
+
+func dialEtcd(addresses ...string) (*clientv3.Client, error) {
+	return clientv3.New(clientv3.Config{Endpoints: addresses, Logger: zap.NewNop()})
 }
 
 // closeEtcd drops the error of Close, which reports the client's own cancellation.

@@ -2,6 +2,7 @@ package systems
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
 	"fencepost/client"
@@ -21,7 +22,23 @@ func (p PlainHTTP) Connect(_ context.Context, leader string) (load.Client, error
 	return p.connect(leader, &http.Transport{TLSClientConfig: p.cluster.TLS, DisableCompression: true})
 }
 
-func (f *Fencepost) connect(leader string, transport *http.Transport) (load.Client, error) {
+// Keep holds a lease with a client of its own.
+func (f *Fencepost) Keep(ctx context.Context, name string) (end func() error, err error) {
+	api, err := f.newClient(f.Addresses(), nil)
+	if err != nil {
+		return nil, err
+	}
+	lease, err := api.Acquire(ctx, name, client.TTL(load.HoldTTL))
+	if err != nil {
+		return nil, errors.Join(err, api.Close())
+	}
+	return func() error {
+		lost := context.Cause(lease.Context())
+		return errors.Join(lost, lease.Release(ctx), api.Close())
+	}, nil
+}
+
+func (f *Fencepost) newClient(endpoints []string, transport *http.Transport) (*client.Client, error) {
 	var options []client.Option
 	if transport != nil {
 		options = append(options, client.WithTransport(transport))
@@ -31,7 +48,11 @@ func (f *Fencepost) connect(leader string, transport *http.Transport) (load.Clie
 	if f.token != "" {
 		options = append(options, client.WithBearerToken(f.token))
 	}
-	api, err := client.New([]string{leader}, options...)
+	return client.New(endpoints, options...)
+}
+
+func (f *Fencepost) connect(leader string, transport *http.Transport) (load.Client, error) {
+	api, err := f.newClient([]string{leader}, transport)
 	if err != nil {
 		return nil, err
 	}

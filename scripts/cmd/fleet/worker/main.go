@@ -3,6 +3,7 @@
 //
 // It prints "ready" once all have begun, and then one line for each lost lease ("lost …"), each renewal
 // that came too late for the job of 'fencepost lock' ("late"), and each wait or watch that has ended ("ended …").
+// Each second, it prints the longest time that a goroutine has waited to run ("delay …").
 // It exits when its standard input ends.
 package main
 
@@ -13,6 +14,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"runtime"
 	"sync"
 	"time"
 
@@ -51,6 +53,21 @@ func (w *worker) start() {
 	}
 	w.begun.Wait()
 	fmt.Println("ready")
+	reportDelays()
+}
+
+func reportDelays() {
+	const step = 20 * time.Millisecond
+	for {
+		var longest time.Duration
+		for began := time.Now(); time.Since(began) < time.Second; {
+			due := time.Now().Add(step)
+			time.Sleep(step)
+			runtime.Gosched() // a timer wakes it ahead of those that the network has woken
+			longest = max(longest, time.Since(due))
+		}
+		fmt.Println("delay", longest)
+	}
 }
 
 func (w *worker) newClient(opts ...client.Option) *client.Client {
