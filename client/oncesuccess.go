@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"fencepost/client/internal/retry"
@@ -80,6 +82,12 @@ func (s *onceSuccess) send(ctx context.Context) (decided bool) {
 	}
 	err := t.put(WithIdempotencyKey(ctx, s.key), done, w)
 	failure, undecided := errors.AsType[*OutcomeError](err)
+	refusal, refused := errors.AsType[*Error](err)
+	if !undecided && refused && refusal.Status == http.StatusNotFound && refusal.Code == "" { // a proxy has lost its route
+		t.c.caller.WarnOfOutage(err)
+		s.err = cmp.Or(s.err, err)
+		return false
+	}
 	if !undecided {
 		s.err = err
 		return true

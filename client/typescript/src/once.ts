@@ -119,12 +119,12 @@ class Turn {
 
   /** Outlasts the default patience while the lease is held. The signal ends only that extension. */
   async recordSuccess(lease: Lease, run: Run, signal: AbortSignal | undefined): Promise<void> {
-    const call = { ...this.#put(lease, this.#encode(run)), key: randomUUID() };
+    const call = { ...this.#put(lease, this.#encode(run)), key: randomUUID(), awaitsRoute: true };
     const began = new Stopwatch();
     try {
       await Lease.send(lease, call);
     } catch (first) {
-      const outage = first instanceof UnavailableError || first instanceof OutcomeUnknownError;
+      const outage = first instanceof UnavailableError || first instanceof OutcomeUnknownError || this.cluster.awaitsRoute(first);
       if (!outage || this.cluster.settings.patienceGiven || signal?.aborted) throw first;
       await Lease.send(lease, { ...call, patienceMs: MAX_RECORD_MS - began.elapsedMs }, { signal }).catch((second: unknown) => {
         throw first instanceof OutcomeUnknownError ? first : second;

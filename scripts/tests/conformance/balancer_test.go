@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"fencepost/client"
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/poll"
@@ -64,6 +65,22 @@ func ingressLosesItsRoute(s *scene) {
 	wait.token()
 	wait.finish()
 	s.sawAll(watch, from)
+}
+
+func recordOutlastsALostRoute(s *scene) {
+	a := s.connect()
+	job := a.once(s.name("job"), fields{"for": "monday"})
+	job.token()
+	noRoute := s.proxy.Inject(to(s.name("job/once")), faultproxy.ErrorPage(http.StatusNotFound))
+	job.about("finish")
+	poll.Eventually(s, "the record is sent to each address, and again", func() bool {
+		job.running()
+		return len(noRoute.Hits()) > len(s.cluster.Nodes)
+	})
+	a.awaitLog("proxy", "not", "fencepost")
+	noRoute.Remove()
+	job.want("ok")
+	equal(s, "another machine repeats the job", s.runsHere(s.name("job"), client.Once{For: "monday"}), false)
 }
 
 func ingressThatNeverHadARoute(s *scene) {

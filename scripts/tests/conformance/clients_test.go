@@ -90,6 +90,7 @@ func cases() []testCase {
 		{"C2 a grant without a token", foreignGrant},
 		{"C2 an ingress loses its route", ingressLosesItsRoute},
 		{"C2 an ingress that never had a route", ingressThatNeverHadARoute},
+		{"C2 an ingress loses its route as a job ends", recordOutlastsALostRoute},
 		{"C2 http_proxy", forwardProxy},
 		{"C3 lost answers", lostAnswers},
 		{"C3 duplicate requests", duplicateRequests},

@@ -120,6 +120,7 @@ class Turn:
             return
         request = self._put({**self._fields, "state": DONE})
         request.headers = {**request.headers, "Fencing-Guard": "latest"}  # accepted until somebody else has the lease
+        request.awaits_route = True
         give_up = monotonic() + _MAX_RECORD_SECONDS
         try:
             try:

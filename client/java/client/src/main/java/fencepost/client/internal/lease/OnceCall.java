@@ -127,7 +127,7 @@ record OnceCall(Leases leases, String name, String key, LeaseCall request, Occas
 
         private void recordSuccess(HeldLease lease, RecordedRun done) {
             try {
-                Writes.put(lease, put(encode(done)), leases.recordPatienceMs());
+                Writes.recordSuccess(lease, put(encode(done)), leases.recordPatienceMs());
             } catch (FencepostException | IllegalStateException e) {
                 throw new NotRecordedException("the run of " + name + " may not be recorded, so it may be repeated: " + e.getMessage(), e);
             }

@@ -19,11 +19,11 @@ public final class Writes {
     private Writes() { }
 
     static long put(HeldLease lease, Operation put) {
-        return put(lease, put, lease.cluster().patienceMs());
+        return send(keyCall(lease, "PUT", (TxnOperation) put), List.of(lease)).number("version");
     }
 
-    static long put(HeldLease lease, Operation put, long patienceMs) {
-        return send(keyCall(lease, "PUT", (TxnOperation) put).patience(patienceMs), List.of(lease)).number("version");
+    static void recordSuccess(HeldLease lease, Operation put, long patienceMs) {
+        send(keyCall(lease, "PUT", (TxnOperation) put).patience(patienceMs).awaitRoute(true), List.of(lease));
     }
 
     static boolean delete(HeldLease lease, Operation delete) {
