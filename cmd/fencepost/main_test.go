@@ -6,4 +6,4 @@ import (
 	"fencepost/scripts/testkit/testtools"
 )
 
-func TestMain(m *testing.M) { testtools.Main(m) }
+func TestMain(m *testing.M) { testtools.WaitingMain(m) }

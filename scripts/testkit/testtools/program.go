@@ -1,12 +1,14 @@
 package testtools
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -31,6 +33,16 @@ func Main(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)
 		os.Exit(1)
 	}
+}
+
+// WaitingMain is Main for a large package whose tests mostly wait for processes. Unless -parallel is given,
+// at least eight of them run at once, to keep a plain 'go test' on two cores within its time limit.
+func WaitingMain(m *testing.M) {
+	parallel := max(8, runtime.GOMAXPROCS(0))
+	if err := flag.Set("test.parallel", fmt.Sprint(parallel)); err != nil {
+		panic(err)
+	}
+	Main(m)
 }
 
 func runTests(run func() int) error {

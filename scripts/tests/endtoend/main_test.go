@@ -14,7 +14,7 @@ import (
 	"fencepost/scripts/testkit/testtools"
 )
 
-func TestMain(m *testing.M) { testtools.Main(m) }
+func TestMain(m *testing.M) { testtools.WaitingMain(m) }
 
 // connect returns a Go client of all nodes, which tries this one first.
 func connect(c *nodes.TestCluster, first *nodes.Node) *client.Client {

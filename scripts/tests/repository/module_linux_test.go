@@ -9,6 +9,7 @@ import (
 
 	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/testdocs"
+	"fencepost/scripts/testkit/testtools"
 )
 
 // After 'make module' every import is found under the new name, and another module can import the client.
@@ -17,6 +18,7 @@ func TestModuleIsRenamedEverywhere(t *testing.T) {
 		t.Skip("long: compiles a renamed copy of the sources")
 	}
 	t.Parallel()
+	testtools.Need(t, "make", "bash", "perl", "gofmt")
 	const name = "example.com/somebody/fencepost"
 	dir := checkout.Copy(t)
 	run := func(command ...string) string {
