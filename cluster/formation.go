@@ -80,18 +80,13 @@ func (rp *reporter) PeerStatus() PeerStatus {
 	f := PeerStatus{
 		Name: id.Name, ID: id.ID, RaftAddr: rp.cfg.advertiseRaft(), HTTPAddr: rp.cfg.HTTPAddr,
 		ClusterID: id.ClusterID, Index: s.Index, LastContactMS: s.LastContact.Milliseconds(),
-		Unfit: unfitness(rp.cfg, rp.life.member.Load()) != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.conditionWithProblems(),
+		Unfit: rp.rule.whyNotTakeOver() != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.conditionWithProblems(),
 	}
 	if s.Removed {
 		return f
 	}
 	f.Boot, f.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.monitor.LeaderCheck())
-	f.Problem = rp.addresses.problem()
-	if err := rp.copies.Abstains(); err != nil {
-		f.Problem = err.Error()
-	}
-	f.Unfit = f.Unfit || f.Problem != ""
-	f.Problem = cmp.Or(f.Problem, rp.copies.notices.get(id.ID), slowDiskProblem(rp.life.member.Load()))
+	f.Problem = cmp.Or(rp.rule.problem(), rp.copies.notices.get(id.ID), slowDiskProblem(rp.life.member.Load()))
 	for _, m := range id.Bootstrap {
 		f.Members = append(f.Members, m.ID)
 	}
@@ -100,10 +95,6 @@ func (rp *reporter) PeerStatus() PeerStatus {
 		f.Members = list.ids
 		f.Voters = list.voters
 		f.RaftAddrs = list.addresses
-		if rp.otherLists.has(id.ID, list) {
-			f.Unfit = true
-			f.Problem = otherMembersProblem
-		}
 	}
 	return f
 }

@@ -137,3 +137,11 @@ func (m *member) rpcHeader(id string) raft.RPCHeader {
 func (m *member) inTouch() bool {
 	return m.raft.State() == raft.Leader || time.Since(m.raft.LastContact()) < tendEvery
 }
+
+// diskError is why the disk has no room for the log; nil: it has, or m is nil.
+func (m *member) diskError() error {
+	if m == nil {
+		return nil
+	}
+	return m.store.Full()
+}

@@ -88,12 +88,6 @@ func (f *listFindings) has(id string, own memberList) bool {
 	return found && !then.differs(own)
 }
 
-// ownListDiffers reports whether this node has found that its list differs from its leader's.
-func (rp *reporter) ownListDiffers() bool {
-	mb := rp.life.member.Load()
-	return mb != nil && rp.otherLists.has(rp.identity.get().ID, mb.memberList())
-}
-
 // checkFollowersList reports whether a follower, which has just answered, may have another list than
 // this leader. That becomes a finding only if it outlasts the replication of all that the leader has now.
 func (ro *roster) checkFollowersList(ctx context.Context, mb *member, url string, answer PeerStatus) (mayDiffer bool) {

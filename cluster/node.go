@@ -61,6 +61,7 @@ type Node struct {
 	registrar *registrar
 	locator   *locator
 	fitness   *fitness
+	rule      *eligibility
 
 	close     context.CancelFunc
 	wg        sync.WaitGroup
@@ -142,6 +143,8 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 		cfg: cfg, identity: id, life: life, machine: m, lead: lead, copies: n.copies, addresses: n.addresses,
 		condition: n.quotas.condition, started: time.Now(),
 	}
+	n.rule = &eligibility{cfg: cfg, identity: id, life: life, addresses: n.addresses, copies: n.copies, otherLists: &n.report.otherLists}
+	n.report.rule = n.rule
 	n.locator = newLocator(cfg, life, n.copies)
 	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout())}
 	n.monitor = peers.NewMonitor(peers.Config{
@@ -150,7 +153,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.addresses.monitor = n.monitor
 	n.report.monitor = n.monitor
 	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, notices: notices, foundAt: n.monitor.URLOf}
-	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: lead, roster: n.roster, atRaft: p.atRaft.Load}
+	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: lead, roster: n.roster, rule: n.rule, atRaft: p.atRaft.Load}
 	n.fitness = &fitness{cfg: cfg, transfers: n.transfers, unfit: make(chan struct{}, 1)}
 	n.members = &membership{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, roster: n.roster, transfers: n.transfers,
@@ -263,7 +266,7 @@ func (n *Node) run(p *parts) error {
 		ID: conf.LocalID, Addr: raft.ServerAddress(n.cfg.advertiseRaft()), Identity: electionGuard{n.copies, n.locator},
 		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.raftTimeout(),
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
-		RefusesHandOver: n.report.ownListDiffers,
+		RefusesHandOver: n.rule.refusesHandOver,
 		OutOfRoom:       p.store.OutOfRoom,
 	})
 	var state raft.FSM = n.machine
@@ -303,7 +306,7 @@ func (n *Node) startLeadingLoops(mb *member, observer *observer) {
 	n.wg.Go(func() { work.watchCommits(n.life.closed, mb, n.identity.get().ID) })
 	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
 	n.wg.Go(func() { n.transfers.yieldIfSlow(n.life.closed, mb) })
-	n.wg.Go(func() { n.transfers.yieldIfUnreachable(n.life.closed, mb, n.addresses) })
+	n.wg.Go(func() { n.transfers.yieldIfUnreachable(n.life.closed, mb) })
 }
 
 // startMembershipLoops starts what keeps track of who the members are, and where.

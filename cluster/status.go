@@ -28,6 +28,7 @@ type reporter struct {
 	copies    *copyGuard
 	addresses *addresses
 	monitor   *peers.Monitor
+	rule      *eligibility
 
 	otherLists listFindings
 

@@ -72,6 +72,7 @@ type transfers struct {
 	life     *lifecycle
 	lead     *leadership
 	roster   *roster
+	rule     *eligibility
 	atRaft   func() int64 // proposals that Raft has not answered
 }
 

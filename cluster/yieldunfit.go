@@ -7,7 +7,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/cluster/internal/await"
-	"fencepost/internal/noroom"
 )
 
 const (
@@ -50,7 +49,7 @@ func (f *fitness) waitForFitness(ctx context.Context, mb *member) {
 	var retried, yielded time.Time
 	var yieldWait time.Duration
 	tried := map[string]int{}
-	for why := unfitness(f.cfg, mb); why != ""; why = unfitness(f.cfg, mb) {
+	for why := f.transfers.rule.runningOut(); why != ""; why = f.transfers.rule.runningOut() {
 		now := time.Now()
 		if mb.raft.State() == raft.Leader && now.Sub(yielded) >= yieldWait {
 			if f.yield(ctx, mb, why, tried) {
@@ -102,24 +101,4 @@ func (f *fitness) tendCertificates(ctx context.Context) {
 			await.Signal(f.unfit)
 		}
 	}
-}
-
-// diskError is why the disk has no room for the log; nil: it has, or m is nil.
-func (m *member) diskError() error {
-	if m == nil {
-		return nil
-	}
-	return m.store.Full()
-}
-
-// unfitness is why this node should not lead; "": it can.
-func unfitness(cfg *Config, mb *member) string {
-	if full := mb.diskError(); full != nil {
-		state, _ := noroom.Describe(full)
-		return "its disk " + state
-	}
-	if err := cfg.certificateError(); err != nil {
-		return err.Error()
-	}
-	return ""
 }

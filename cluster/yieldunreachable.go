@@ -13,22 +13,8 @@ import (
 // addressLook is how often a leader looks whether its addresses are of any use.
 const addressLook = 250 * time.Millisecond
 
-// reasonToYield says why this leader should hand over; "": it should stay. A Raft address that
-// nobody reaches is no reason: as a follower, this node would get no entries.
-func (a *addresses) reasonToYield(mb *member, self string) string {
-	if why := a.refusal(); why != "" {
-		return why
-	}
-	api, raftPort := a.monitor.Unreached()
-	healthy := func(id raft.ServerID) bool { return mb.healthy(string(id)) }
-	if raftPort != "" && mb.majorityWithout(self, healthy) == nil {
-		return "" // a successor would need this node's vote, and can't ask for it
-	}
-	return api
-}
-
 // yieldIfUnreachable hands leadership over whenever nobody can send this leader a request.
-func (tr *transfers) yieldIfUnreachable(ctx context.Context, mb *member, own *addresses) {
+func (tr *transfers) yieldIfUnreachable(ctx context.Context, mb *member) {
 	least := 2 * abstainElections * tr.cfg.Election
 	for abstain := least; await.Sleep(ctx, addressLook); {
 		if tr.followsAnother(mb) {
@@ -37,7 +23,7 @@ func (tr *transfers) yieldIfUnreachable(ctx context.Context, mb *member, own *ad
 		if mb.raft.State() != raft.Leader {
 			continue
 		}
-		why := own.reasonToYield(mb, tr.identity.get().ID)
+		why := tr.rule.unreachable(mb)
 		if why != "" && tr.standAside(ctx, mb, why, abstain) {
 			abstain = max(least, min(2*abstain, yieldRetryMax))
 		}

@@ -1,0 +1,97 @@
+package cluster
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"fencepost/internal/noroom"
+)
+
+const (
+	// handOverFlush is the flush time from which a leader hands over. Commits bypass its disk, but a
+	// change of the members or a full queue holds them up for several flushes (P7).
+	handOverFlush = 500 * time.Millisecond
+	// slowerFactor is how many times faster a successor must be, so leadership can't go round in a circle.
+	slowerFactor = 4
+	// voteFlushes must fit into the election timeout, or the hand-over would cost more than it saves.
+	voteFlushes = 6
+)
+
+// eligibility is the rule for who may lead: see the table in docs/internals/architecture.md.
+// Its answers are reasons for the log and the status; "": there is none.
+type eligibility struct {
+	cfg        *Config
+	identity   *identity
+	life       *lifecycle
+	addresses  *addresses
+	copies     *copyGuard
+	otherLists *listFindings
+
+	slowerSince time.Time // only the loop that hands over uses it
+}
+
+// whyNotTakeOver says why no leader should choose this node as its successor.
+func (e *eligibility) whyNotTakeOver() string { return cmp.Or(e.problem(), e.runningOut()) }
+
+// refusesHandOver reports whether this node must not lead even if it is chosen, because its member list differs.
+func (e *eligibility) refusesHandOver() bool {
+	mb := e.life.member.Load()
+	return mb != nil && e.otherLists.has(e.identity.get().ID, mb.memberList())
+}
+
+// problem is the part of whyNotTakeOver that the node's Condition does not report.
+func (e *eligibility) problem() string {
+	if e.refusesHandOver() {
+		return otherMembersProblem
+	}
+	if err := e.copies.Abstains(); err != nil {
+		return err.Error()
+	}
+	return e.addresses.problem()
+}
+
+// runningOut names a full disk or an expiring certificate. The journal and the Raft connections
+// work for a while longer, so a hand-over now saves an election.
+func (e *eligibility) runningOut() string {
+	if full := e.life.member.Load().diskError(); full != nil {
+		state, _ := noroom.Describe(full)
+		return "its disk " + state
+	}
+	if err := e.cfg.certificateError(); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// unreachable says why nobody can send this leader a request. A Raft address that nobody
+// reaches is no reason to give way: as a follower, this node would get no entries.
+func (e *eligibility) unreachable(mb *member) string {
+	api, raftPort := e.addresses.monitor.Unreached()
+	healthy := func(id raft.ServerID) bool { return mb.healthy(string(id)) }
+	if raftPort != "" && mb.majorityWithout(e.identity.get().ID, healthy) == nil {
+		api = "" // a successor would need this node's vote, and can't ask for it
+	}
+	return cmp.Or(e.addresses.refusal(), api)
+}
+
+// slower names this leader's disk if it is very slow, and a majority without it is quick.
+func (e *eligibility) slower(mb *member) string {
+	flushes := mb.store.Flushes()
+	quick := func(id raft.ServerID) bool {
+		took, known := mb.transport.AppendTime(id)
+		limit := min(flushes.Latest/slowerFactor, e.cfg.Election/voteFlushes)
+		return known && took <= limit && mb.transport.IsUpToDate(string(id), time.Second)
+	}
+	switch {
+	case mb.raft.State() != raft.Leader || flushes.Latest < handOverFlush || mb.majorityWithout(e.identity.get().ID, quick) == nil:
+		e.slowerSince = time.Time{}
+	case e.slowerSince.IsZero():
+		e.slowerSince = time.Now()
+	// When all disks recover together, this one may be the last to show it. So only a later flush counts.
+	case flushes.Slow >= handOverFlush && flushes.LatestBegan.After(e.slowerSince):
+		return "its disk is much slower than its followers'"
+	}
+	return ""
+}
