@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"cmp"
+	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -17,6 +19,10 @@ const (
 	slowerFactor = 4
 	// voteFlushes must fit into the election timeout, or the hand-over would cost more than it saves.
 	voteFlushes = 6
+	// provenElections is for how many election timeouts a winner must lead, or else it has failed.
+	provenElections = 25
+	// maxAbstention lets a node stand again although others keep beginning terms in vain.
+	maxAbstention = time.Minute
 )
 
 // eligibility is the rule for who may lead: see the table in docs/internals/architecture.md.
@@ -29,7 +35,52 @@ type eligibility struct {
 	copies     *copyGuard
 	otherLists *listFindings
 
-	slowerSince time.Time // only the loop that hands over uses it
+	appendError atomic.Pointer[error]   // of the last append; nil: none
+	appliedTerm atomic.Uint64           // of the last command
+	failed      atomic.Pointer[failure] // set before Raft starts
+	slowerSince time.Time               // only the loop that hands over uses it
+}
+
+// A failure is the last term that this node has won and then given up or lost; 0: none.
+type failure struct {
+	term uint64
+	at   time.Time
+	why  string
+}
+
+// abstain has this node let the others go first after a term. It would often win again: its log
+// is the longest, its followers still refuse other candidates, and its disk may be quicker.
+func (e *eligibility) abstain(term uint64, why string) {
+	e.failed.Store(&failure{term, time.Now(), why})
+}
+
+// noteStepDown spares a proven leader without a known fault, which may just have been cut off for a moment.
+func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
+	why := e.appendProblem()
+	if e.failed.Load().term != term && (why != "" || led < provenElections*e.cfg.Election) {
+		e.abstain(term, cmp.Or(why, "it lost leadership soon after it had won"))
+	}
+}
+
+// whyNotStand says why this candidate asks for no votes. It still gives its own.
+func (e *eligibility) whyNotStand() string {
+	mb := e.life.member.Load()
+	if mb != nil && mb.store.OutOfRoom() {
+		return e.runningOut()
+	}
+	return e.abstentionProblem(mb)
+}
+
+// abstentionProblem holds until a later leader has committed, unless this node is the only one that can win.
+func (e *eligibility) abstentionProblem(mb *member) string {
+	if mb == nil || mb.raft.State() != raft.Candidate || mb.backoff.Idle() {
+		return ""
+	}
+	f := e.failed.Load()
+	if f.term == 0 || e.appliedTerm.Load() > f.term || time.Since(f.at) > maxAbstention {
+		return ""
+	}
+	return "it lets the others stand for election first: " + f.why
 }
 
 // whyNotTakeOver says why no leader should choose this node as its successor.
@@ -49,7 +100,14 @@ func (e *eligibility) problem() string {
 	if err := e.copies.Abstains(); err != nil {
 		return err.Error()
 	}
-	return e.addresses.problem()
+	return cmp.Or(e.appendProblem(), e.addresses.problem())
+}
+
+func (e *eligibility) appendProblem() string {
+	if err := e.appendError.Load(); err != nil {
+		return fmt.Sprintf("it cannot append to its log (%v). Check its limit of open files", *err)
+	}
+	return ""
 }
 
 // runningOut names a full disk or an expiring certificate. The journal and the Raft connections

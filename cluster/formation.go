@@ -38,7 +38,7 @@ type PeerStatus struct {
 	Index     uint64   `json:"index"`   // public, applied
 	// LastContactMS is how long ago the node heard from the leader.
 	LastContactMS int64 `json:"last_contact_ms"`
-	// Unfit says that the node should not lead: its disk is full, a certificate has expired,
+	// Unfit says that the node should not lead: its log can't grow, a certificate has expired,
 	// its addresses or its member list are wrong, or it is a copy.
 	Unfit bool `json:"unfit,omitempty"`
 	// Removed says that its cluster does not have the node any more.
@@ -86,11 +86,12 @@ func (rp *reporter) PeerStatus() PeerStatus {
 		return f
 	}
 	f.Boot, f.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.monitor.LeaderCheck())
-	f.Problem = cmp.Or(rp.rule.problem(), rp.copies.notices.get(id.ID), slowDiskProblem(rp.life.member.Load()))
+	mb := rp.life.member.Load()
+	f.Problem = cmp.Or(rp.rule.problem(), rp.copies.notices.get(id.ID), slowDiskProblem(mb), rp.rule.abstentionProblem(mb))
 	for _, m := range id.Bootstrap {
 		f.Members = append(f.Members, m.ID)
 	}
-	if mb := rp.life.member.Load(); mb != nil {
+	if mb != nil {
 		list := mb.memberList()
 		f.Members = list.ids
 		f.Voters = list.voters

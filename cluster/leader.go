@@ -42,6 +42,7 @@ type leaderWork struct {
 	life        *lifecycle
 	machine     *machine.Machine
 	lead        *leadership
+	rule        *eligibility
 	proposer    *proposer
 	waits       *waits.Waits
 	tendMembers func(context.Context, *member)
@@ -52,7 +53,6 @@ type leaderWork struct {
 func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 	stop := func() {}
 	defer func() { stop() }()
-	notifyOfStepDown(mb)
 	for {
 		select {
 		case <-ctx.Done():
@@ -79,15 +79,10 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 // notifyOfStepDown reports the end of leadership at once. Raft first stores the new term and its
 // vote, and on a slow disk this node's waiters would lose their places at the next leader meanwhile.
 func notifyOfStepDown(mb *member) {
-	mb.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-		if state, ok := o.Data.(raft.RaftState); ok && state == raft.Follower {
-			select {
-			case mb.notify <- false: // on Raft's main goroutine, so in order with its own reports
-			default:
-			}
-		}
-		return false
-	}))
+	select {
+	case mb.notify <- false:
+	default:
+	}
 }
 
 // serve does a leader's work until its term ends.

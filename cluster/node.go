@@ -120,6 +120,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	lead := newLeadership(life, cfg.LeaderLease)
 	var waiting *waits.Waits // made last: it needs the machine and the proposer, which both tell it of decisions
 	m := machine.New(func(term uint64, grant *machine.Grant) bool {
+		n.rule.appliedTerm.Store(term)
 		led := lead.committed(term)
 		if led && grant != nil {
 			waiting.NoteGrant(grant.Cancel, grant.Token, grant.Waited)
@@ -267,13 +268,14 @@ func (n *Node) run(p *parts) error {
 		Now: time.Now, CommitLimit: p.store.CommitLimit, Leads: n.life.leadsNode, Raft: at.Load, SnapshotIdle: n.cfg.raftTimeout(),
 		HandleHeartbeat: func(term uint64, handle func()) bool { return p.store.HandleHeartbeat(term, follows, handle) },
 		RefusesHandOver: n.rule.refusesHandOver,
-		OutOfRoom:       p.store.OutOfRoom,
 	})
 	var state raft.FSM = n.machine
 	if p.inspector != nil {
 		state = p.inspector.WrapFSM(state)
 	}
-	r, err := raft.NewRaft(conf, state, p.store, election.CrashSafeVotes(p.store), stoppableSnapshots{p.store.Snapshots, n.life.closed}, peers)
+	n.rule.abstain(election.LastCandidacy(p.store, peers.EncodePeer(conf.LocalID, peers.LocalAddr())), "it was leader or candidate before its restart")
+	snapshots := stoppableSnapshots{p.store.Snapshots, n.life.closed}
+	r, err := raft.NewRaft(conf, state, ruledLog{p.store, n.rule}, election.CrashSafeVotes(p.store), snapshots, ruledTransport{peers, n.rule})
 	if err != nil {
 		peers.Close()
 		return fmt.Errorf("start raft: %w", err)
@@ -287,20 +289,19 @@ func (n *Node) run(p *parts) error {
 	if own := n.identity.get().ClusterID; of != "" && of != own {
 		return errors.Join(fmt.Errorf("the data directory's snapshot is of cluster %s, its node.json of %s", of, own), r.Shutdown().Error())
 	}
-	observer := newObserver(r)
 	mb := &member{raft: r, transport: peers, store: p.store, notify: notify, backoff: election.NewBackoff(r), close: p.close}
 	n.life.member.Store(mb)
-	n.startLeadingLoops(mb, observer)
+	n.observe(mb)
+	n.startLeadingLoops(mb)
 	n.startMembershipLoops(mb)
 	n.startStorageLoops(mb)
 	return nil
 }
 
 // startLeadingLoops starts what follows elections, does a leader's work, and makes a leader give way.
-func (n *Node) startLeadingLoops(mb *member, observer *observer) {
-	work := &leaderWork{cfg: &n.cfg, life: n.life, machine: n.machine, lead: n.lead, proposer: n.proposer, waits: n.waits, tendMembers: n.members.tendMembers}
+func (n *Node) startLeadingLoops(mb *member) {
+	work := &leaderWork{cfg: &n.cfg, life: n.life, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits, tendMembers: n.members.tendMembers}
 	n.wg.Go(func() { mb.backoff.Run(n.life.closed) })
-	n.wg.Go(func() { observer.run(n.life.closed, n.cfg.Logger, n.metrics.leaderChanges.Inc) })
 	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
 	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })
 	n.wg.Go(func() { work.watchCommits(n.life.closed, mb, n.identity.get().ID) })

@@ -35,8 +35,8 @@ func (rp *reporter) electionProblems() []string {
 		return nil
 	}
 	electionTime := max(electionExpected, electionsExpected*rp.cfg.Election)
-	if mb.store.OutOfRoom() {
-		electionTime = math.MaxInt64 // the disk explains why a reachable majority elects nobody
+	if rp.rule.whyNotStand() != "" || rp.rule.appendProblem() != "" {
+		electionTime = math.MaxInt64 // its own problem explains why a reachable majority elects nobody
 	}
 	return rp.monitor.Problems(peers.Settings{
 		Peers: rp.cfg.Peers, URL: rp.cfg.httpURL(), RaftAddr: rp.cfg.advertiseRaft(),

@@ -1,47 +1,33 @@
 package cluster
 
 import (
-	"context"
+	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
-// observer logs and counts Raft's observations. They bear no term and may be dropped, so they decide nothing.
-type observer struct {
-	raft         *raft.Raft
-	events       chan raft.Observation
-	registration *raft.Observer
-}
-
-func newObserver(r *raft.Raft) *observer {
-	events := make(chan raft.Observation, 64)
-	registration := raft.NewObserver(events, false, func(o *raft.Observation) bool {
-		switch o.Data.(type) {
-		case raft.ResumedHeartbeatObservation, raft.LeaderObservation:
-			return true
-		}
-		return false
-	})
-	r.RegisterObserver(registration)
-	return &observer{raft: r, events: events, registration: registration}
-}
-
-func (o *observer) run(ctx context.Context, log hclog.Logger, leaderChanged func()) {
-	defer o.raft.DeregisterObserver(o.registration)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case event := <-o.events:
-			switch e := event.Data.(type) {
-			case raft.ResumedHeartbeatObservation:
-				log.Info("a member answers again", "id", e.PeerID)
-			case raft.LeaderObservation:
-				if e.LeaderID != "" {
-					leaderChanged()
-				}
+// observe acts on Raft's observations where they are made: changes of state on its main goroutine,
+// so in order with its own reports. Nothing here may wait.
+func (n *Node) observe(mb *member) {
+	var ledTerm uint64 // 0: this node does not lead
+	var won time.Time
+	mb.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+		switch event := o.Data.(type) {
+		case raft.ResumedHeartbeatObservation:
+			n.cfg.Logger.Info("a member answers again", "id", event.PeerID)
+		case raft.LeaderObservation:
+			if event.LeaderID != "" {
+				n.metrics.leaderChanges.Inc()
+			}
+		case raft.RaftState:
+			if event == raft.Leader {
+				ledTerm, won = mb.raft.CurrentTerm(), time.Now()
+			} else if event == raft.Follower && ledTerm != 0 {
+				n.rule.noteStepDown(ledTerm, time.Since(won))
+				ledTerm = 0
+				notifyOfStepDown(mb)
 			}
 		}
-	}
+		return false
+	}))
 }

@@ -16,8 +16,6 @@ const (
 	// stallLooks is how often a leader may be seen with work and without progress: five seconds by
 	// default. Looks are counted, not time, so a process that was paused gets its chance to commit.
 	stallLooks = 20
-	// abstainElections is for how many election timeouts a leader that has resigned lets others go first.
-	abstainElections = 5
 	// stuckDiskBounds is how many times DiskBound Raft may take to step down after that.
 	stuckDiskBounds = 3
 )
@@ -79,7 +77,8 @@ func (w *leaderWork) resign(ctx context.Context, mb *member, term uint64) {
 	w.cfg.Logger.Error("this leader cannot commit, and resigns: check its disk, and that large packets reach the other nodes", "term", term)
 	w.lead.leaving.Add(1)
 	defer w.lead.leaving.Add(-1)
-	mb.transport.Resign(term, abstainElections*w.cfg.Election)
+	w.rule.abstain(term, "it could not commit as leader. Check its disk, and that large packets reach the other nodes")
+	mb.transport.Resign(term, 0)
 	bound := stuckDiskBounds*w.cfg.DiskBound + 2*w.cfg.LeaderLease
 	for range bound / leaderRetry {
 		if !await.Sleep(ctx, leaderRetry) || !mb.leads(term) {

@@ -15,7 +15,7 @@ const addressLook = 250 * time.Millisecond
 
 // yieldIfUnreachable hands leadership over whenever nobody can send this leader a request.
 func (tr *transfers) yieldIfUnreachable(ctx context.Context, mb *member) {
-	least := 2 * abstainElections * tr.cfg.Election
+	least := 10 * tr.cfg.Election
 	for abstain := least; await.Sleep(ctx, addressLook); {
 		if tr.followsAnother(mb) {
 			abstain = least

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -109,7 +110,11 @@ func (s notedLogs) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
 		s.disk.written.Add(uint64(len(l.Data)) + logBytes)
 	}
-	return s.disk.noteWrite(s.LogStore.StoreLogs(logs))
+	err := s.LogStore.StoreLogs(logs)
+	if errors.Is(err, syscall.EMFILE) { // as when the journal makes its next file
+		return s.disk.noteUnused(err)
+	}
+	return s.disk.noteWrite(err)
 }
 
 // Watch calls exit if a write takes longer than bound, until stop is called.

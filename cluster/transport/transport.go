@@ -152,8 +152,6 @@ func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args
 	if r := t.resigned.Load(); args.Term > r.term && (time.Now().Before(r.abstainUntil) || t.abstains.Load() > 0) {
 		return ErrResigned
 	}
-	// A winner that can't store its first entry steps down, perhaps before its voters have heard from it. They
-	// double their timeouts, so it would win again and again. A majority that has room can elect one of its own.
 	if t.node.OutOfRoom != nil && t.node.OutOfRoom() {
 		return errOutOfRoom
 	}

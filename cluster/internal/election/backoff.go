@@ -4,6 +4,7 @@ package election
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -17,60 +18,48 @@ const (
 	pollEvery  = 100 * time.Millisecond
 )
 
-// Backoff doubles Raft's timeouts with each term that has no leader, and resets them once there is one.
+// Backoff doubles Raft's election timeout with each term that has no leader, and resets it once there is one.
 //
-// A vote takes six flushes at the candidate, and six at the voter. The election timeout must let the
-// candidate wait for the voter, and the heartbeat timeout the voter for the candidate. A term begins only
-// after a majority's pre-votes, so a node that is merely cut off keeps its timeouts.
+// A vote takes six flushes, and the election timeout must let the candidate wait for them. The heartbeat
+// timeout decides who stands first, so it stays equal on all nodes. A term begins only after a majority's
+// pre-votes, so a node that is merely cut off keeps its timeout.
 type Backoff struct {
-	raft *raft.Raft
-	base raft.ReloadableConfig
-	mu   sync.Mutex // held while Raft's configuration changes
+	raft      *raft.Raft
+	base      time.Duration
+	termBegan atomic.Pointer[time.Time]
+	mu        sync.Mutex // held while Raft's configuration changes
 }
 
 // NewBackoff returns the Backoff of a Raft, whose configuration must from then on change only by Reload.
-func NewBackoff(r *raft.Raft) *Backoff { return &Backoff{raft: r, base: r.ReloadableConfig()} }
+func NewBackoff(r *raft.Raft) *Backoff {
+	b := &Backoff{raft: r, base: r.ReloadableConfig().ElectionTimeout}
+	b.termBegan.Store(new(time.Now()))
+	return b
+}
 
-// Run adjusts the timeouts until ctx ends.
+// Run adjusts the timeout until ctx ends.
 func (b *Backoff) Run(ctx context.Context) {
-	// A leader derives the pause between its heartbeats from the timeout, so it can't wait for the next poll.
-	elected := raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-		if state, ok := o.Data.(raft.RaftState); ok && state == raft.Leader {
-			b.adjust(false)
-		}
-		return false
-	})
-	b.raft.RegisterObserver(elected)
-	defer b.raft.DeregisterObserver(elected)
-
 	before := b.raft.CurrentTerm()
 	for ticks := time.Tick(pollEvery); await.Next(ctx, ticks); {
 		term := b.raft.CurrentTerm()
-		b.adjust(term != before)
+		_ = b.Reload(func(c *raft.ReloadableConfig) { // it can't fail: the timeout never falls below its base
+			if _, leader := b.raft.LeaderWithID(); leader != "" {
+				c.ElectionTimeout = b.base
+			} else if term != before {
+				c.ElectionTimeout = max(b.base, min(2*c.ElectionTimeout, MaxTimeout))
+				b.termBegan.Store(new(time.Now()))
+			}
+		})
 		before = term
 	}
 }
 
-func (b *Backoff) adjust(newTerm bool) {
-	// It can't fail: neither timeout falls below its base, and they keep their order.
-	_ = b.Reload(func(c *raft.ReloadableConfig) {
-		switch {
-		case b.hasLeader():
-			c.HeartbeatTimeout = b.base.HeartbeatTimeout
-			c.ElectionTimeout = b.base.ElectionTimeout
-		case newTerm:
-			c.HeartbeatTimeout = doubled(c.HeartbeatTimeout)
-			c.ElectionTimeout = doubled(c.ElectionTimeout)
-		}
-	})
+// Idle reports whether there has been no leader and no new term for so long that no other node seems able to win.
+// They miss a leader within three heartbeat timeouts, and repeat an election within two election timeouts.
+func (b *Backoff) Idle() bool {
+	c := b.raft.ReloadableConfig()
+	return min(time.Since(*b.termBegan.Load()), time.Since(b.raft.LastContact())) >= 3*c.HeartbeatTimeout+2*c.ElectionTimeout
 }
-
-func (b *Backoff) hasLeader() bool {
-	_, leader := b.raft.LeaderWithID()
-	return leader != "" || b.raft.State() == raft.Leader
-}
-
-func doubled(timeout time.Duration) time.Duration { return max(timeout, min(2*timeout, MaxTimeout)) }
 
 // Reload changes Raft's configuration, without undoing a concurrent change.
 func (b *Backoff) Reload(change func(*raft.ReloadableConfig)) error {
