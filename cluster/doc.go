@@ -37,9 +37,9 @@
 //	leader.go            what it does then
 //	transfer.go          handing leadership over
 //	yieldstall.go        a leader that cannot commit resigns
-//	yieldslow.go         a leader with a very slow disk hands over
-//	yieldunfit.go        so does one with a full disk or an expiring certificate
-//	yieldunreachable.go  and one that nobody reaches
+//	eligibility.go       who should give way, may stand and may take over, and why
+//	yield.go             a leader that should give way hands over
+//	raftadapters.go      where Raft meets that rule
 //
 // Members:
 //
@@ -83,5 +83,5 @@
 //	noleader.go          why there is no leader
 //	limits.go            each limit, its use and its way out; what a node reports of limits and files
 //	metrics.go           what it tells Prometheus
-//	raftevents.go        logging members that answer again, and counting changes of leader
+//	raftevents.go        wins, step-downs, changes of leader, and members that answer again
 package cluster

@@ -62,6 +62,11 @@ func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
 	}
 }
 
+// whyGiveWay says why this node should hand over if it leads. One that can't commit resigns instead (watchCommits).
+func (e *eligibility) whyGiveWay(mb *member) string {
+	return cmp.Or(e.runningOut(), e.unreachable(mb), e.slower(mb))
+}
+
 // whyNotStand says why this candidate asks for no votes. It still gives its own.
 func (e *eligibility) whyNotStand() string {
 	mb := e.life.member.Load()

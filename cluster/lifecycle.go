@@ -145,3 +145,9 @@ func (m *member) diskError() error {
 	}
 	return m.store.Full()
 }
+
+func (m *member) retryFullDisk() {
+	if m.store.Full() != nil {
+		m.store.Retry()
+	}
+}

@@ -116,7 +116,7 @@ func TestALeaderThatMustGoPassesOverAStalledFollower(t *testing.T) {
 		"removal":  func(l *simNode) { _ = l.Remove(l.s.t.Context(), l.cfg.Name, true) },
 		"shutdown": func(l *simNode) { l.transfers.handOver(l.life.member.Load()) },
 		"full disk": func(l *simNode) {
-			for tried := map[string]int{}; len(tried) < 2 && l.Status().IsLeader && l.fitness.yield(l.s.t.Context(), l.life.member.Load(), "full", tried); {
+			for tried := map[string]int{}; len(tried) < 2 && l.Status().IsLeader && l.transfers.yield(l.s.t.Context(), l.life.member.Load(), "full", tried); {
 			}
 		},
 	} {

@@ -132,7 +132,7 @@ func (ms *membership) awaitMover(ctx context.Context, node *fsmpb.Node, status P
 }
 
 // provenLeader checks that the leader's own new addresses lead to this process. Whether they do so
-// from other machines, only the followers can tell (yieldunreachable.go).
+// from other machines, only the followers can tell (eligibility.go).
 func (ms *membership) provenLeader(ctx context.Context, mb *member, server raft.Server, node *fsmpb.Node) error {
 	own := ms.report.PeerStatus()
 	if err := describes(own, node); err != nil {

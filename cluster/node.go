@@ -14,6 +14,7 @@ import (
 	"fencepost/cluster/backup"
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/feed"
+	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/batch"
 	"fencepost/cluster/internal/election"
 	"fencepost/cluster/internal/gate"
@@ -60,7 +61,6 @@ type Node struct {
 	members   *membership
 	registrar *registrar
 	locator   *locator
-	fitness   *fitness
 	rule      *eligibility
 
 	close     context.CancelFunc
@@ -155,7 +155,6 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.report.monitor = n.monitor
 	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, notices: notices, foundAt: n.monitor.URLOf}
 	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: lead, roster: n.roster, rule: n.rule, atRaft: p.atRaft.Load}
-	n.fitness = &fitness{cfg: cfg, transfers: n.transfers, unfit: make(chan struct{}, 1)}
 	n.members = &membership{
 		cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, roster: n.roster, transfers: n.transfers,
 		locator: n.locator, notices: notices, propose: p.propose, read: n.reader.read, changing: make(chan struct{}, 1),
@@ -186,8 +185,8 @@ func (n *Node) start() {
 	if n.identity.dir != nil {
 		n.wg.Go(func() { n.quotas.watchDiskSpace(n.life.closed, n.identity.dir.Path) })
 	}
-	if len(n.cfg.certificates()) > 0 {
-		n.wg.Go(func() { n.fitness.tendCertificates(n.life.closed) })
+	for _, c := range n.cfg.certificates() { // changed files are noticed also while nobody connects
+		n.wg.Go(func() { await.Every(n.life.closed, time.Second, c.Look) })
 	}
 }
 
@@ -305,9 +304,7 @@ func (n *Node) startLeadingLoops(mb *member) {
 	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
 	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })
 	n.wg.Go(func() { work.watchCommits(n.life.closed, mb, n.identity.get().ID) })
-	n.wg.Go(func() { n.fitness.tendFitness(n.life.closed, mb) })
-	n.wg.Go(func() { n.transfers.yieldIfSlow(n.life.closed, mb) })
-	n.wg.Go(func() { n.transfers.yieldIfUnreachable(n.life.closed, mb) })
+	n.wg.Go(func() { n.transfers.yieldWhenDue(n.life.closed, mb) })
 }
 
 // startMembershipLoops starts what keeps track of who the members are, and where.
@@ -320,11 +317,12 @@ func (n *Node) startMembershipLoops(mb *member) {
 	}
 }
 
-// startStorageLoops starts what compacts the log and reports a slow disk.
+// startStorageLoops starts what compacts the log, reports a slow disk, and retries a full one.
 func (n *Node) startStorageLoops(mb *member) {
 	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics}
 	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
 	n.wg.Go(func() { logSlowDisk(n.life.closed, mb, n.cfg.Logger) })
+	n.wg.Go(func() { await.Every(n.life.closed, time.Second, mb.retryFullDisk) })
 }
 
 // Close hands leadership over if it can, ends what is in flight as unknown, and

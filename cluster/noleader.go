@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// problemsLook is how often a node looks whether it has a leader.
+	// problemsLook is how often a node looks whether it has a leader, or a slow disk.
 	problemsLook = 250 * time.Millisecond
 	// electionsExpected is how many election timeouts may pass, and electionExpected how much time at
 	// least, before a reachable majority without a leader is a problem.
