@@ -76,9 +76,9 @@ func (e *eligibility) whyNotStand() string {
 	return e.abstentionProblem(mb)
 }
 
-// abstentionProblem holds until a later leader has committed, unless this node is the only one that can win.
+// abstentionProblem holds until a later leader has committed, unless the others can't do without this node.
 func (e *eligibility) abstentionProblem(mb *member) string {
-	if mb == nil || mb.raft.State() != raft.Candidate || mb.backoff.Idle() {
+	if mb == nil || mb.raft.State() != raft.Candidate || mb.backoff.Idle() || e.addresses.monitor.Indispensable() {
 		return ""
 	}
 	f := e.failed.Load()

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,6 +33,8 @@ func (m *Monitor) Problems(own Settings) (problems []string) {
 		return nil
 	case voters == 0:
 		problems = append(problems, "no leader has sent this node the list of members yet. Check that the leader can reach its Raft address, "+own.RaftAddr)
+	case len(f.reportedProblems()) > 0:
+		problems = f.reportedProblems()
 	default:
 		problems = append(problems, fmt.Sprintf("this node reaches %d of %d voters, but hears of no leader. Check that they can reach its Raft address, %s, and read their logs", reached, voters, own.RaftAddr))
 	}
@@ -47,6 +50,29 @@ func (m *Monitor) Problems(own Settings) (problems []string) {
 	}
 	if self, ok := f.member(f.ID); ok && self.RaftAddr != own.RaftAddr {
 		problems = append(problems, fmt.Sprintf("this node has moved: its Raft address was %s, and is %s. The others need %s in their --peers", self.RaftAddr, own.RaftAddr, own.URL))
+	}
+	return problems
+}
+
+// reportedProblems are what the other voters without a leader say of themselves.
+func (f *findings) reportedProblems() (problems []string) {
+	for _, m := range f.others() {
+		urls := f.urlsOf(m.ID)
+		if !m.Voter || len(urls) == 0 || f.at(urls[0]).status.LeaderURL != "" {
+			continue
+		}
+		var said struct {
+			Name, Problem string
+			Unfit         bool
+			Condition     struct{ Problems []string }
+		}
+		_ = json.Unmarshal(f.at(urls[0]).status.Document, &said) // it has been decoded before
+		if said.Unfit && said.Problem == "" {
+			said.Problem = strings.Join(said.Condition.Problems, "; ")
+		}
+		if said.Problem != "" {
+			problems = append(problems, said.Name+" does not lead: "+said.Problem)
+		}
 	}
 	return problems
 }
@@ -72,6 +98,12 @@ func (f *findings) countVoters() (voters, reached int) {
 		}
 	}
 	return voters, reached
+}
+
+// Indispensable reports whether so many voters don't answer that the others have no majority without this one.
+func (m *Monitor) Indispensable() bool {
+	voters, reached := m.latest.Load().countVoters()
+	return voters > 0 && reached-1 <= voters/2
 }
 
 // memberProblem explains a member that does not answer Raft.
