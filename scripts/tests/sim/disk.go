@@ -40,6 +40,9 @@ type disk struct {
 	compacted []*raft.Log // its front, deleted last
 
 	full           atomic.Bool // appends and snapshots fail
+	noDescriptor   atomic.Bool // appends fail at once
+	refusesVotes   atomic.Bool
+	onWin          atomic.Pointer[func()] // called on Raft's main goroutine; nil: its node is not sick
 	failedAppends  atomic.Int64
 	stalledReaders atomic.Int32
 }
@@ -48,11 +51,11 @@ func newDisk(rng *rand.Rand, w *written) *disk {
 	return &disk{logs: raft.NewInmemStore(), rng: rng, written: w}
 }
 
-// sound says that the disk is not slow, hung or full, and that no reader is stalled.
+// sound says that the disk is not slow, hung or full, that no reader is stalled, and its node not sick.
 func (d *disk) sound() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.each == 0 && d.hang == nil && !d.full.Load() && d.stalledReaders.Load() == 0
+	return d.each == 0 && d.hang == nil && !d.full.Load() && d.stalledReaders.Load() == 0 && !d.noDescriptor.Load() && d.onWin.Load() == nil
 }
 
 // crash loses what is under way.
@@ -195,7 +198,7 @@ func (m *mounted) waitUnwatched() (crashed bool) {
 func (m *mounted) hasRoom(entries []*raft.Log) bool {
 	m.d.mu.Lock()
 	defer m.d.mu.Unlock()
-	if m.d.full.Load() || m.d.hang != nil && m.d.fileEnds {
+	if m.d.full.Load() || m.d.noDescriptor.Load() || m.d.hang != nil && m.d.fileEnds {
 		return false
 	}
 	if last := entries[len(entries)-1]; last.Index != 0 { // 0: a candidate only asks
@@ -210,6 +213,9 @@ func (m *mounted) StoreLogs(ls []*raft.Log) error {
 	before := m.live()
 	last, _ := m.logs.LastIndex()
 	beginsAnew := last == 0 || ls[0].Index > last+1
+	if before && !m.fits(ls) && m.failsAtOnce() {
+		return m.storePart(ls, beginsAnew)
+	}
 	if !m.wait() {
 		if !m.fits(ls) {
 			return m.storePart(ls, beginsAnew)
@@ -292,6 +298,9 @@ func (m *mounted) GetLog(i uint64, l *raft.Log) error   { return m.logs.GetLog(i
 func (m *mounted) Get(key []byte) ([]byte, error)       { return m.logs.Get(key) }
 func (m *mounted) GetUint64(key []byte) (uint64, error) { return m.logs.GetUint64(key) }
 func (m *mounted) Set(key, value []byte) error {
+	if m.d.refusesVotes.Load() {
+		return errNoRoom("votes")
+	}
 	return m.set(func() error { return m.logs.Set(key, value) })
 }
 func (m *mounted) SetUint64(key []byte, value uint64) error {

@@ -39,6 +39,7 @@ var faults = []fault{
 	{"disks are uneven, and the leader crashes", 2, crashOnUnevenDisks},
 	{"the leader's disk hangs", 2, hangDisk},
 	{"some disks, or all, fill up during a write", 4, fillDisks},
+	{"a node fails after each win", 4, failAfterEachWin},
 	{"power fails while the leader writes", 5, crashWriting},
 	{"power fails everywhere, and tears the leader's last append", 3, tearTail},
 	{"a majority crashes, and a bit of a last append flips", 4, damageTail},

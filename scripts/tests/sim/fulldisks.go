@@ -41,18 +41,25 @@ func errNoRoom(file string) error {
 
 // exitsForRoom reports whether this is one of the documented reasons to exit on a full disk.
 func exitsForRoom(why string) bool {
-	if !strings.HasSuffix(why, syscall.ENOSPC.Error()) {
+	if !strings.HasSuffix(why, syscall.ENOSPC.Error()) && !strings.HasSuffix(why, syscall.EMFILE.Error()) {
 		return false
 	}
 	return strings.Contains(why, "a change of the members") || strings.Contains(why, "the end of the log was deleted")
 }
 
-// fits is false if the disk is full, unless hasRoom has accepted these entries before.
+// fits is false if the disk is full or descriptors are lacking, unless hasRoom has accepted these entries before.
 func (m *mounted) fits(entries []*raft.Log) bool {
 	m.d.mu.Lock()
 	defer m.d.mu.Unlock()
 	last := entries[len(entries)-1]
-	return !m.d.full.Load() || last.Term == m.reserved.term && last.Index <= m.reserved.index
+	return !m.d.full.Load() && !m.d.noDescriptor.Load() || last.Term == m.reserved.term && last.Index <= m.reserved.index
+}
+
+// failsAtOnce decides whether a failing append takes no time. A winner then steps down before anybody hears from it.
+func (m *mounted) failsAtOnce() bool {
+	m.d.mu.Lock()
+	defer m.d.mu.Unlock()
+	return m.d.noDescriptor.Load() || m.d.rng.IntN(2) == 0
 }
 
 // storePart is an append that finds the disk full. As in the journal, its first entries may fit
@@ -72,6 +79,9 @@ func (m *mounted) storePart(entries []*raft.Log, beginsAnew bool) error {
 	}
 	if count := d.rng.IntN(len(entries)); count > 0 {
 		d.truncated = entries[:count:count]
+	}
+	if d.noDescriptor.Load() {
+		return errNoDescriptor()
 	}
 	return errNoRoom("log")
 }

@@ -95,6 +95,9 @@ func (in *inspector) Started(r *raft.Raft) {
 			if first := in.w.invariants.leaderOf(r.CurrentTerm(), in); first != in {
 				in.find("leads in term %d, as %s did", r.CurrentTerm(), first.name)
 			}
+			if fail := in.d.onWin.Load(); fail != nil {
+				(*fail)()
+			}
 		}
 		return false
 	}))

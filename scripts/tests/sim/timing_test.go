@@ -104,7 +104,7 @@ func TestP7_UnevenDisksCostNoLease(t *testing.T) {
 }
 
 func TestP7_ElectionsSucceedOnSlowDisks(t *testing.T) {
-	trials := uint64(10)
+	trials := 10
 	if testing.Short() {
 		trials = 2
 	}
@@ -119,7 +119,7 @@ func TestP7_ElectionsSucceedOnSlowDisks(t *testing.T) {
 		{2, time.Second, 5 * time.Minute},
 	} {
 		t.Run(fmt.Sprint(tt.slow, " at ", tt.flush), func(t *testing.T) {
-			for seed := range trials {
+			for seed := range uint64(number(t, "SIM_RUNS", trials)) {
 				inCalmWorld(t, Options{Seed: seed}, func(t *testing.T, w *world, leader *host) {
 					slowDown(w.others(leader)[:tt.slow], tt.flush)
 					time.Sleep(between(w.newRand(), 0, 2*time.Second))
