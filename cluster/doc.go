@@ -29,7 +29,7 @@
 //	resolve.go           waiting for its own addresses to resolve
 //	standins.go          what a simulation has in place of disk, network and clock
 //	compaction.go        snapshots, and how much of the log stays behind them
-//	slowdisk.go          reporting a slow disk, and committing without it
+//	slowdisk.go          reporting a slow disk, committing without it, and retrying a full one
 //
 // Leading:
 //
@@ -39,7 +39,7 @@
 //	yieldstall.go        a leader that cannot commit resigns
 //	eligibility.go       who should give way, may stand and may take over, and why
 //	yield.go             a leader that should give way hands over
-//	raftadapters.go      where Raft meets that rule
+//	rafthooks.go         where Raft asks that rule, and tells of wins and failures
 //
 // Members:
 //
@@ -83,5 +83,4 @@
 //	noleader.go          why there is no leader
 //	limits.go            each limit, its use and its way out; what a node reports of limits and files
 //	metrics.go           what it tells Prometheus
-//	raftevents.go        wins, step-downs, changes of leader, and members that answer again
 package cluster

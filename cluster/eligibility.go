@@ -133,7 +133,7 @@ func (e *eligibility) runningOut() string {
 func (e *eligibility) unreachable(mb *member) string {
 	api, raftPort := e.addresses.monitor.Unreached()
 	healthy := func(id raft.ServerID) bool { return mb.healthy(string(id)) }
-	if raftPort != "" && mb.majorityWithout(e.identity.get().ID, healthy) == nil {
+	if raftPort != "" && !mb.majorityWithout(e.identity.get().ID, healthy) {
 		api = "" // a successor would need this node's vote, and can't ask for it
 	}
 	return cmp.Or(e.addresses.refusal(), api)
@@ -148,7 +148,7 @@ func (e *eligibility) slower(mb *member) string {
 		return known && took <= limit && mb.transport.IsUpToDate(string(id), time.Second)
 	}
 	switch {
-	case mb.raft.State() != raft.Leader || flushes.Latest < handOverFlush || mb.majorityWithout(e.identity.get().ID, quick) == nil:
+	case mb.raft.State() != raft.Leader || flushes.Latest < handOverFlush || !mb.majorityWithout(e.identity.get().ID, quick):
 		e.slowerSince = time.Time{}
 	case e.slowerSince.IsZero():
 		e.slowerSince = time.Now()

@@ -76,15 +76,6 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 	}
 }
 
-// notifyOfStepDown reports the end of leadership at once. Raft first stores the new term and its
-// vote, and on a slow disk this node's waiters would lose their places at the next leader meanwhile.
-func notifyOfStepDown(mb *member) {
-	select {
-	case mb.notify <- false:
-	default:
-	}
-}
-
 // serve does a leader's work until its term ends.
 func (w *leaderWork) serve(ctx context.Context, mb *member) {
 	pauses := w.lead.pauses.count.Load()

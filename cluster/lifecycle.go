@@ -108,6 +108,25 @@ func (m *member) votes(id string) bool {
 	return ok && s.Suffrage == raft.Voter
 }
 
+// countVoters returns how many voters there are beside one node, and for how many of them counts is true.
+func (m *member) countVoters(beside string, counts func(raft.ServerID) bool) (others, counted int) {
+	for _, s := range m.configuration().Servers {
+		if s.Suffrage == raft.Voter && string(s.ID) != beside {
+			others++
+			if counts(s.ID) {
+				counted++
+			}
+		}
+	}
+	return others, counted
+}
+
+// majorityWithout reports whether counts is true for a majority of the voters, without this leader.
+func (m *member) majorityWithout(self string, counts func(raft.ServerID) bool) bool {
+	others, counted := m.countVoters(self, counts)
+	return counted > (others+1)/2
+}
+
 func (m *member) server(id string) (raft.Server, bool) {
 	for _, s := range m.configuration().Servers {
 		if string(s.ID) == id {
@@ -136,18 +155,4 @@ func (m *member) rpcHeader(id string) raft.RPCHeader {
 // inTouch says that this node leads or has heard from the leader just now.
 func (m *member) inTouch() bool {
 	return m.raft.State() == raft.Leader || time.Since(m.raft.LastContact()) < tendEvery
-}
-
-// diskError is why the disk has no room for the log; nil: it has, or m is nil.
-func (m *member) diskError() error {
-	if m == nil {
-		return nil
-	}
-	return m.store.Full()
-}
-
-func (m *member) retryFullDisk() {
-	if m.store.Full() != nil {
-		m.store.Retry()
-	}
 }

@@ -186,7 +186,11 @@ func (n *Node) start() {
 		n.wg.Go(func() { n.quotas.watchDiskSpace(n.life.closed, n.identity.dir.Path) })
 	}
 	for _, c := range n.cfg.certificates() { // changed files are noticed also while nobody connects
-		n.wg.Go(func() { await.Every(n.life.closed, time.Second, c.Look) })
+		n.wg.Go(func() {
+			for await.Sleep(n.life.closed, time.Second) {
+				c.Look()
+			}
+		})
 	}
 }
 
@@ -322,7 +326,7 @@ func (n *Node) startStorageLoops(mb *member) {
 	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics}
 	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
 	n.wg.Go(func() { logSlowDisk(n.life.closed, mb, n.cfg.Logger) })
-	n.wg.Go(func() { await.Every(n.life.closed, time.Second, mb.retryFullDisk) })
+	n.wg.Go(func() { mb.retryFullDisk(n.life.closed) })
 }
 
 // Close hands leadership over if it can, ends what is in flight as unknown, and

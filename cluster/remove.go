@@ -108,16 +108,7 @@ func (ms *membership) mayRemove(ctx context.Context, mb *member, id string, forc
 	}
 	voters, up := 0, 0
 	ms.roster.aliveVoters(ctx, mb, func(alive map[string]Member) bool {
-		voters, up = 0, 0
-		for _, s := range mb.configuration().Servers {
-			if s.Suffrage != raft.Voter || string(s.ID) == id {
-				continue
-			}
-			voters++
-			if _, ok := alive[string(s.ID)]; ok {
-				up++
-			}
-		}
+		voters, up = mb.countVoters(id, func(other raft.ServerID) bool { return alive[string(other)].Voter })
 		return force || voters == 0 || up >= voters/2+1
 	})
 	switch {

@@ -38,26 +38,6 @@ func slowDiskProblem(mb *member) string {
 	return fmt.Sprintf("its disk is slow: a flush takes %s. Look for other load on the disk, or replace it", slow.Round(time.Millisecond))
 }
 
-// majorityWithout returns the ids of the voters other than self for which counts is true, or nil
-// if they are not a majority of all voters.
-func (m *member) majorityWithout(self string, counts func(raft.ServerID) bool) []string {
-	var ids []string
-	voters := 0
-	for _, s := range m.configuration().Servers {
-		if s.Suffrage != raft.Voter {
-			continue
-		}
-		voters++
-		if string(s.ID) != self && counts(s.ID) {
-			ids = append(ids, string(s.ID))
-		}
-	}
-	if len(ids) <= voters/2 {
-		return nil
-	}
-	return ids
-}
-
 // storedByFollowers says that a majority without this leader has stored an entry of its term.
 func (n *Node) storedByFollowers(index, term uint64) bool {
 	mb := n.life.member.Load()
@@ -65,5 +45,22 @@ func (n *Node) storedByFollowers(index, term uint64) bool {
 		return false
 	}
 	stored := func(id raft.ServerID) bool { return mb.transport.Matched(id, term) >= index }
-	return mb.majorityWithout(n.identity.get().ID, stored) != nil
+	return mb.majorityWithout(n.identity.get().ID, stored)
+}
+
+// diskError is why the disk has no room for the log; nil: it has, or m is nil.
+func (m *member) diskError() error {
+	if m == nil {
+		return nil
+	}
+	return m.store.Full()
+}
+
+// retryFullDisk tries every second to write what has found no room.
+func (m *member) retryFullDisk(ctx context.Context) {
+	for await.Next(ctx, m.store.Filled()) {
+		for m.store.Full() != nil && await.Sleep(ctx, time.Second) {
+			m.store.Retry()
+		}
+	}
 }

@@ -132,15 +132,10 @@ func (tr *transfers) handOverTo(ctx context.Context, mb *member, to Member) erro
 		return err
 	}
 	ownDisk := 2 * voteFlushes * mb.store.Flushes().Latest // it first stores its queued entries and its vote
-	if !await.Until(ctx, 4*tr.cfg.Election+ownDisk, func() bool { return tr.followsAnother(mb) }) {
+	if !await.Until(ctx, 4*tr.cfg.Election+ownDisk, func() bool { return mb.raft.State() != raft.Leader && tr.life.knowsLeader() }) {
 		return fmt.Errorf("%w: leadership was given up, and nobody is known to have it", ErrOutcomeUnknown)
 	}
 	return nil
-}
-
-func (tr *transfers) followsAnother(mb *member) bool {
-	_, id := mb.raft.LeaderWithID()
-	return id != "" && string(id) != tr.identity.get().ID
 }
 
 // stepDownFor brings another voter up to date and has it start an election. Proposals pause only

@@ -52,24 +52,14 @@ func (w *leaderWork) watchCommits(ctx context.Context, mb *member, self string) 
 // anotherMayDoBetter is false if there is no other voter, if no majority has room on its disks, or if
 // the leader's entries reach a majority that is still catching up. Every leader would have to wait.
 func (m *member) anotherMayDoBetter(self string, term uint64, lately time.Duration) bool {
-	voters, withRoom, reached, complete := 1, 1, 1, 1
-	for _, s := range m.configuration().Servers {
-		if s.Suffrage != raft.Voter || string(s.ID) == self {
-			continue
-		}
-		voters++
-		if m.transport.IsFull(s.ID, lately) {
-			continue
-		}
-		withRoom++
-		if m.transport.Receives(s.ID, lately) {
-			reached++
-		}
-		if m.transport.Matched(s.ID, term) >= m.raft.LastIndex() {
-			complete++
-		}
+	majority := func(counts func(raft.ServerID) bool) bool {
+		others, counted := m.countVoters(self, func(id raft.ServerID) bool { return !m.transport.IsFull(id, lately) && counts(id) })
+		return others > 0 && counted+1 > (others+1)/2
 	}
-	return voters > 1 && withRoom > voters/2 && (reached <= voters/2 || complete > voters/2)
+	withRoom := majority(func(raft.ServerID) bool { return true })
+	reached := majority(func(id raft.ServerID) bool { return m.transport.Receives(id, lately) })
+	complete := majority(func(id raft.ServerID) bool { return m.transport.Matched(id, term) >= m.raft.LastIndex() })
+	return withRoom && (!reached || complete)
 }
 
 // resign gives up the leadership of a term. If Raft does not even notice that, the node exits.

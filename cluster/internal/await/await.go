@@ -9,13 +9,6 @@ import (
 // Sleep waits, and says whether ctx is still alive.
 func Sleep(ctx context.Context, d time.Duration) bool { return Next(ctx, time.After(d)) }
 
-// Every calls do after each pause, until ctx ends.
-func Every(ctx context.Context, pause time.Duration, do func()) {
-	for Sleep(ctx, pause) {
-		do()
-	}
-}
-
 // Next waits for a value, such as a tick, and says whether ctx is still alive.
 func Next[T any](ctx context.Context, values <-chan T) bool {
 	select {
