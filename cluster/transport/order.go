@@ -14,7 +14,8 @@ const (
 	// maxHeld and maxHeldBytes are what a leader can have in flight.
 	maxHeld      = pipeline.Depth
 	maxHeldBytes = pipeline.MaxBytes + messageBytes
-	// maxHoldTime outlasts a retransmission or a new connection, and ends before the leader's default timeout.
+	// maxHoldTime outlasts a retransmission or a new connection, and ends before the leader's timeout.
+	// It need not follow the flags: they only raise that timeout, and an append that is refused early is sent again.
 	maxHoldTime = 800 * time.Millisecond
 )
 

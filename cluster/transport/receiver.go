@@ -79,33 +79,32 @@ func (rc *receiver) receive(rpc raft.RPC) {
 		return
 	}
 	// 6. Keep copies out of elections.
-	rc.admit(rpc, func() {
-		// 7. Note the leader's commit index, before step 9 caps it.
-		rc.commits.note(rpc.Command, rc.node.currentTerm())
-		if rc.node.Raft == nil { // never in a node: see Node.Raft
-			rc.deliver(rc.markedIfCopy(rc.withIdleTimeout(rpc)))
-			return
-		}
-		// 8. Wait for a running snapshot, because step 9 reads the state that it leaves.
-		r := rc.awaitRaft()
-		if r == nil {
-			return
-		}
-		// 9. Deliver a snapshot or a call for an election only if it is current. Rewrite other requests.
-		switch q := rpc.Command.(type) {
-		case *raft.InstallSnapshotRequest:
-			rc.passSnapshot(r, rpc, q)
-			return
-		case *raft.TimeoutNowRequest:
-			rc.passTimeoutNow(r, rpc, q)
-			return
-		}
-		rpc.Command = rewrite(r, rpc.Command, rc.deliver)
-		// 10. Mark a copy's answer.
-		rpc = rc.markedIfCopy(rpc)
-		// 11. Deliver, or refuse an overlapping append that would wait for a slow disk.
-		rc.deliver(rpc)
-	})
+	rc.admit(rpc)
+}
+
+// receiveAdmitted takes a message through the remaining steps.
+func (rc *receiver) receiveAdmitted(rpc raft.RPC) {
+	// 7. Note the leader's commit index, before step 9 caps it.
+	rc.commits.note(rpc.Command, rc.node.currentTerm())
+	// 8. Wait for a running snapshot, because step 9 reads the state that it leaves.
+	r := rc.awaitRaft()
+	if r == nil {
+		return
+	}
+	// 9. Deliver a snapshot or a call for an election only if it is current. Rewrite other requests.
+	switch q := rpc.Command.(type) {
+	case *raft.InstallSnapshotRequest:
+		rc.passSnapshot(r, rpc, q)
+		return
+	case *raft.TimeoutNowRequest:
+		rc.passTimeoutNow(r, rpc, q)
+		return
+	}
+	rpc.Command = rewrite(r, rpc.Command, rc.deliver)
+	// 10. Mark a copy's answer.
+	rpc = rc.markedIfCopy(rpc)
+	// 11. Deliver, or refuse an overlapping append that would wait for a slow disk.
+	rc.deliver(rpc)
 }
 
 // receiveHeartbeat lets handle answer a heartbeat outside of Raft's main goroutine, so that a follower
@@ -154,8 +153,15 @@ func (rc *receiver) answerOwn(rpc raft.RPC) (answered bool) {
 	return true
 }
 
-// admit calls next, unless the message is about an election that this node or the sender must stay out of.
-func (rc *receiver) admit(rpc raft.RPC, next func()) {
+// admit passes a message on, unless it is about an election that this node or the sender must stay out of.
+func (rc *receiver) admit(rpc raft.RPC) {
+	next := rc.receiveAdmitted
+	if rc.node.Raft == nil { // never in a node: see Node.Raft
+		next = func(rpc raft.RPC) {
+			rc.commits.note(rpc.Command, 0)
+			rc.deliver(rc.markedIfCopy(rc.withIdleTimeout(rpc)))
+		}
+	}
 	var candidate *raft.RPCHeader
 	switch q := rpc.Command.(type) {
 	case *raft.RequestPreVoteRequest:
@@ -164,7 +170,7 @@ func (rc *receiver) admit(rpc raft.RPC, next func()) {
 		candidate = &q.RPCHeader
 	case *raft.TimeoutNowRequest:
 	default:
-		next()
+		next(rpc)
 		return
 	}
 	if err := rc.node.abstains(); err != nil {
@@ -172,7 +178,7 @@ func (rc *receiver) admit(rpc raft.RPC, next func()) {
 		return
 	}
 	if candidate == nil || rc.node.Identity == nil {
-		next()
+		next(rpc)
 		return
 	}
 	rc.node.Identity.CheckCandidate(raft.ServerID(candidate.ID), rc.router.DecodePeer(candidate.Addr), func(err error) {
@@ -180,7 +186,7 @@ func (rc *receiver) admit(rpc raft.RPC, next func()) {
 			rpc.Respond(nil, fmt.Errorf("the candidate is refused: %w", err))
 			return
 		}
-		next()
+		next(rpc)
 	})
 }
 

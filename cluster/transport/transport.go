@@ -68,8 +68,8 @@ const (
 	contactLook = 10 * time.Millisecond
 	// reportedFailures is how many failed appends in a row Raft gets to see, and logs.
 	reportedFailures = 3
-	// patientAttempts is how often an append may time out before it counts as failed. With the
-	// default timeout, that outlasts the default bound of a flush.
+	// patientAttempts is how often an append may time out before it counts as failed. That outlasts the
+	// default bound of a flush, and grows with the election timeout. Longer flushes only make a follower fall behind.
 	patientAttempts = 3
 	// longAttempt tells an append that has timed out from one that was refused.
 	longAttempt = 500 * time.Millisecond
