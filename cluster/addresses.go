@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -25,7 +24,6 @@ type addressFault struct {
 
 // addresses is what a node knows about its own addresses.
 type addresses struct {
-	monitor    *peers.Monitor
 	unrecorded atomic.Pointer[addressFault] // why this node's record is refused; nil: it isn't
 }
 
@@ -44,10 +42,4 @@ func (a *addresses) refusal() string {
 		return fault.why
 	}
 	return ""
-}
-
-// problem is what is wrong with this node's addresses; "": nothing is known to be.
-func (a *addresses) problem() string {
-	api, raftPort := a.monitor.Unreached()
-	return cmp.Or(api, raftPort, a.refusal())
 }

@@ -35,10 +35,9 @@
 //
 //	leadership.go        whether this node leads
 //	leader.go            what it does then
-//	transfer.go          handing leadership over
+//	transfer.go          handing leadership over, on request or by the rule
 //	yieldstall.go        a leader that cannot commit resigns
 //	eligibility.go       who should give way, may stand and may take over, and why
-//	yield.go             a leader that should give way hands over
 //	rafthooks.go         where Raft asks that rule, and tells of wins and failures
 //
 // Members:

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"fencepost/internal/noroom"
+	"fencepost/internal/peers"
 )
 
 const (
@@ -28,13 +29,14 @@ const (
 // eligibility is the rule for who may lead: see the table in docs/internals/architecture.md.
 // Its answers are reasons for the log and the status; "": there is none.
 type eligibility struct {
-	cfg        *Config
-	identity   *identity
-	life       *lifecycle
-	addresses  *addresses
-	copies     *copyGuard
-	otherLists *listFindings
+	cfg       *Config
+	identity  *identity
+	life      *lifecycle
+	addresses *addresses
+	copies    *copyGuard
+	monitor   *peers.Monitor
 
+	otherLists  listFindings
 	appendError atomic.Pointer[error]   // of the last append; nil: none
 	appliedTerm atomic.Uint64           // of the last command
 	failed      atomic.Pointer[failure] // set before Raft starts
@@ -78,7 +80,7 @@ func (e *eligibility) whyNotStand() string {
 
 // abstentionProblem holds until a later leader has committed, unless the others can't do without this node.
 func (e *eligibility) abstentionProblem(mb *member) string {
-	if mb == nil || mb.raft.State() != raft.Candidate || mb.backoff.Idle() || e.addresses.monitor.Indispensable() {
+	if mb == nil || mb.raft.State() != raft.Candidate || mb.backoff.Idle() || e.monitor.Indispensable() {
 		return ""
 	}
 	f := e.failed.Load()
@@ -105,7 +107,8 @@ func (e *eligibility) problem() string {
 	if err := e.copies.Abstains(); err != nil {
 		return err.Error()
 	}
-	return cmp.Or(e.appendProblem(), e.addresses.problem())
+	api, raftPort := e.monitor.Unreached()
+	return cmp.Or(e.appendProblem(), api, raftPort, e.addresses.refusal())
 }
 
 func (e *eligibility) appendProblem() string {
@@ -131,7 +134,7 @@ func (e *eligibility) runningOut() string {
 // unreachable says why nobody can send this leader a request. A Raft address that nobody
 // reaches is no reason to give way: as a follower, this node would get no entries.
 func (e *eligibility) unreachable(mb *member) string {
-	api, raftPort := e.addresses.monitor.Unreached()
+	api, raftPort := e.monitor.Unreached()
 	healthy := func(id raft.ServerID) bool { return mb.healthy(string(id)) }
 	if raftPort != "" && !mb.majorityWithout(e.identity.get().ID, healthy) {
 		api = "" // a successor would need this node's vote, and can't ask for it

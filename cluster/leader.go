@@ -39,7 +39,6 @@ const (
 // leaderWork is what a leader does in its term.
 type leaderWork struct {
 	cfg         *Config
-	life        *lifecycle
 	machine     *machine.Machine
 	lead        *leadership
 	rule        *eligibility
@@ -79,8 +78,10 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 // serve does a leader's work until its term ends.
 func (w *leaderWork) serve(ctx context.Context, mb *member) {
 	pauses := w.lead.pauses.count.Load()
-	if !w.insistOnOffice(ctx, mb) {
-		return
+	for !w.takeOffice(ctx, mb) {
+		if !await.Sleep(ctx, leaderRetry) || mb.raft.State() != raft.Leader {
+			return
+		}
 	}
 	w.cfg.Logger.Info("leading", "term", w.lead.ready.term())
 	w.waits.Begin()
@@ -217,14 +218,4 @@ func (w *leaderWork) dueNext(lastTick, lastRemoval time.Time) (*fsmpb.Command, t
 func (w *leaderWork) recover(ctx context.Context, mb *member) bool {
 	w.cfg.Logger.Warn("leadership must be proved again: this process stood still for longer than the leader lease")
 	return mb.transport.ConfirmLeader(ctx, w.lead.ready.term()) == nil && await.Sleep(ctx, renewIntake)
-}
-
-// insistOnOffice repeats takeOffice while this node leads.
-func (w *leaderWork) insistOnOffice(ctx context.Context, mb *member) bool {
-	for !w.takeOffice(ctx, mb) {
-		if !await.Sleep(ctx, leaderRetry) || mb.raft.State() != raft.Leader {
-			return false
-		}
-	}
-	return true
 }

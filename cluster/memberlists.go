@@ -97,7 +97,7 @@ func (ro *roster) checkFollowersList(ctx context.Context, mb *member, url string
 	theirs := ro.peers.memberListOf(ctx, url, answer, own)
 	if !theirs.differs(own) {
 		if theirs.voters != nil {
-			ro.report.otherLists.clear(answer.ID)
+			ro.report.rule.otherLists.clear(answer.ID)
 		}
 		return false
 	}
@@ -111,7 +111,7 @@ func (ro *roster) checkFollowersList(ctx context.Context, mb *member, url string
 	}
 	now := ro.peers.memberListOf(ctx, url, again, own)
 	if now.differs(own) && !now.differs(theirs) && !mb.memberList().differs(own) && mb.leads(term) {
-		ro.report.otherLists.set(answer.ID, own)
+		ro.report.rule.otherLists.set(answer.ID, own)
 	}
 	return now.voters == nil || now.differs(mb.memberList())
 }
@@ -123,7 +123,7 @@ func (ro *roster) markOtherLists(mb *member, members []Member) {
 	}
 	own := mb.memberList()
 	for i := range members {
-		if m := &members[i]; ro.report.otherLists.has(m.ID, own) {
+		if m := &members[i]; ro.report.rule.otherLists.has(m.ID, own) {
 			m.Healthy = false
 			m.Unfit = true
 			m.Problem = otherMembersProblem
@@ -138,7 +138,7 @@ func (ro *roster) checkOwnList(ctx context.Context, mb *member) {
 	for pause := time.Duration(0); await.Sleep(ctx, pause); pause = min(pause+moverLook, tendEvery) {
 		status := ro.report.Status()
 		if status.IsLeader {
-			ro.report.otherLists.clear(self)
+			ro.report.rule.otherLists.clear(self)
 			continue
 		}
 		own := mb.memberList()
@@ -147,15 +147,15 @@ func (ro *roster) checkOwnList(ctx context.Context, mb *member) {
 			continue
 		}
 		if !own.differs(leaders) {
-			ro.report.otherLists.clear(self)
+			ro.report.rule.otherLists.clear(self)
 			return
 		}
-		if ro.report.otherLists.has(self, own) || !ro.catchUp(ctx) {
+		if ro.report.rule.otherLists.has(self, own) || !ro.catchUp(ctx) {
 			continue
 		}
 		again, ok := ro.leadersList(ctx, status, own)
 		if ok && !again.differs(leaders) && !mb.memberList().differs(own) && mb.raft.CurrentTerm() == status.Term {
-			ro.report.otherLists.set(self, own)
+			ro.report.rule.otherLists.set(self, own)
 			ro.cfg.Logger.Error("this node needs a repair: "+otherMembersProblem, "voters", own.voters)
 		}
 	}

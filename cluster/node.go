@@ -144,14 +144,14 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 		cfg: cfg, identity: id, life: life, machine: m, lead: lead, copies: n.copies, addresses: n.addresses,
 		condition: n.quotas.condition, started: time.Now(),
 	}
-	n.rule = &eligibility{cfg: cfg, identity: id, life: life, addresses: n.addresses, copies: n.copies, otherLists: &n.report.otherLists}
+	n.rule = &eligibility{cfg: cfg, identity: id, life: life, addresses: n.addresses, copies: n.copies}
 	n.report.rule = n.rule
 	n.locator = newLocator(cfg, life, n.copies)
 	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout())}
 	n.monitor = peers.NewMonitor(peers.Config{
 		Client: n.peers.Client, View: n.report.peerView, URLs: n.PeerURLs, Probe: n.locator.probeMember, Locate: n.locator.locateMember, Log: cfg.Logger,
 	})
-	n.addresses.monitor = n.monitor
+	n.rule.monitor = n.monitor
 	n.report.monitor = n.monitor
 	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, notices: notices, foundAt: n.monitor.URLOf}
 	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: lead, roster: n.roster, rule: n.rule, atRaft: p.atRaft.Load}
@@ -303,7 +303,7 @@ func (n *Node) run(p *parts) error {
 
 // startLeadingLoops starts what follows elections, does a leader's work, and makes a leader give way.
 func (n *Node) startLeadingLoops(mb *member) {
-	work := &leaderWork{cfg: &n.cfg, life: n.life, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits, tendMembers: n.members.tendMembers}
+	work := &leaderWork{cfg: &n.cfg, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits, tendMembers: n.members.tendMembers}
 	n.wg.Go(func() { mb.backoff.Run(n.life.closed) })
 	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
 	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })

@@ -30,8 +30,6 @@ type reporter struct {
 	monitor   *peers.Monitor
 	rule      *eligibility
 
-	otherLists listFindings
-
 	replayed   atomic.Bool            // see caughtUp
 	unresolved atomic.Pointer[error]  // why it waits for a name of its own; nil: it doesn't
 	forming    atomic.Pointer[string] // why it has no cluster yet; nil: it has not asked its peers
