@@ -17,35 +17,38 @@ import (
 func TestP8_ALeaderWithoutDescriptorsLetsOthersServe(t *testing.T) {
 	t.Parallel()
 	c := testtools.StartStable(t)
-	c.AwaitHealthy()
-	sick := c.Leader()
-	healthy := c.Follower()
 	token := c.API.Acquire("job", time.Hour)
-	api, err := client.New([]string{sick.URL()}, client.WithPatience(time.Second))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer api.Close()
-	value := make([]byte, 500_000)
-	write := func() error {
-		_, err := api.Put(t.Context(), "k", value, client.Write{Token: token})
-		return err
-	}
-	poll.Eventually(t, "the client has a connection", func() bool { return write() == nil })
+	// A leader that needs a new connection first loses office for that, and the fault has not landed.
+	poll.Eventually(t, "a leader's log can't grow", func() bool {
+		c.AwaitHealthy()
+		sick, healthy := c.Leader(), c.Follower()
+		api, err := client.New([]string{sick.URL()}, client.WithPatience(time.Second))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer api.Close()
+		writes := func() bool {
+			_, err := api.Put(t.Context(), "k", make([]byte, 500_000), client.Write{Token: token})
+			return err == nil
+		}
+		poll.Eventually(t, "the client has a connection", writes)
+		before := len(sick.Logs())
 
-	restore := forbidNewDescriptors(t, sick)
-	wins := strings.Count(sick.Logs(), "election won")
-	poll.Eventually(t, "the leader's log can't grow", func() bool {
-		return write() != nil && strings.Contains(sick.Logs(), "failed to commit logs")
-	})
+		defer forbidNewDescriptors(t, sick)()
+		for i := 0; i < 200 && writes(); i++ {
+		}
+		if !strings.Contains(sick.Logs()[before:], "failed to commit logs") {
+			return false
+		}
 
-	poll.Eventually(t, "the others serve", func() bool {
-		return healthy.Do("POST", "/v1/leases/after/acquire", `{"holder":"test","ttl_ms":1000}`).Status == 200
+		poll.Eventually(t, "the others serve", func() bool {
+			return healthy.Do("POST", "/v1/leases/after/acquire", `{"holder":"test","ttl_ms":1000}`).Status == 200
+		})
+		if strings.Contains(sick.Logs()[before:], "election won") {
+			t.Error("the sick node has won again")
+		}
+		return true
 	})
-	if again := strings.Count(sick.Logs(), "election won") - wins; again > 0 {
-		t.Errorf("the sick node has won %d more elections", again)
-	}
-	restore()
 	c.AwaitHealthy()
 }
 

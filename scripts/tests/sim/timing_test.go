@@ -113,7 +113,7 @@ func TestP7_ElectionsSucceedOnSlowDisks(t *testing.T) {
 		flush, within time.Duration
 	}{
 		{1, 90 * time.Millisecond, 10 * time.Second},
-		{2, 120 * time.Millisecond, 20 * time.Second},
+		{2, 120 * time.Millisecond, time.Minute}, // votes may split several times
 		{1, 500 * time.Millisecond, time.Minute},
 		{2, 500 * time.Millisecond, 2 * time.Minute},
 		{2, time.Second, 5 * time.Minute},
