@@ -51,8 +51,11 @@ class Pool:
         self._close_outdated(tls)
         candidates = self._to(address)
         if priority is Priority.WAITER:
-            oldest = clock.after(clock.clocks(), -_WAITER_IDLE_SECONDS)
-            candidates = [idle for idle in candidates[:-1] if clock.until(idle.since, oldest) > 0]
+            candidates = candidates[:-1]
+            cutoff = clock.after(clock.clocks(), -_WAITER_IDLE_SECONDS)
+            for idle in candidates:
+                if clock.until(idle.since, cutoff) <= 0:
+                    self._close(idle)
         for idle in candidates:
             if _may_use(idle, priority) and self._claim(idle):
                 return idle.socket

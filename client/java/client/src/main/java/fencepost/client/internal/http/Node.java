@@ -156,10 +156,14 @@ public final class Node {
         checking.lock();
         try {
             Connection connection = firstUsable();
-            if (connection == null || purpose == Purpose.WAIT && connection.idleMs() >= WAITER_IDLE_MS) {
+            if (connection == null || !idle.remove(connection)) {
                 return null;
             }
-            return idle.remove(connection) ? connection : null;
+            if (purpose == Purpose.WAIT && connection.idleMs() >= WAITER_IDLE_MS) {
+                connection.close(); // the wait's new connection replaces it
+                return null;
+            }
+            return connection;
         } finally {
             checking.unlock();
         }
