@@ -103,6 +103,27 @@ func TestP8_AWinnerThatServesBrieflyDoesNotWinAgain(t *testing.T) {
 	})
 }
 
+// Behind a firewall, the node is a candidate that hears of no leader.
+func TestARestartedLeaderAbstainsUntilASuccessorHasCommitted(t *testing.T) {
+	inCalmWorld(t, Options{Seed: 1}, func(t *testing.T, w *world, leader *host) {
+		problem := func() string {
+			w.net.firewall(leader.name).cut()
+			defer w.net.firewall(leader.name).heal()
+			w.must(leader.start())
+			time.Sleep(4 * w.config.Heartbeat)
+			return leader.up.Load().node.PeerStatus().Problem
+		}
+		leader.crash()
+		if got := problem(); !strings.Contains(got, "before its restart") {
+			t.Errorf("after its restart, it reports %q", got)
+		}
+		w.awaitCalm()
+		if got := problem(); got != "" {
+			t.Errorf("after it has followed a successor, it reports %q", got)
+		}
+	})
+}
+
 // Both others answer it, but they don't reach each other.
 func TestP8_AnAbstentionEndsIfNobodyElseBeginsATerm(t *testing.T) {
 	outages(t, Options{}, 5*time.Second, func(t *testing.T, w *world, leader *host) ([]*host, func()) {
