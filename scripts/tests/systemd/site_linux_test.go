@@ -146,7 +146,7 @@ func commandsAfter(t *testing.T, page, text, prompt string) string {
 	t.Helper()
 	var script string
 	for line := range strings.Lines(blockAfter(t, page, text)) {
-		if command, ok := strings.CutPrefix(line, prompt+" "); ok {
+		if command, ok := strings.CutPrefix(line, prompt+" "); ok || strings.HasSuffix(script, "&&\n") {
 			script += command
 		}
 	}

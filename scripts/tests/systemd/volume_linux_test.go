@@ -37,7 +37,11 @@ func TestDataOnAVolumeFromFstab(t *testing.T) {
 	m.write("/etc/systemd/system/late-disk.service", "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nRemainAfterExit=yes\n"+
 		"ExecStart=sh -c 'until test -e /root/disk-is-there; do sleep 0.2; done'\n")
 	m.write("/etc/fstab", "/volume /var/lib/fencepost none bind,nofail,x-systemd.requires=late-disk.service 0 0\n")
-	m.run("touch disk-is-there\n" + commandsAfter(t, volumesPage, "### Move a node's data to a volume", "n1$"))
+	move := commandsAfter(t, volumesPage, "### Move a node's data to a volume", "n1$")
+	m.run("touch disk-is-there\n" + move)
+	if _, err := m.try(move); err == nil {
+		t.Fatal("a repeated move has put the outdated data back")
+	}
 	s.awaitHealthy()
 	m.want("stat -c '%U %a' /volume; ls -d /volume/lost+found /volume/node.json", "fencepost 700\n/volume/lost+found\n/volume/node.json")
 
