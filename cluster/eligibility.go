@@ -45,21 +45,29 @@ type eligibility struct {
 
 // A failure is the last term that this node has won and then given up or lost; 0: none.
 type failure struct {
-	term uint64
-	at   time.Time
-	why  string
+	term    uint64
+	at      time.Time
+	why     string
+	atLeast time.Duration // for how long it abstains although the others seem unable to win
 }
 
 // abstain has this node let the others go first after a term. It would often win again: its log
 // is the longest, its followers still refuse other candidates, and its disk may be quicker.
 func (e *eligibility) abstain(term uint64, why string) {
-	e.failed.Store(&failure{term, time.Now(), why})
+	f := &failure{term: term, at: time.Now(), why: why}
+	if api, _ := e.monitor.Unreached(); api != "" { // it may not see the others' terms, so it waits longer after each win
+		f.atLeast = 10 * e.cfg.Election
+		if last := e.failed.Load(); last != nil && last.term != term && time.Since(last.at) < 2*maxAbstention {
+			f.atLeast = max(f.atLeast, min(2*last.atLeast, maxAbstention))
+		}
+	}
+	e.failed.Store(f)
 }
 
 // noteStepDown spares a proven leader without a known fault, which may just have been cut off for a moment.
 func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
 	why := e.appendProblem()
-	if e.failed.Load().term != term && (why != "" || led < provenElections*e.cfg.Election) {
+	if why != "" || e.failed.Load().term != term && led < provenElections*e.cfg.Election {
 		e.abstain(term, cmp.Or(why, "it lost leadership soon after it had won"))
 	}
 }
@@ -80,11 +88,12 @@ func (e *eligibility) whyNotStand() string {
 
 // abstentionProblem holds until a later leader has committed, unless the others can't do without this node.
 func (e *eligibility) abstentionProblem(mb *member) string {
-	if mb == nil || mb.raft.State() != raft.Candidate || mb.backoff.Idle() || e.monitor.Indispensable() {
+	f := e.failed.Load()
+	if mb == nil || mb.raft.State() != raft.Candidate || f.term == 0 || e.appliedTerm.Load() > f.term {
 		return ""
 	}
-	f := e.failed.Load()
-	if f.term == 0 || e.appliedTerm.Load() > f.term || time.Since(f.at) > maxAbstention {
+	needed := mb.backoff.Idle() || e.monitor.Indispensable()
+	if waited := time.Since(f.at); waited > maxAbstention || needed && waited >= f.atLeast {
 		return ""
 	}
 	return "it lets the others stand for election first: " + f.why

@@ -207,3 +207,26 @@ func losesEntries(h *host) {
 	}
 	whileLeading(h)
 }
+
+// Behind a firewall, a former leader gets no request for its vote, so the others seem idle to it.
+func TestP8_AnUnreachableWinnerWaitsLongerEachTime(t *testing.T) {
+	inCalmWorld(t, Options{}, func(t *testing.T, w *world, leader *host) {
+		others := w.others(leader)
+		for _, l := range w.across(others[:1], others[1:]) {
+			l.cut()
+		}
+		w.net.firewall(leader.name).cut()
+		lastTerm, _ := leader.leads()
+		lastWin := time.Now()
+		w.expect(5*time.Minute, "it waits for half a minute, and still gets its turn", func() bool {
+			term, leads := leader.leads()
+			if !leads || term == lastTerm {
+				return false
+			}
+			waited := time.Since(lastWin)
+			lastTerm = term
+			lastWin = time.Now()
+			return waited > 30*time.Second
+		})
+	})
+}
