@@ -89,6 +89,11 @@ func (s *onceSuccess) send(ctx context.Context) (decided bool) {
 		return false
 	}
 	if !undecided {
+		// Only the cluster's decision on the write clears a doubt. A 403, for example, says nothing about earlier calls.
+		decision := refused && (refusal.Code == CodeStaleToken || refusal.Code == CodeVersionMismatch)
+		if err != nil && !decision && errors.Is(s.err, ErrUnknown) {
+			err = fmt.Errorf("%w; then: %w", s.err, err)
+		}
 		s.err = err
 		return true
 	}

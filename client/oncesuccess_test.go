@@ -51,3 +51,19 @@ func TestASuccessIsRetriedWhileItsLeaseLasts(t *testing.T) {
 		})
 	}
 }
+
+func TestARejectionLeavesTheOutcomeOfASuccessUnknown(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t)
+		c, network := connect(t, nodes)
+		forbidden := says(refuse(403, `{"title":"forbidden","status":403,"code":"forbidden"}`))
+		defer time.AfterFunc(time.Second, func() { network.set(forbidden) }).Stop()
+		_, _, err := c.DoOnce(t.Context(), "job", Once{For: "a"}, func(context.Context, *Lease, OnceRun) error {
+			network.set(answerLost)
+			return nil
+		}, TTL(time.Hour))
+		if !errors.Is(err, ErrNotRecorded) || !errors.Is(err, ErrUnknown) {
+			t.Errorf("got %v, want an unknown outcome", err)
+		}
+	})
+}
