@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -59,7 +61,7 @@ func newJobsCommand(env *environment) *cobra.Command {
 
 // listJobs prints the jobs. Unless maxAge is 0, it also checks them.
 func (e *environment) listJobs(ctx context.Context, c *client.Client, prefix string, maxAge time.Duration) error {
-	all, cut := jobs.Find(ctx, c, prefix, e.readablePrefixes(ctx))
+	all, cut := e.findJobs(ctx, c, prefix)
 	if exit.Code(cut) == exit.Usage {
 		return cut
 	}
@@ -87,6 +89,20 @@ func (e *environment) listJobs(ctx context.Context, c *client.Client, prefix str
 		return fmt.Errorf("no success in the last %s for %d of %d jobs: %s", maxAge, len(overdue), len(all), firstTitles(overdue))
 	}
 	return nil
+}
+
+// findJobs asks twice what the caller may read, because only the search outlasts an outage.
+func (e *environment) findJobs(ctx context.Context, c *client.Client, prefix string) ([]jobs.Job, error) {
+	skip := func(key string) { e.warn("%q is left out: it is a damaged record, or none", key) }
+	readable := e.readablePrefixes(ctx)
+	found, err := jobs.Find(ctx, c, prefix, readable, skip)
+	if refusal, ok := errors.AsType[*client.Error](err); !ok || refusal.Code != client.CodeForbidden {
+		return found, err
+	}
+	if now := e.readablePrefixes(ctx); !slices.Equal(now, readable) {
+		return jobs.Find(ctx, c, prefix, now, skip)
+	}
+	return found, err
 }
 
 func (e *environment) printJobs(list []jobs.Job, now time.Time, complete bool) error {

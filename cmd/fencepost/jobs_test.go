@@ -55,7 +55,7 @@ func TestJobsShowsWhatTheCallerMayRead(t *testing.T) {
 
 	const mail = `b \(mail\) +started .*at most once\)\n`
 	at := c.Endpoints()
-	wantJobs(t, at, as["team"], exitDone, `SUCCESS\nb +failed +web2 .*ago.*ago\)\na/hung +running  .*never\n`+mail+`a/fine +succeeded .*\n.*any wait`)
+	wantJobs(t, at, as["team"], exitDone, `SUCCESS\nb +failed +web2 .*ago.*ago\)\na/hung +running  .*never\n`+mail+`a/fine +succeeded .*\n.*note" is left out.*\n.*any wait`)
 	wantJobs(t, at, as["auditor"], exitDone, `SUCCESS\na/hung +running or failed .*\n`+mail+`Ages`)
 	wantJobs(t, at, "b"+as["auditor"], exitDone, `SUCCESS\n`+mail+`Ages`)
 	wantJobs(t, at, "--max-age 1h"+as["stranger"], exitUnavailable, `forbidden`)
@@ -120,6 +120,19 @@ func TestJobsWhileTheClusterChanges(t *testing.T) {
 			"GET /v1/kv/db/once": record("done", 1),
 		})
 		wantJobs(t, n.URL, "--max-age 1h -o json", exitUnavailable, `(?s)"complete": false.*cut short.*forbidden`)
+	})
+	t.Run("a team needs no prefix after an outage", func(t *testing.T) {
+		n := newFakeNode(t, map[string]http.HandlerFunc{
+			"GET /v1/whoami":     inTurn(problemAnswer(wire.Problem{Code: wire.CodeNotReady}), jsonAnswer(wire.Caller{Read: []string{"d"}})),
+			"GET /v1/kv":         inTurn(problemAnswer(wire.Problem{Code: wire.CodeForbidden}), jsonAnswer(wire.Keys{Keys: keys})),
+			"GET /v1/kv/db/once": record("done", 1),
+		})
+		wantJobs(t, n.URL, "", exitDone, `db +succeeded`)
+	})
+	t.Run("a damaged record is named", func(t *testing.T) {
+		damaged := jsonAnswer(keyDocument{Key: "db/once", Version: 1, Value: new([]byte("{}"))})
+		n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/kv": jsonAnswer(wire.Keys{Keys: keys}), "GET /v1/kv/db/once": damaged})
+		wantJobs(t, n.URL, "", exitDone, `"db/once" is left out`)
 	})
 	t.Run("a proxy's 404 hides no job", func(t *testing.T) {
 		n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/kv": jsonAnswer(wire.Keys{Keys: keys}), "GET /v1/kv/db/once": http.NotFound})

@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	maxJobs  = 100_000
-	pageKeys = 1000
+	maxJobs    = 100_000
+	pageKeys   = 1000
+	maxSkipped = 10
 	// readers is how many records are read at once.
 	readers = 8
 	// maxRereads is how often a record may change while its lease is read, before the state is left open.
@@ -28,7 +29,8 @@ const (
 
 // Find returns the jobs whose records begin with prefix, unfinished ones first. readable has the prefixes that the
 // caller may read. With an error, Find returns the jobs that it has found until then.
-func Find(ctx context.Context, c *client.Client, prefix string, readable []string) ([]Job, error) {
+// It calls skip for the first keys that have only the name of a record.
+func Find(ctx context.Context, c *client.Client, prefix string, readable []string, skip func(key string)) ([]Job, error) {
 	prefixes := lastruns.Within(prefix, readable)
 	if len(prefixes) == 0 {
 		prefixes = []string{prefix} // the refusal says what is missing
@@ -54,6 +56,9 @@ func Find(ctx context.Context, c *client.Client, prefix string, readable []strin
 	close(candidates)
 	reading.Wait()
 	s.failOn(err)
+	for _, key := range s.skipped {
+		skip(key)
+	}
 	sortUnfinishedFirst(s.jobs)
 	return s.jobs, s.err
 }
@@ -64,9 +69,10 @@ type search struct {
 	readable []string
 	cancel   context.CancelFunc
 
-	mu   sync.Mutex // guards jobs and err
-	jobs []Job
-	err  error
+	mu      sync.Mutex // guards jobs, err and skipped
+	skipped []string
+	jobs    []Job
+	err     error
 }
 
 // failOn ends the search at its first error.
@@ -87,6 +93,14 @@ func (s *search) add(job Job) error {
 	}
 	s.jobs = append(s.jobs, job)
 	return nil
+}
+
+func (s *search) noteSkipped(key string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.skipped) < maxSkipped {
+		s.skipped = append(s.skipped, key)
+	}
 }
 
 // list sends the keys that look like records. It fetches no values.
@@ -126,6 +140,7 @@ func (s *search) read(ctx context.Context, job Job) error {
 		}
 		runs := lastruns.Parse(key.Value)
 		if len(runs) == 0 {
+			s.noteSkipped(job.Key)
 			return nil
 		}
 		job.setRuns(runs)
