@@ -98,8 +98,11 @@ keep() {
 # run COMMAND... keeps the lease while the command runs.
 run() {
   keep
-  # A command in the background would read /dev/null, so it gets our input through a copy.
-  { FENCEPOST_TOKEN=$token "$@" <&7 7<&- & } 7<&0
+  # A command in the background would read /dev/null, so it gets our input through an unused descriptor.
+  for fd in 3 4 5 6 7 8 9; do
+    (: <&"$fd") 2>/dev/null || break
+  done
+  eval "{ FENCEPOST_TOKEN=\$token \"\$@\" <&$fd $fd<&- & } $fd<&0"
   worker=$!
   while kill -0 "$worker" 2>/dev/null; do
     keep

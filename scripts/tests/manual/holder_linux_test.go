@@ -158,8 +158,9 @@ func TestTheShellHolderPassesItsInputOn(t *testing.T) {
 	testtools.Need(t, "curl", "jq")
 	_, _, env := nodeBehindProxy(t)
 	for line, want := range map[string]string{
-		`echo rows | sh -c "$0" holder.sh job 1 cat`: "rows\nfinished step 1",
-		`sh -c "$0" holder.sh job 1 cat <&-`:         "finished step 1",
+		`echo rows | sh -c "$0" holder.sh job 1 cat`:                          "rows\nfinished step 1",
+		`sh -c "$0" holder.sh job 1 sh -c 'echo a >&3; echo b >&7' 3>&1 7>&1`: "a\nb\nfinished step 1",
+		`sh -c "$0" holder.sh job 1 cat <&-`:                                  "finished step 1",
 	} {
 		cmd := exec.Command("sh", "-c", line, checkout.Read(t, "examples/http/holder.sh"))
 		cmd.Env = append(env, "TTL_MS=3600000")
