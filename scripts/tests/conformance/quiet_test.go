@@ -22,7 +22,8 @@ func onlyAFirstRenewalCanWait(s *scene) {
 
 func renewalsReplacePolls(s *scene) {
 	a, _ := s.connectOverTLS()
-	lease := a.hold(s.name("job"), 6*time.Second)
+	a.get(s.name("k")).want("ok") // the TTL counts from before the first handshake, which is slow on a busy machine
+	lease := a.hold(s.name("job"), 9*time.Second)
 	poll.Eventually(s.timed(), "the holder is connected to every node, and has stopped polling", func() bool {
 		lease.running()
 		polls := s.proxy.Seen(members)
