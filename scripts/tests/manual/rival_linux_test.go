@@ -68,7 +68,9 @@ func TestPastedCommandsStopAtARefusal(t *testing.T) {
 			if rivals[name] == 0 {
 				rivals[name] = api.Acquire(name, time.Hour)
 			}
-			out := runRefused(t, proxy, env, "set -x\n"+block.Text[strings.Index(block.Text, found[0]):])
+			commands := block.Text[strings.Index(block.Text, found[0]):]
+			commands = strings.ReplaceAll(commands, "--wait forever", "--wait 0s") // the rival never releases
+			out := runRefused(t, proxy, env, "set -x\n"+commands)
 			if len(tracedCall.FindAllString(out, -1)) != 1 || strings.Contains(out, fmt.Sprintf(`"token":%d`, rivals[name])) {
 				t.Errorf("%s goes on after a refusal, or gets the rival's token:\n%s", page, out)
 			}
