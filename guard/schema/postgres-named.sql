@@ -41,40 +41,42 @@ BEGIN
         {tables}
       ) named (action, name, by_column) LOOP
         -- lock_timeout limits each wait, not their sum. So lock the tables whose triggers will change one by one, parents first.
-        FOR member IN SELECT relation
-          FROM fencepost.root(step.target) root, fencepost.kept_resource(root) id, decode('00', 'hex') nul,
-            fencepost.family(root) WITH ORDINALITY f (relation, rank),
-            LATERAL (SELECT count(*) AS present, count(*) FILTER (WHERE (tgenabled = 'A' OR tgenabled = 'O' AND tgname <> 'fencepost_fence')
-                AND tgargs = convert_to(id, getdatabaseencoding()) || nul || coalesce(convert_to(step.by_column, getdatabaseencoding()) || nul, '')) AS intact
-              FROM pg_trigger WHERE tgrelid = relation AND tgname IN ('fencepost_fence', 'fencepost_guarded', 'fencepost_guarded_row')) triggers
-          WHERE attempt > 1 AND CASE step.action WHEN 'protect' THEN intact < 3 ELSE present > 0 END ORDER BY rank
-        LOOP
-          BEGIN
-            EXECUTE format('LOCK ONLY %s IN %s MODE NOWAIT', member, step.lock_mode);
-          EXCEPTION WHEN insufficient_privilege OR wrong_object_type OR undefined_table THEN -- then the change itself tries
-          WHEN lock_not_available THEN
-            IF spent >= budget OR EXISTS (
-              SELECT FROM pg_locks GROUP BY pid
-                HAVING bool_or(database = (SELECT oid FROM pg_database WHERE datname = current_database())) AND (
-                  -- A session in our way waits, perhaps for us. If we hold a weaker lock here, one that begins to wait fails at once.
-                  bool_or(relation = member AND mode <> 'SIReadLock' AND (step.action = 'unprotect' OR mode NOT IN ('AccessShareLock', 'RowShareLock')))
-                    AND (bool_or(NOT granted) OR pid = pg_backend_pid())
-                  -- A session is about to look for a deadlock, and the one in our way could close the cycle during our wait.
-                  OR clock_timestamp() - min(waitstart) BETWEEN 0.6 * detection AND 1.5 * detection)) THEN
-              RAISE;
-            END IF;
-            PERFORM set_config('lock_timeout', ceil(1000 * extract(epoch FROM budget - spent))::text, true);
-            began := clock_timestamp();
+        IF attempt > 1 THEN
+          FOR member IN SELECT relation
+            FROM fencepost.root(step.target) root, fencepost.kept_resource(root) id, decode('00', 'hex') nul,
+              fencepost.family(root) WITH ORDINALITY f (relation, rank),
+              LATERAL (SELECT count(*) AS present, count(*) FILTER (WHERE (tgenabled = 'A' OR tgenabled = 'O' AND tgname <> 'fencepost_fence')
+                  AND tgargs = convert_to(id, getdatabaseencoding()) || nul || coalesce(convert_to(step.by_column, getdatabaseencoding()) || nul, '')) AS intact
+                FROM pg_trigger WHERE tgrelid = relation AND tgname IN ('fencepost_fence', 'fencepost_guarded', 'fencepost_guarded_row')) triggers
+            WHERE CASE step.action WHEN 'protect' THEN intact < 3 ELSE present > 0 END ORDER BY rank
+          LOOP
             BEGIN
-              EXECUTE format('LOCK ONLY %s IN %s MODE', member, step.lock_mode);
-            EXCEPTION WHEN lock_not_available THEN
-              spent := budget;
-              RAISE;
+              EXECUTE format('LOCK ONLY %s IN %s MODE NOWAIT', member, step.lock_mode);
+            EXCEPTION WHEN insufficient_privilege OR wrong_object_type OR undefined_table THEN -- then the change itself tries
+            WHEN lock_not_available THEN
+              IF spent >= budget OR EXISTS (
+                SELECT FROM pg_locks GROUP BY pid
+                  HAVING bool_or(database = (SELECT oid FROM pg_database WHERE datname = current_database())) AND (
+                    -- A session in our way waits, perhaps for us. If we hold a weaker lock here, one that begins to wait fails at once.
+                    bool_or(relation = member AND mode <> 'SIReadLock' AND (step.action = 'unprotect' OR mode NOT IN ('AccessShareLock', 'RowShareLock')))
+                      AND (bool_or(NOT granted) OR pid = pg_backend_pid())
+                    -- A session is about to look for a deadlock, and the one in our way could close the cycle during our wait.
+                    OR clock_timestamp() - min(waitstart) BETWEEN 0.6 * detection AND 1.5 * detection)) THEN
+                RAISE;
+              END IF;
+              PERFORM set_config('lock_timeout', ceil(1000 * extract(epoch FROM budget - spent))::text, true);
+              began := clock_timestamp();
+              BEGIN
+                EXECUTE format('LOCK ONLY %s IN %s MODE', member, step.lock_mode);
+              EXCEPTION WHEN lock_not_available THEN
+                spent := budget;
+                RAISE;
+              END;
+              spent := spent + (clock_timestamp() - began);
+              PERFORM set_config('lock_timeout', '1', true);
             END;
-            spent := spent + (clock_timestamp() - began);
-            PERFORM set_config('lock_timeout', '1', true);
-          END;
-        END LOOP;
+          END LOOP;
+        END IF;
         IF step.action = 'protect' THEN
           PERFORM fencepost.protect(step.target, step.by_column::name);
         ELSE
