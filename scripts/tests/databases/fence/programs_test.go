@@ -162,8 +162,8 @@ func (j *job) output() string { return strings.Join(j.Written(), "\n") }
 
 func (j *job) kill() {
 	if !j.killed {
+		j.Cmd.Process.Kill() // first, or lock could see its command end, and release the lease
 		syscall.Kill(-j.group, syscall.SIGKILL)
-		j.Cmd.Process.Kill()
 	}
 	j.killed = true
 }
