@@ -2564,8 +2564,8 @@ export interface components {
         };
     };
     parameters: {
-        /** @description The renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. */
-        "Fencepost-Can-Wait": boolean;
+        /** @description true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. Other values are ignored. */
+        "Fencepost-Can-Wait": string;
         /** @description local: a follower redirects to the leader instead of forwarding. */
         "Fencepost-Route": "local";
         /** @description latest: the token must be on record. held: its lease must be live too. */
@@ -4348,7 +4348,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description The renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. */
+                /** @description true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. Other values are ignored. */
                 "Fencepost-Can-Wait"?: components["parameters"]["Fencepost-Can-Wait"];
                 /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
@@ -4520,7 +4520,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description The renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. */
+                /** @description true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. Other values are ignored. */
                 "Fencepost-Can-Wait"?: components["parameters"]["Fencepost-Can-Wait"];
                 /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
