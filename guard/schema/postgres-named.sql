@@ -9,6 +9,10 @@ DECLARE
   -- An earlier statement's locks can't be released.
   has_locks boolean := EXISTS (SELECT FROM pg_locks JOIN fencepost.tables t ON t.relation = pg_locks.relation
     WHERE pid = pg_backend_pid() AND mode IN ('ShareRowExclusiveLock', 'AccessExclusiveLock'));
+  -- An upgrade leaves out a busy table's fencepost_fence: see fencepost.put_fence_trigger.
+  upgrading boolean := EXISTS (SELECT FROM pg_locks
+    WHERE pid = pg_backend_pid() AND relation = 'fencepost.sessions'::regclass AND mode = 'AccessExclusiveLock');
+  required  text[] := ARRAY['fencepost_guarded', 'fencepost_guarded_row'] || CASE WHEN NOT upgrading THEN ARRAY['fencepost_fence'] END;
   -- A session looks for a deadlock once, after it has waited this long, and fails if it finds one.
   detection interval := current_setting('deadlock_timeout');
   -- How long the set-up may wait in all while it holds a table.
@@ -45,10 +49,12 @@ BEGIN
           FOR member IN SELECT relation
             FROM fencepost.root(step.target) root, fencepost.kept_resource(root) id, decode('00', 'hex') nul,
               fencepost.family(root) WITH ORDINALITY f (relation, rank),
-              LATERAL (SELECT count(*) AS present, count(*) FILTER (WHERE (tgenabled = 'A' OR tgenabled = 'O' AND tgname <> 'fencepost_fence')
+              pg_has_role((SELECT relowner FROM pg_class WHERE oid = relation), 'USAGE') owned, -- only an owner can ENABLE ALWAYS
+              LATERAL (SELECT count(*) AS present, count(*) FILTER (WHERE tgname = ANY (required)
+                  AND (tgenabled = 'A' OR tgenabled = 'O' AND (tgname <> 'fencepost_fence' OR NOT owned))
                   AND tgargs = convert_to(id, getdatabaseencoding()) || nul || coalesce(convert_to(step.by_column, getdatabaseencoding()) || nul, '')) AS intact
                 FROM pg_trigger WHERE tgrelid = relation AND tgname IN ('fencepost_fence', 'fencepost_guarded', 'fencepost_guarded_row')) triggers
-            WHERE CASE step.action WHEN 'protect' THEN intact < 3 ELSE present > 0 END ORDER BY rank
+            WHERE CASE step.action WHEN 'protect' THEN intact < cardinality(required) ELSE present > 0 END ORDER BY rank
           LOOP
             BEGIN
               EXECUTE format('LOCK ONLY %s IN %s MODE NOWAIT', member, step.lock_mode);
@@ -57,9 +63,11 @@ BEGIN
               IF spent >= budget OR EXISTS (
                 SELECT FROM pg_locks GROUP BY pid
                   HAVING bool_or(database = (SELECT oid FROM pg_database WHERE datname = current_database())) AND (
-                    -- A session in our way waits, perhaps for us. If we hold a weaker lock here, one that begins to wait fails at once.
+                    -- A session in our way waits, perhaps for us.
                     bool_or(relation = member AND mode <> 'SIReadLock' AND (step.action = 'unprotect' OR mode NOT IN ('AccessShareLock', 'RowShareLock')))
-                      AND (bool_or(NOT granted) OR pid = pg_backend_pid())
+                      AND bool_or(NOT granted)
+                    -- We hold a weaker lock here, so a session in our way that began to wait for it would fail at once.
+                    OR bool_or(relation = member) AND pid = pg_backend_pid()
                     -- A session is about to look for a deadlock, and the one in our way could close the cycle during our wait.
                     OR clock_timestamp() - min(waitstart) BETWEEN 0.6 * detection AND 1.5 * detection)) THEN
                 RAISE;

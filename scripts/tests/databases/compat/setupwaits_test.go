@@ -23,6 +23,9 @@ func TestCompatSetUpOfBusyTables(t *testing.T) {
 		"a job has queued":            besideQueuedJob,
 		"a cycle closes later":        besideLateCycle,
 		"the waits share their limit": waitsShareTheirLimit,
+		"a table was read earlier":    migrationHasReadTheTable,
+		"an upgrade skips a table":    upgradeSkipsBusyTable,
+		"another owner's table":       skipsAnotherOwnersTable,
 	} {
 		count++
 		t.Run(name, func(t *testing.T) {
@@ -173,4 +176,57 @@ func waitsShareTheirLimit(p *shop.Shop) {
 	if got := p.Number(p.Observer, "SELECT last_value FROM drops"); got <= triggers {
 		p.T.Errorf("%d triggers were dropped: the set-up kept its locks through all waits", got)
 	}
+}
+
+// If the set-up waited for a table that its migration has read, the job's TRUNCATE would fail at once.
+func migrationHasReadTheTable(p *shop.Shop) {
+	p.SetUp(setUpOf(p, "a@"))
+	p.Client(`\connect `+p.Database+"\n"+countAttempts, "")
+	job := p.Begin("DELETE FROM b@")
+	jobDone := inBackground(p, job, failIfAwaited)
+
+	p.SetUp(p.SQL("LOCK a@; TABLE b@;") + p.Dialect.Plain(setUpOf(p, "c@", "b@")))
+
+	p.Want(<-jobDone, "")
+	wantProtected(p, 3)
+}
+
+const (
+	// Each attempt that protects a table alters it once.
+	countAttempts = `CREATE SEQUENCE attempts; GRANT ALL ON attempts TO PUBLIC;
+CREATE FUNCTION count_attempt() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
+	PERFORM nextval('public.attempts') WHERE current_setting('lock_timeout') = '1ms'; END $$;
+CREATE EVENT TRIGGER count_attempt ON ddl_command_end WHEN TAG IN ('ALTER TABLE') EXECUTE FUNCTION count_attempt()`
+	// The first attempt's CREATE TRIGGER waits for a millisecond.
+	failIfAwaited = `DO $$ DECLARE attempt int := 0; BEGIN
+	WHILE attempt < 4 LOOP
+		ASSERT attempt < 2 OR NOT EXISTS (SELECT FROM pg_locks WHERE relation = 'b@'::regclass AND NOT granted), 'the set-up waits';
+		PERFORM pg_sleep(0.005);
+		SELECT last_value INTO attempt FROM attempts;
+	END LOOP; END $$; COMMIT`
+)
+
+// skipsBusyTable has table b force a second attempt, while table a stays busy.
+func skipsBusyTable(p *shop.Shop, earlier string) {
+	p.Begin("LOCK a@ IN ROW EXCLUSIVE MODE")
+	writer := p.Begin("DELETE FROM b@")
+	setUp := startSetUp(p, p.SQL("SET lock_timeout = '30s';"+earlier)+p.Dialect.Plain(setUpOf(p, "a@", "b@")))
+
+	p.Want(p.Exec(writer, "COMMIT"), "")
+
+	p.Want(<-setUp, "")
+	wantProtected(p, 2)
+}
+
+// An upgrade from before 0.4.0 locks fencepost.sessions, and adds fencepost_fence only to free tables.
+func upgradeSkipsBusyTable(p *shop.Shop) {
+	p.SetUp(setUpOf(p, "a@") + p.SQL("DROP TRIGGER fencepost_fence ON a@;"))
+	skipsBusyTable(p, "LOCK fencepost.sessions;")
+}
+
+// Only its owner can change how a table's trigger is enabled.
+func skipsAnotherOwnersTable(p *shop.Shop) {
+	p.Client(`\connect `+p.Database+p.SQL("\nALTER TABLE a@ OWNER TO CURRENT_USER; GRANT ALL ON a@ TO PUBLIC"), "")
+	p.SetUp(setUpOf(p, "a@"))
+	skipsBusyTable(p, "")
 }
