@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -21,7 +20,7 @@ type fileText struct {
 
 // parseText returns nil if the text is empty, or no YAML.
 func parseText(text string) *fileText {
-	d := yaml.NewDecoder(strings.NewReader(text))
+	d := newDecoder(text)
 	var first, second yaml.Node
 	if d.Decode(&first) != nil || len(first.Content) == 0 {
 		return nil

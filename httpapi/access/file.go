@@ -1,7 +1,6 @@
 package access
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +14,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"go.yaml.in/yaml/v3"
 )
 
 // reloadEvery is how often a changed file is looked for.
@@ -47,7 +45,7 @@ func Load(path string) (*Policy, error) {
 		return nil, fmt.Errorf("read the permissions: %w", err)
 	}
 	p := &Policy{file: parseText(string(text))}
-	d := yaml.NewDecoder(bytes.NewReader(text))
+	d := newDecoder(string(text))
 	d.KnownFields(true)
 	if err := d.Decode(p); err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s: %w", path, p.file.explain(err))

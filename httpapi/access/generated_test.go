@@ -1,7 +1,10 @@
 package access
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -52,6 +55,31 @@ func TestAValueWithoutOneMeaningIsRefused(t *testing.T) {
 	} {
 		if _, err := Load(typedFile(t, line)); err == nil {
 			t.Errorf("%s is accepted", line)
+		}
+	}
+}
+
+func TestAFileMayDeclareYAML12(t *testing.T) {
+	for _, head := range []string{"%YAML 1.2\n", "\ufeff# generated\n\n%YAML 1.2 # by a script\n"} {
+		secret := NewSecret()
+		text := head + "---\nnode_secret: " + secret + "\nprincipals:\n  p: {certificate: '%YAML 1.2'} # stays\n"
+		path := filepath.Join(t.TempDir(), "auth.yaml")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p, err := Load(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := p.Principals["p"].Certificate; got != "%YAML 1.2" {
+			t.Errorf("the value has become %q", got)
+		}
+
+		p.NodeSecret = NewSecret()
+		got, err := rewrite(text, p)
+
+		if want := strings.Replace(text, secret, p.NodeSecret, 1); err != nil || got != want {
+			t.Errorf("got %q, %v, want %q", got, err, want)
 		}
 	}
 }
