@@ -84,7 +84,7 @@ func (s *onceSuccess) send(ctx context.Context) (decided bool) {
 	failure, undecided := errors.AsType[*OutcomeError](err)
 	refusal, refused := errors.AsType[*Error](err)
 	if !undecided && refused && refusal.Status == http.StatusNotFound && refusal.Code == "" { // a proxy has lost its route
-		t.c.caller.WarnOfOutage(err)
+		t.c.caller.WarnOfLostRoute(err)
 		s.err = cmp.Or(s.err, err)
 		return false
 	}

@@ -126,14 +126,13 @@ func (c *Caller) awaitsToken(err error) bool {
 // An ingress answers so while it is being reconfigured.
 func (c *Caller) LostRoute(err error) bool {
 	refusal, ok := errors.AsType[*Refusal](err)
-	foreign := ok && refusal.Status == http.StatusNotFound && refusal.Code == "" && refusal.Node == ""
-	return foreign && c.Nodes.HasWorked()
+	return ok && refusal.noRoute() && c.Nodes.HasWorked()
 }
 
 // AwaitRoute has an attempt retried if its route is lost, and logs that.
 func (c *Caller) AwaitRoute(r *retry.Result) {
 	if !c.Config.NoRetry && c.LostRoute(r.Err) {
 		r.Temporary = true
-		c.WarnOfOutage(r.Err)
+		c.WarnOfLostRoute(r.Err)
 	}
 }

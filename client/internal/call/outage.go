@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"sync"
 	"time"
 )
@@ -39,12 +40,19 @@ type outageLog struct {
 
 // WarnOfOutage logs why a call that may go on for long gets no answer, unless that was logged recently.
 // It does not wait for the log, which may block.
-func (c *Caller) WarnOfOutage(err error) {
+func (c *Caller) WarnOfOutage(err error) { c.warn("no node is usable, still trying", err) }
+
+// WarnOfLostRoute is WarnOfOutage for a proxy's 404.
+func (c *Caller) WarnOfLostRoute(err error) {
+	c.warn("a proxy has no route to the cluster, still trying", err, "status", http.StatusNotFound)
+}
+
+func (c *Caller) warn(message string, err error, attrs ...any) {
 	isNew := c.outages.add(causeOf(err))
 	if isNew {
 		go func() { // not one of the Tasks, since Close waits for those
 			defer c.outages.written()
-			c.Log.Warn("no node is usable, still trying", "cause", err)
+			c.Log.Warn(message, append(attrs, "cause", err)...)
 		}()
 	}
 }

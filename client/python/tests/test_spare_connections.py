@@ -75,6 +75,17 @@ class Failures(Case):
         client.get("absent")
         self.assertEqual((len(first.sockets), len(second.sockets), len(second.asked("/absent"))), (1, 1, 1))
 
+    def test_a_spare_is_closed_once_the_program_needs_the_descriptors(self) -> None:
+        server, tls = self.certificate()
+        used = Relay(self, tls=server)
+        spare = Relay(self, tls=server)
+        client = Client([used.url, spare.url], tls=tls)
+        self.connect_to_all(client)
+        nodes = client._nodes
+        with unittest.mock.patch("fencepost._cluster.nodes.part_used", return_value=0.8):
+            nodes._warm(nodes.all()[0], None)
+        self.assertEqual(nodes._pool.get().addresses(), {nodes.all()[0]})
+
     def test_a_hint_costs_a_renewal_no_handshake(self) -> None:
         server, tls = self.certificate()
         urls = [Relay(self, tls=server).url for _ in range(2)]

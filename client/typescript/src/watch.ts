@@ -104,7 +104,8 @@ async function* follow(
         if (position.messages > before) outage.end();
         outage.failed(error);
         const local = error instanceof NetworkError && error.local;
-        if (node && !local) cluster.pool.failed(node, error instanceof NetworkError && error.silent);
+        const silent = error instanceof NetworkError && error.silent;
+        if (node && !local) cluster.pool.failed(node, silent || cluster.pool.mayBeMistyped(node, error));
       }
       await sleep(backoffMs(failures), scope.signal);
     }
@@ -144,7 +145,7 @@ async function* stream(
     if (response.statusCode !== 200 || !response.headers["content-type"]?.startsWith("text/event-stream")) {
       throw judge("watch", node, await node.read(response, scope.signal)).error;
     }
-    cluster.pool.worked = true;
+    cluster.pool.noteWorked(node);
     const parser = new StreamParser();
     position.newStream();
     scope.timeout(SILENCE_MS);

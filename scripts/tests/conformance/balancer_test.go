@@ -4,6 +4,7 @@ package conformance
 
 import (
 	"net/http"
+	"strings"
 	"time"
 
 	"fencepost/client"
@@ -42,7 +43,9 @@ func cutOffNodeBehindABalancer(s *scene) {
 func ingressLosesItsRoute(s *scene) {
 	from := s.index()
 	token := s.take(s.name("wanted"))
-	waiter, watcher, holder := s.connect(), s.connect(), s.connect()
+	waiter := s.connect()
+	watcher := s.connect()
+	holder := s.connect()
 	wait := waiter.ask(s.name("wanted"), time.Hour, forever)
 	s.queue(s.name("wanted"), 1)
 	poll.Eventually(s, "the waiter polls twice", func() bool { return len(s.proxy.Seen(members)) > 1 })
@@ -65,6 +68,81 @@ func ingressLosesItsRoute(s *scene) {
 	wait.token()
 	wait.finish()
 	s.sawAll(watch, from)
+}
+
+// secondEndpointHasNoRoute fails the only endpoint that the client has used, while its other one answers 404.
+// With swap, only that other one works afterwards.
+func secondEndpointHasNoRoute(failure faultproxy.Action, swap bool) func(*scene) {
+	return func(s *scene) {
+		used := s.proxy.Fronts()[0]
+		s.addFront(strings.Replace(used.Node, "127.0.0.1", "localhost", 1), nil) // so that no hint names it as the leader
+		unused := s.proxy.Fronts()[len(s.cluster.Nodes)]
+		s.proxy.Inject(members, faultproxy.ErrorPage(http.StatusNotFound))
+		noRoute := s.proxy.Inject(func(x *exchange) bool { return x.Front == unused }, faultproxy.ErrorPage(http.StatusNotFound))
+		from := s.index()
+		token := s.take(s.name("wanted"))
+		a := s.connect(fields{"endpoints": used.URL() + "," + unused.URL()})
+		watch := a.send("watch", fields{"prefix": s.prefix, "from": from})
+		watch.next(0)
+		wait := a.ask(s.name("wanted"), time.Hour, forever)
+		s.queue(s.name("wanted"), 1)
+		lease := a.hold(s.name("job"), 24*time.Second)
+
+		outage := s.proxy.Inject(func(x *exchange) bool { return x.Front == used }, failure)
+		s.proxy.Down()
+		s.must(s.proxy.Up())
+		poll.Eventually(s, "a renewal is retried", func() bool {
+			wait.running()
+			watch.running()
+			return len(s.proxy.Seen(renewals)) > 3
+		})
+		noRoute.Landed(s)
+		if got, all := len(noRoute.Hits()), len(outage.Hits()); got > all/2 {
+			s.timed().Errorf("%d requests went to the endpoint that never worked, and %d to the other", got, all)
+		}
+		if swap {
+			noRoute.Remove()
+		} else {
+			outage.Remove()
+		}
+
+		s.renewedSince(lease, time.Now())
+		lease.finish()
+		s.release(s.name("wanted"), token)
+		wait.token()
+		wait.finish()
+		s.sawAll(watch, from)
+	}
+}
+
+func batchesResumeAfterALostRoute(s *scene) {
+	a := s.connect(s.behindOneAddress())
+	batches := faultproxy.PathEndsWith("/v1/renew")
+	noRoute := s.proxy.Inject(faultproxy.First(batches), faultproxy.ErrorPage(http.StatusNotFound))
+	first := a.hold(s.name("a"), 9*time.Second)
+	second := a.hold(s.name("b"), 9*time.Second)
+	noRoute.Landed(s)
+	poll.Within(s.timed(), 40*time.Second, "the next batch comes", func() bool { return len(s.proxy.Seen(batches)) > 1 })
+	first.finish()
+	second.finish()
+}
+
+// Without a majority, no other node behind the address could do better.
+func errorsCostFewConnections(s *scene) {
+	const attempts = 10
+	a := s.connect(s.behindOneAddress())
+	refused := s.proxy.Inject(to(s.name("k")), faultproxy.Refuse(wire.CodeNoLeader))
+	get := a.get(s.name("k"))
+	poll.Eventually(s, "the client keeps trying", func() bool { return len(refused.Hits()) >= attempts })
+	refused.Remove()
+	get.want("ok")
+	connections := map[string]bool{}
+	for _, x := range refused.Hits()[:attempts] {
+		connections[x.RemoteAddr] = true
+	}
+	if len(connections) > attempts/2 {
+		s.timed().Errorf("%d attempts used %d connections", attempts, len(connections))
+	}
 }
 
 func recordOutlastsALostRoute(s *scene) {

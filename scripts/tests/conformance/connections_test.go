@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"crypto/rand"
 	"crypto/tls"
 	"slices"
 	"sync/atomic"
@@ -29,7 +30,7 @@ func (s *scene) connectOverTLS() (*adapter, *atomic.Int64) {
 
 // visitAllNodes gives the client a connection to each node, without a wait for its warm ones.
 func (s *scene) visitAllNodes(a *adapter) {
-	key := s.name("visit")
+	key := s.name("visit/" + rand.Text())
 	refused := s.proxy.Inject(to(key), faultproxy.Refuse("no_leader"))
 	get := a.get(key)
 	poll.Eventually(s, "the client tries every node", func() bool { return s.frontsWith(to(key)) == len(s.cluster.Nodes) })

@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"fmt"
 	"strings"
 	"time"
 
@@ -46,14 +47,37 @@ func renewalsReplacePolls(s *scene) {
 	lease.finish()
 }
 
-func noSparesWithFewDescriptors(s *scene) {
-	const occupy = `ulimit -n 256; for fd in {3..140}; do eval "exec $fd</dev/null"; done; exec sh -c "$0"`
+// occupyDescriptors lets the adapter start with so many of its 256 descriptors in use.
+func (s *scene) occupyDescriptors(count int) {
+	occupy := fmt.Sprintf(`ulimit -n 256; for fd in {3..%d}; do eval "exec $fd</dev/null"; done; exec sh -c "$0"`, count-1)
 	s.command = "exec bash -c '" + occupy + "' '" + strings.ReplaceAll(s.command, "'", `'\''`) + "'"
+}
+
+func noSparesWithFewDescriptors(s *scene) {
+	s.occupyDescriptors(140)
 	a, _ := s.connectOverTLS()
 	lease := a.hold(s.name("job"), time.Hour)
 	poll.Eventually(s, "the holder polls five times", func() bool { return len(s.proxy.Seen(members)) >= 5 })
 	if pinged := s.frontsWith(faultproxy.PathEndsWith("/livez")); pinged > 1 { // one may be for a slow answer
 		s.timed().Errorf("it has pinged %d nodes", pinged)
+	}
+	lease.finish()
+}
+
+func sparesAreClosed(s *scene) {
+	s.occupyDescriptors(196)
+	a, _ := s.connectOverTLS()
+	lease := a.hold(s.name("job"), time.Hour)
+	s.visitAllNodes(a)
+	onOld := s.onOpenConnections()
+	polls := len(s.proxy.Seen(members))
+	poll.Eventually(s, "the holder polls four times", func() bool { return len(s.proxy.Seen(members)) >= polls+4 })
+
+	since := time.Now()
+	s.visitAllNodes(a)
+	kept := s.frontsWith(func(x *exchange) bool { return onOld(x) && x.Arrived.After(since) })
+	if kept > 1 {
+		s.timed().Errorf("it has kept its connections to %d nodes", kept)
 	}
 	lease.finish()
 }

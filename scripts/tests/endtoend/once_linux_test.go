@@ -1,12 +1,16 @@
 package endtoend
 
 import (
+	"bytes"
+	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
 	"fencepost/scripts/testkit/cli"
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -22,7 +26,9 @@ func TestLockRecordsASuccessAfterAnOutage(t *testing.T) {
 		return cli.StartLock(t, c.Program, env, name, "--once-for", "monday", "--ttl", "10m", "--",
 			"sh", "-c", `echo ran; until [ -e "$0" ]; do sleep 0.05; done`, gate)
 	}
-	patient, signalled, limited := start("patient"), start("signalled"), start("limited", "FENCEPOST_TIMEOUT=10s")
+	patient := start("patient")
+	signalled := start("signalled")
+	limited := start("limited", "FENCEPOST_TIMEOUT=10s")
 	for _, l := range []*cli.Lock{patient, signalled, limited} {
 		l.Lines(1)
 	}
@@ -43,5 +49,29 @@ func TestLockRecordsASuccessAfterAnOutage(t *testing.T) {
 	other.WantExit(0)
 	if len(other.Written()) > 0 {
 		t.Error("the other machine has repeated the job")
+	}
+}
+
+func TestLockSaysWhyTheRecordOfAShortJobIsLate(t *testing.T) {
+	t.Parallel()
+	c := testtools.StartNodes(t, 1)
+	proxy := faultproxy.New(faultproxy.Config{HideNodes: true})
+	defer proxy.Down()
+	front := &faultproxy.Front{Node: c.Nodes[0].HTTP}
+	if err := proxy.Open(front); err != nil {
+		t.Fatal(err)
+	}
+	success := func(x *faultproxy.Exchange) bool { return bytes.Contains(x.Content, []byte(`"done"`)) }
+	var noRoute *faultproxy.Fault
+	for range 4 { // the warning is written in the background, so the job must not end at once
+		noRoute = proxy.Inject(faultproxy.First(success), faultproxy.ErrorPage(http.StatusNotFound))
+	}
+
+	l := cli.LockAt(t, c, "job", "--endpoints", front.URL(), "--once-for", "monday", "--", "true")
+	l.WantExit(0)
+
+	noRoute.Landed(t)
+	if !strings.Contains(l.Stderr.String(), "Not Found from a proxy") {
+		t.Errorf("it says %q", l.Stderr)
 	}
 }

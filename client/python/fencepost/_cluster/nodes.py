@@ -27,6 +27,7 @@ from .pacing import Pacing
 from .waiters import Waiters
 
 _RETURN_SECONDS = 10.0  # after each failure in a row, before the client goes back to a leader that has failed it
+_RECONNECT_SECONDS = 5.0  # at least, between new connections for error answers: without a majority, all clients get those
 _POLL_DELAY_SECONDS = 0.1  # a client that is gone by then needs no members
 _MAX_POLL_DELAYS = 50  # while the node's connection is busy, so that a slow node gets no handshake for a poll
 # Parts of the process's descriptors. The gap keeps a spare from being opened and closed in turn.
@@ -52,6 +53,8 @@ class Nodes:
         self.members: tuple[Address, ...] = ()
         self._at: Address | None = None
         self._failures: dict[Address, Failure] = {}  # since each last answered
+        self._worked: set[Address] = set()  # a node has answered there
+        self._reconnect_from = -math.inf
         self._leader: str | None = None  # as the last answer named it; None: no cluster has answered
         self._discovery, self._discovery_pause = Background(driver), 0.0
         self._roster = Roster(driver, credentials)
@@ -113,6 +116,8 @@ class Nodes:
 
         After a renewal or a poll, that is not worth a handshake, which all holders would make at once."""
         self._failures.pop(address, None)
+        if address not in self._worked:
+            self._worked = {address, *self._worked.intersection(self.all())}
         self._pool.get().forget_check()
         best = self._leader_instead(address, response.headers.get("fencepost-leader", ""))
         if background and best != address and best.endpoint.scheme == "https" and not self._pool.get().is_connected(best):
@@ -141,7 +146,7 @@ class Nodes:
 
     def lost_route(self, response: Response) -> bool:
         """Whether this is a proxy's 404, although the client has reached the cluster before. An ingress answers so while it is being reconfigured."""
-        return response.status == 404 and "fencepost-node" not in response.headers and self._leader is not None
+        return _has_no_route(response) and self._leader is not None
 
     def failed(self, address: Address, silence: float = 0.0) -> None:
         """Leaves an address. One that has cost so many seconds of silence is passed over for a while."""
@@ -153,14 +158,16 @@ class Nodes:
             self._at = None
         address.endpoint.refresh(soon=True)
 
-    def refused(self, address: Address) -> None:
-        """Leaves an address after an error answer. If no other is usable, it also closes the connections:
+    def refused(self, address: Address, response: Response) -> None:
+        """Leaves an address after an error answer. If no other is usable, it also closes the connections now and then:
         the address may be a load balancer's, where only a new connection reaches another node."""
-        self.failed(address)
+        may_be_mistyped = _has_no_route(response) and address not in self._worked
+        self.failed(address, math.inf if may_be_mistyped else 0.0)
         pool = self._pool.get()
         usable = pool.addresses().intersection(self.all())
         usable.update(other for other in self.configured() if other not in self._failures)
-        if not usable - {address}:
+        if not usable - {address} and monotonic() >= self._reconnect_from:
+            self._reconnect_from = monotonic() + _RECONNECT_SECONDS
             pool.close(address)
 
     def broke(self, address: Address, error: NetworkError) -> None:
@@ -241,7 +248,7 @@ class Nodes:
                 return
             if 200 < response.status < 500:
                 return  # we may not ask
-            self.refused(address)  # its list may be outdated
+            self.refused(address, response)  # its list may be outdated
 
     def _warm(self, polled: Address, took: float | None) -> None:
         pool, pacing = self._pool.get(), self.pacing.get()
@@ -266,6 +273,10 @@ class Nodes:
         for address in configured:
             if address.target in self._roster.former and address != self._at:
                 self.failed(address, limits.CONNECT_SECONDS)  # without spending a renewal's time on finding that out
+
+
+def _has_no_route(response: Response) -> bool:
+    return response.status == 404 and "fencepost-node" not in response.headers
 
 
 @functools.lru_cache(maxsize=64)

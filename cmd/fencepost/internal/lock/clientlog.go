@@ -11,7 +11,7 @@ import (
 	"fencepost/cmd/fencepost/internal/display"
 )
 
-// clientLog prints the client's warnings about files, and about outages during the wait.
+// clientLog prints the client's warnings about files, lost routes, and outages during the wait.
 // A lock reports everything else itself.
 type clientLog struct {
 	slog.Handler // for files
@@ -24,12 +24,14 @@ func newClientLog(w io.Writer) *slog.Logger {
 }
 
 func (h clientLog) Handle(ctx context.Context, r slog.Record) error {
-	r.Attrs(func(a slog.Attr) bool {
-		// TellWaiting names an outage that is there from the start.
-		if a.Key == "cause" && time.Since(h.began) > 3*tellAfter {
-			say(h.w, "warning: %s: %s", r.Message, display.Printable(a.Value.String()))
-		}
-		return true
-	})
+	attrs := make(map[string]string)
+	for a := range r.Attrs {
+		attrs[a.Key] = a.Value.String()
+	}
+	// TellWaiting names an outage that is there from the start. A route is only lost after it has worked.
+	isNews := time.Since(h.began) > 3*tellAfter || attrs["status"] == "404"
+	if attrs["cause"] != "" && isNews {
+		say(h.w, "warning: %s: %s", r.Message, display.Printable(attrs["cause"]))
+	}
 	return h.Handler.Handle(ctx, r)
 }

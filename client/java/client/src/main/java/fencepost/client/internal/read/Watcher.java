@@ -148,7 +148,8 @@ final class Watcher implements Watch {
         outage.failed(error);
         NetworkException network = error instanceof NetworkException e ? e : null;
         if (node != null && (network == null || !network.local())) {
-            cluster.pool().failed(node, network != null && network.silent());
+            boolean mistyped = error instanceof RefusedException refused && node.mayBeMistyped(refused.status());
+            cluster.pool().failed(node, mistyped || network != null && network.silent());
         }
     }
 
