@@ -134,8 +134,7 @@ func WithTLSFiles(ca, cert, key string) Option {
 // For tracing, use [WithTransportWrapper].
 //
 // Over HTTP/2, as to a proxy, all retries share one connection, and a lease is lost if that one goes silent.
-// So allow only HTTP/1 in [http.Transport.Protocols], or set SendPingTimeout and PingTimeout in
-// [http.Transport.HTTP2], each to at most a tenth of the TTL.
+// So set SendPingTimeout and PingTimeout in [http.Transport.HTTP2], each to at most a tenth of the TTL.
 func WithTransport(rt http.RoundTripper) Option {
 	return func(c *Client) error {
 		c.config.calls.CustomTransport = true
