@@ -1,5 +1,6 @@
 # A nightly backup of the cluster in kubernetes.yaml. Put your image's name below. Then, where auth.yaml is:
 #
+#   umask 077
 #   fencepost auth add backup --backup > backup.token
 #   kubectl create secret generic fencepost --from-file=auth.yaml --dry-run=client -o yaml | kubectl replace -f -
 #   kubectl create secret generic fencepost-backup --from-file=token=backup.token

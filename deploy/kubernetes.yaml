@@ -1,6 +1,7 @@
 # Three nodes on Kubernetes, without Helm and without TLS. Build the image with deploy/Containerfile, push it to
 # your registry, and put its name below. Say who may use the cluster, start it, and record that it has formed:
 #
+#   umask 077
 #   fencepost auth add ops --admin --read '' --watch '' > ops.token
 #   kubectl create secret generic fencepost --from-file=auth.yaml
 #   kubectl create secret generic fencepost-admin --from-file=token=ops.token

@@ -4,7 +4,7 @@ scrape_configs:
   - job_name: fencepost
     static_configs:
       - targets: ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"]
-    # With permissions (fencepost auth add prometheus > prometheus.token):
+    # With permissions (umask 077; fencepost auth add prometheus > prometheus.token):
     # authorization: {credentials_file: /etc/prometheus/prometheus.token}
     # With TLS; the certificate only if clients need one:
     # scheme: https

@@ -203,6 +203,7 @@ func changingPermissions(env *environment, path *string, c *cobra.Command, chang
 
 const rotateHelp = `Print a new auth token for a principal. The old one works, too, until you drop it:
 
+  umask 077
   fencepost auth rotate payroll > new.token   # copy the file to all nodes
   fencepost auth wait                         # then give the clients the new token
   fencepost auth rotate payroll --finish      # copy the file again

@@ -111,7 +111,7 @@ function SignIn() {
 			<label>Your token<input type="password" value=${text} onInput=${e => setText(e.target.value)} autocomplete="off" required autofocus pattern="\\s*[!-~]+\\s*" title="Tokens have only letters and digits" /></label>
 			${hasToken() && html`<p class="failed" role="alert">${store.problem}</p>`}
 			<button class="main">Continue</button>
-			<p class="muted">An admin gets one for you with <code>fencepost auth add</code>. This tab forgets it when you close it.</p>
+			<p class="muted">An admin gets one for you with <code>fencepost auth add</code>. This tab keeps it until you sign out.</p>
 		</form>`
 }
 
