@@ -126,7 +126,8 @@ func (c *Caller) awaitsToken(err error) bool {
 // An ingress answers so while it is being reconfigured.
 func (c *Caller) LostRoute(err error) bool {
 	refusal, ok := errors.AsType[*Refusal](err)
-	return ok && refusal.noRoute() && c.Nodes.HasWorked()
+	foreign := ok && refusal.Status == http.StatusNotFound && refusal.Code == "" && refusal.Node == ""
+	return foreign && c.Nodes.HasWorked()
 }
 
 // AwaitRoute has an attempt retried if its route is lost, and logs that.

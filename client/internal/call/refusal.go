@@ -62,12 +62,9 @@ func (c *Caller) judge(node *endpoints.Endpoint, req *Request, refusal *Refusal,
 	if req.Ambiguous404 && refusal.Status == http.StatusNotFound {
 		verdict = retry.Rejected
 	}
-	switch {
-	case verdict == retry.Refused:
+	if verdict == retry.Refused {
 		c.Nodes.MarkAnswered(node, leader)
-	case refusal.noRoute():
-		c.Nodes.MarkNoRoute(node)
-	default:
+	} else {
 		c.Nodes.MarkFailed(node, leader)
 	}
 	return failed(verdict, true, refusal)
@@ -100,11 +97,6 @@ func readRefusal(node *endpoints.Endpoint, resp *http.Response, body []byte) *Re
 func Index(resp *http.Response) uint64 {
 	index, _ := strconv.ParseUint(resp.Header.Get(wire.HeaderIndex), 10, 64)
 	return index
-}
-
-// noRoute reports whether this is a proxy's 404.
-func (r *Refusal) noRoute() bool {
-	return r.Status == http.StatusNotFound && r.Code == "" && r.Node == ""
 }
 
 // wouldQueue reports whether an acquire was refused only because it did not wait.

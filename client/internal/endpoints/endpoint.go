@@ -33,11 +33,10 @@ type Endpoint struct {
 
 	// Guarded by the mutex of the Set.
 	addr        string        // of name; "": not known yet
-	failedAt    time.Time     // zero if it has not failed since it last answered; MarkNoRoute postdates it
+	failedAt    time.Time     // zero if it has not failed since it last answered
 	penalty     retry.Backoff // begun if it was silent since it last answered
 	avoidUntil  time.Time
 	gone        bool // it is no member, and does not serve
-	worked      bool // a node has answered there
 	pinging     bool
 	failedPings int       // in a row
 	pingDue     time.Time // while it is a spare
@@ -126,12 +125,6 @@ func (e *Endpoint) markHealthy() {
 	e.penalty.Reset()
 	e.avoidUntil = time.Time{}
 	e.gone = false
-}
-
-func (e *Endpoint) avoid(now time.Time) {
-	if !e.avoidUntil.After(now) { // one stall counts once, however many requests it has hit
-		e.avoidUntil = now.Add(e.penalty.Next())
-	}
 }
 
 // unresolved reports whether a request to this endpoint would have to wait for DNS.

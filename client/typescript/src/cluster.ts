@@ -210,7 +210,7 @@ export class Cluster {
         if (call.purpose === "renewal") this.members.noteDigest(answer);
         this.hints.follow(node, answer, call.purpose, this.members.inUse);
       } else {
-        this.pool.failed(node, this.pool.mayBeMistyped(node, result.error));
+        this.pool.failed(node, false);
       }
       return result;
     } catch (error) {

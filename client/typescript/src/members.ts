@@ -158,7 +158,7 @@ export class Members {
     if (!answer || answer.status >= 500 || cluster?.removed) return this.#pool.failed(node, !answer);
     this.#warmer.polled(tookMs, signal);
     if (!cluster?.cluster_id || cluster.nodes.length === 0) return;
-    this.#pool.noteWorked(node);
+    this.#pool.worked = true;
     if (cluster.cluster_id === this.#told.cluster && cluster.index < this.#told.index) return; // this node lags
 
     this.#addresses = cluster.nodes.slice(0, MAX_MEMBERS).map((member) => member.http_addr);

@@ -1,5 +1,5 @@
 import { Endpoint } from "./endpoint.js";
-import { describe, RefusedError } from "./errors.js";
+import { describe } from "./errors.js";
 import { NetworkError, type Node } from "./node.js";
 import { Scope } from "./scope.js";
 import type { Settings } from "./settings.js";
@@ -29,7 +29,6 @@ export class Pool {
   answers = 0;
   /** Whether a node has ever answered a call, a poll or a watch. */
   worked = false;
-  readonly #workedAt = new WeakSet<Node>();
   readonly #failures = new WeakMap<Node, { until: number; penaltyMs: number }>();
   readonly #ignoreHintsUntil = new WeakMap<Node, number>();
   #current: Node | undefined;
@@ -100,18 +99,8 @@ export class Pool {
     this.#failures.delete(node);
     this.#lastAnswered = node;
     this.answers++;
-    this.noteWorked(node);
-    this.checkedUntil = -Infinity; // the next silence may have another cause
-  }
-
-  noteWorked(node: Node): void {
     this.worked = true;
-    this.#workedAt.add(node);
-  }
-
-  /** Whether this is a 404 at an address that has never worked. That is passed over like a silent one. */
-  mayBeMistyped(node: Node, error: unknown): boolean {
-    return error instanceof RefusedError && error.status === 404 && !error.problem && !this.#workedAt.has(node);
+    this.checkedUntil = -Infinity; // the next silence may have another cause
   }
 
   /** The addresses of the leader that the node in use has named. An unknown URL has none, so it gets no credentials. */

@@ -16,8 +16,6 @@ const MIN_TTL_TO_WAIT_MS = 1500;
 const BATCH_REFUSALS = [400, 403, 404, 405, 413];
 /** After this time, full batches are tried again at such a proxy. */
 const SMALL_BATCH_MS = 60_000;
-/** Likewise after a first refusal: the proxy may have lost all its routes for a moment. */
-const FIRST_SMALL_BATCH_MS = 5000;
 
 /** The answer to a batch, or to the renewal of a single lease. */
 type Renewed = Schemas["RenewResult"] & Partial<Schemas["RenewedMany"]>;
@@ -27,7 +25,7 @@ export class Renewer {
   readonly cluster: Cluster;
   readonly #batches = new Set<Batch>();
   readonly #batchOf = new Map<Keeper, Batch>();
-  #limit: { leases: number; since: Stopwatch; ms: number } | undefined;
+  #limit: { leases: number; since: Stopwatch } | undefined;
 
   constructor(cluster: Cluster) {
     this.cluster = cluster;
@@ -35,18 +33,12 @@ export class Renewer {
 
   /** How many leases a batch may have now. */
   get maxLeases(): number {
-    return this.#limit && this.#limit.since.elapsedMs < this.#limit.ms ? this.#limit.leases : MAX_BATCH_LEASES;
+    return this.#limit && this.#limit.since.elapsedMs < SMALL_BATCH_MS ? this.#limit.leases : MAX_BATCH_LEASES;
   }
 
   /** Makes batches smaller for a while. */
   limit(leases: number): void {
-    const last = this.#limit;
-    if (last && last.since.elapsedMs < last.ms) {
-      last.leases = Math.min(leases, last.leases);
-      return;
-    }
-    const again = last && last.since.elapsedMs < last.ms + SMALL_BATCH_MS;
-    this.#limit = { leases, since: new Stopwatch(), ms: again ? SMALL_BATCH_MS : FIRST_SMALL_BATCH_MS };
+    this.#limit = { leases: Math.min(leases, this.maxLeases), since: new Stopwatch() };
   }
 
   /**

@@ -104,8 +104,7 @@ async function* follow(
         if (position.messages > before) outage.end();
         outage.failed(error);
         const local = error instanceof NetworkError && error.local;
-        const silent = error instanceof NetworkError && error.silent;
-        if (node && !local) cluster.pool.failed(node, silent || cluster.pool.mayBeMistyped(node, error));
+        if (node && !local) cluster.pool.failed(node, error instanceof NetworkError && error.silent);
       }
       await sleep(backoffMs(failures), scope.signal);
     }
@@ -145,7 +144,7 @@ async function* stream(
     if (response.statusCode !== 200 || !response.headers["content-type"]?.startsWith("text/event-stream")) {
       throw judge("watch", node, await node.read(response, scope.signal)).error;
     }
-    cluster.pool.noteWorked(node);
+    cluster.pool.worked = true;
     const parser = new StreamParser();
     position.newStream();
     scope.timeout(SILENCE_MS);

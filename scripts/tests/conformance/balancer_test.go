@@ -97,9 +97,7 @@ func secondEndpointHasNoRoute(failure faultproxy.Action, swap bool) func(*scene)
 			return len(s.proxy.Seen(renewals)) > 3
 		})
 		noRoute.Landed(s)
-		if got, all := len(noRoute.Hits()), len(outage.Hits()); got > all/2 {
-			s.timed().Errorf("%d requests went to the endpoint that never worked, and %d to the other", got, all)
-		}
+		outage.Landed(s)
 		if swap {
 			noRoute.Remove()
 		} else {
@@ -113,18 +111,6 @@ func secondEndpointHasNoRoute(failure faultproxy.Action, swap bool) func(*scene)
 		wait.finish()
 		s.sawAll(watch, from)
 	}
-}
-
-func batchesResumeAfterALostRoute(s *scene) {
-	a := s.connect(s.behindOneAddress())
-	batches := faultproxy.PathEndsWith("/v1/renew")
-	noRoute := s.proxy.Inject(faultproxy.First(batches), faultproxy.ErrorPage(http.StatusNotFound))
-	first := a.hold(s.name("a"), 9*time.Second)
-	second := a.hold(s.name("b"), 9*time.Second)
-	noRoute.Landed(s)
-	poll.Within(s.timed(), 40*time.Second, "the next batch comes", func() bool { return len(s.proxy.Seen(batches)) > 1 })
-	first.finish()
-	second.finish()
 }
 
 // Without a majority, no other node behind the address could do better.

@@ -178,7 +178,6 @@ func cases() []testCase {
 		{"C19 renewals go in batches", renewalsGoInBatches},
 		{"C19 waiters share their probes", waitersShareTheirProbes},
 		{"C19 only a first renewal can wait", onlyAFirstRenewalCanWait},
-		{"C19 batches resume after a lost route", batchesResumeAfterALostRoute},
 		{"C20 spares are closed with very few descriptors", sparesAreClosed},
 		{"C20 no spares with few descriptors", noSparesWithFewDescriptors},
 		{"C20 few descriptors", fewDescriptors},

@@ -206,7 +206,7 @@ class Call:
             self._nodes.answered(address, response)
             raise refused  # whatever became of earlier attempts
         self._note(address, refused)
-        self._nodes.refused(address, response)  # also after a refusal: another node may know newer permissions
+        self._nodes.refused(address)  # also after a refusal: another node may know newer permissions
         self._reached = self._reached or not of_proxy
         if not 300 <= response.status < 500:
             self.unknown = self.unknown or refused.code not in _NOT_APPLIED

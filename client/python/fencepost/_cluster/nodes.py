@@ -53,7 +53,6 @@ class Nodes:
         self.members: tuple[Address, ...] = ()
         self._at: Address | None = None
         self._failures: dict[Address, Failure] = {}  # since each last answered
-        self._worked: set[Address] = set()  # a node has answered there
         self._reconnect_from = -math.inf
         self._leader: str | None = None  # as the last answer named it; None: no cluster has answered
         self._discovery, self._discovery_pause = Background(driver), 0.0
@@ -116,8 +115,6 @@ class Nodes:
 
         After a renewal or a poll, that is not worth a handshake, which all holders would make at once."""
         self._failures.pop(address, None)
-        if address not in self._worked:
-            self._worked = {address, *self._worked.intersection(self.all())}
         self._pool.get().forget_check()
         best = self._leader_instead(address, response.headers.get("fencepost-leader", ""))
         if background and best != address and best.endpoint.scheme == "https" and not self._pool.get().is_connected(best):
@@ -146,7 +143,7 @@ class Nodes:
 
     def lost_route(self, response: Response) -> bool:
         """Whether this is a proxy's 404, although the client has reached the cluster before. An ingress answers so while it is being reconfigured."""
-        return _has_no_route(response) and self._leader is not None
+        return response.status == 404 and "fencepost-node" not in response.headers and self._leader is not None
 
     def failed(self, address: Address, silence: float = 0.0) -> None:
         """Leaves an address. One that has cost so many seconds of silence is passed over for a while."""
@@ -158,11 +155,10 @@ class Nodes:
             self._at = None
         address.endpoint.refresh(soon=True)
 
-    def refused(self, address: Address, response: Response) -> None:
+    def refused(self, address: Address) -> None:
         """Leaves an address after an error answer. If no other is usable, it also closes the connections now and then:
         the address may be a load balancer's, where only a new connection reaches another node."""
-        may_be_mistyped = _has_no_route(response) and address not in self._worked
-        self.failed(address, math.inf if may_be_mistyped else 0.0)
+        self.failed(address)
         pool = self._pool.get()
         usable = pool.addresses().intersection(self.all())
         usable.update(other for other in self.configured() if other not in self._failures)
@@ -248,7 +244,7 @@ class Nodes:
                 return
             if 200 < response.status < 500:
                 return  # we may not ask
-            self.refused(address, response)  # its list may be outdated
+            self.refused(address)  # its list may be outdated
 
     def _warm(self, polled: Address, took: float | None) -> None:
         pool, pacing = self._pool.get(), self.pacing.get()
@@ -273,10 +269,6 @@ class Nodes:
         for address in configured:
             if address.target in self._roster.former and address != self._at:
                 self.failed(address, limits.CONNECT_SECONDS)  # without spending a renewal's time on finding that out
-
-
-def _has_no_route(response: Response) -> bool:
-    return response.status == 404 and "fencepost-node" not in response.headers
 
 
 @functools.lru_cache(maxsize=64)

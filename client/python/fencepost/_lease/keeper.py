@@ -23,8 +23,7 @@ _TICK_SECONDS = 0.5  # at most, between looks at the clocks: a timer doesn't not
 _MAX_BATCH = 1000  # leases in a request, as a node allows
 _MAX_BATCH_BYTES = 1_000_000  # likewise
 _MAX_AWAITED = 16  # renewals that are under way and not overdue
-_SMALL_BATCH_SECONDS = 60.0  # after which full batches are tried again at a proxy that keeps refusing them
-_FIRST_SMALL_BATCH_SECONDS = 5.0  # likewise after a first refusal: the proxy may have lost all its routes for a moment
+_SMALL_BATCH_SECONDS = 60.0  # after which full batches are tried again at a proxy that has refused them
 _MAX_PAUSE_SECONDS = 0.5  # between failed attempts
 
 
@@ -181,10 +180,7 @@ class Keeper:
             await self._find_denied(grants)
         elif refused.status in (400, 403, 404, 405, 413):  # such as from a proxy that limits paths or sizes
             self._batch_size = len(grants) // 2 if refused.status == 413 else 1
-            now = clock.monotonic()
-            if now >= self._batch_size_ends:
-                again = now < self._batch_size_ends + _SMALL_BATCH_SECONDS
-                self._batch_size_ends = now + (_SMALL_BATCH_SECONDS if again else _FIRST_SMALL_BATCH_SECONDS)
+            self._batch_size_ends = clock.monotonic() + _SMALL_BATCH_SECONDS
 
     async def _find_denied(self, grants: Sequence[Grant]) -> None:
         request = Request("GET", "/v1/whoami", expect="acquire", patience=0, max_attempt_seconds=attempt_seconds(grants), priority=Priority.HOLDER)

@@ -79,7 +79,7 @@ class Renewal:
             nodes.answered(address, response)
             self.grants[0].end(str(refused))
             return
-        nodes.refused(address, response)
+        nodes.refused(address)
         raise refused
 
     async def _receive(self, connection: Connection, sent: clock.Instant, overdue: Callable[[Error], None] | None) -> bool:

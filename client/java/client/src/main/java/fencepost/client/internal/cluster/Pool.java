@@ -175,7 +175,7 @@ public final class Pool {
 
     /** Takes an answer that is neither a result nor a refusal. */
     void answeredBadly(Node node, int status) {
-        failed(node, node.mayBeMistyped(status));
+        failed(node, false);
         if (status >= 500) {
             reconnector.serverError(node);
         }

@@ -175,7 +175,7 @@ public final class Exchange implements AutoCloseable {
     private Answer take() {
         Answer answer = parser.take();
         if (!answer.header("fencepost-node").isEmpty()) {
-            node.noteWorked();
+            node.network().noteWorked();
         }
         return answer;
     }

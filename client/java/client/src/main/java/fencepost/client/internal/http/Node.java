@@ -37,7 +37,6 @@ public final class Node {
     private final Pinger pinger = new Pinger(this);
     private final Background background = new Background();
     private volatile long heardAt;
-    private volatile boolean worked;
     private volatile boolean retired;
 
     public Node(BaseUrl url, InetAddress address, Supplier<SSLContext> tls, Network network) {
@@ -150,16 +149,6 @@ public final class Node {
     /** Returns null for plain HTTP. */
     SSLContext tls() {
         return url.secure() ? tls.get() : null;
-    }
-
-    /** Returns whether this is a 404 at an address that has never worked. That is passed over like a silent one. */
-    public boolean mayBeMistyped(int status) {
-        return status == 404 && !worked;
-    }
-
-    void noteWorked() {
-        worked = true;
-        network.noteWorked();
     }
 
     /** Returns null if there is none. */

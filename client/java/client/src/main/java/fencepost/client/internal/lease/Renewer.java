@@ -22,10 +22,8 @@ public final class Renewer {
     private static final Set<Renewer> ACTIVE = ConcurrentHashMap.newKeySet();
     /** How many batches are being renewed at once, each by a thread. */
     private static final int MAX_RENEWALS = 64;
-    /** After this time, full batches are tried again at a proxy that keeps refusing them. */
+    /** After this time, full batches are tried again at a proxy that has refused them. */
     private static final long SMALL_BATCH_MS = 60_000;
-    /** Likewise after a first refusal: the proxy may have lost all its routes for a moment. */
-    private static final long FIRST_SMALL_BATCH_MS = 5000;
     /** Timers stand still while the machine sleeps, and the lease's time doesn't. So the clocks are read at least every second. */
     private static final long MAX_STEP_MS = 1000;
     private static final long MIN_STEP_MS = 5;
@@ -43,7 +41,7 @@ public final class Renewer {
     private final Set<Batch> batches = new LinkedHashSet<>();
     private final Map<Keeper, Batch> batchOf = new HashMap<>();
     private int smallBatchLeases;
-    private long smallBatchUntil = -Time.FOREVER;
+    private long smallBatchUntil;
     private Future<?> nextStep;
     private long nextStepAt = Time.FOREVER;
 
@@ -108,11 +106,7 @@ public final class Renewer {
         lock.lock();
         try {
             smallBatchLeases = Math.min(leases, maxLeases());
-            long now = Time.now();
-            if (now >= smallBatchUntil) {
-                boolean again = now < smallBatchUntil + SMALL_BATCH_MS;
-                smallBatchUntil = now + (again ? SMALL_BATCH_MS : FIRST_SMALL_BATCH_MS);
-            }
+            smallBatchUntil = Time.now() + SMALL_BATCH_MS;
         } finally {
             lock.unlock();
         }

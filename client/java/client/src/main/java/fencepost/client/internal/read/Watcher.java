@@ -148,8 +148,7 @@ final class Watcher implements Watch {
         outage.failed(error);
         NetworkException network = error instanceof NetworkException e ? e : null;
         if (node != null && (network == null || !network.local())) {
-            boolean mistyped = error instanceof RefusedException refused && node.mayBeMistyped(refused.status());
-            cluster.pool().failed(node, mistyped || network != null && network.silent());
+            cluster.pool().failed(node, network != null && network.silent());
         }
     }
 
