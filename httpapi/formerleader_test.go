@@ -60,33 +60,24 @@ func serveOn(ctx context.Context, h *Handler, method, url, body string, header .
 
 const batchOfOne = `{"leases":[{"name":"l","token":1}]}`
 
-func TestP7_AFormerLeaderTurnsAwayOnlyClientsThatFollowTheLeader(t *testing.T) {
-	for name, tt := range map[string]struct {
-		url, body, canWait string
-		polls, refused     bool
-	}{
-		"plain holders":          {url: "http://n2/v1/leases/l/renew", body: `{"token":1}`},
-		"plain batches":          {url: "http://n2/v1/renew", body: batchOfOne},
-		"behind a load balancer": {url: "http://balancer/v1/renew", body: batchOfOne, canWait: "true", polls: true},
-		"clients that can wait":  {url: "http://n2/v1/renew", body: batchOfOne, canWait: "true", refused: true},
-		"clients that poll":      {url: "http://n2/v1/renew", body: batchOfOne, polls: true, refused: true},
+func TestP7_AFormerLeaderServesABurstOfRenewals(t *testing.T) {
+	for name, tt := range map[string]struct{ url, body, canWait string }{
+		"plain holders":         {url: "http://n2/v1/leases/l/renew", body: `{"token":1}`},
+		"plain batches":         {url: "http://n2/v1/renew", body: batchOfOne},
+		"clients that can wait": {url: "http://n2/v1/renew", body: batchOfOne, canWait: "true"},
 	} {
 		withFormerLeader(t, "https://n1.test", answersAfter(2*time.Millisecond), func(t *testing.T, h *Handler) {
 			var refusals atomic.Int32
 			var holders sync.WaitGroup
 			for range 100 {
 				holders.Go(func() {
-					conn := connection.With(t.Context(), nil)
-					if tt.polls {
-						serveOn(conn, h, "GET", "http://n2/v1/cluster?consistency=stale", "", wire.HeaderPrefer, wire.PreferMinimal)
-					}
-					if serveOn(conn, h, "POST", tt.url, tt.body, wire.HeaderCanWait, tt.canWait).Code != http.StatusOK {
+					if serveOn(t.Context(), h, "POST", tt.url, tt.body, wire.HeaderCanWait, tt.canWait).Code != http.StatusOK {
 						refusals.Add(1)
 					}
 				})
 			}
 			holders.Wait()
-			if got := refusals.Load(); got > 0 != tt.refused {
+			if got := refusals.Load(); got > 0 {
 				t.Errorf("%s: %d of 100 renewals were refused", name, got)
 			}
 			time.Sleep(time.Second) // for the dials that were put off

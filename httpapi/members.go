@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"fencepost/cluster"
-	"fencepost/httpapi/internal/connection"
 	"fencepost/httpapi/internal/document"
 	"fencepost/httpapi/internal/forward"
 	"fencepost/httpapi/internal/service"
@@ -26,7 +25,6 @@ func (m members) status(x *exchange) error {
 	// Every client in use asks for the members. Waiting for a dead peer, they would fill admission control.
 	if x.r.Header.Get(wire.HeaderPrefer) == wire.PreferMinimal {
 		ctx = cluster.WithoutProbes(ctx)
-		connection.NotePoll(ctx)
 		x.setMembers(m.forwarder.MembersDigest()) // before the list is read, so that it is never the newer one
 	}
 	r, err := m.service.Status(ctx, &x.caller, x.query.stale)

@@ -69,7 +69,6 @@ type Monitor struct {
 type findings struct {
 	View
 	since    time.Time // when the leader last changed, which voids all results
-	ledUntil time.Time // this node; zero: it has never led
 	results  map[check]result
 	detour   Route
 	electing bool // see isElecting
@@ -134,10 +133,6 @@ func (m *Monitor) Run(ctx context.Context) {
 func (m *Monitor) nextFindings(ended report) *findings {
 	last := m.latest.Load()
 	f := &findings{View: m.cfg.View(), load: last.load.updated(m.requests.Load()), next: make(chan struct{})}
-	f.ledUntil = last.ledUntil
-	if last.Leader.IsSelf {
-		f.ledUntil = time.Now()
-	}
 	if f.Leader != last.Leader || f.ClusterID != last.ClusterID {
 		f.since = time.Now()
 		f.results = map[check]result{}

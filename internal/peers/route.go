@@ -63,12 +63,6 @@ func (m *Monitor) Route(leaderURL string) Route {
 	return Direct(leaderURL)
 }
 
-// HasLed reports whether this node has been the leader within some time.
-func (m *Monitor) HasLed(within time.Duration) bool {
-	f := m.latest.Load()
-	return f.Leader.IsSelf || time.Since(f.ledUntil) < within
-}
-
 // CutOffSince reports whether this node has no way to a leader, and sees no election either.
 func (m *Monitor) CutOffSince() (since time.Time, cutOff bool) {
 	f := m.latest.Load()

@@ -4,7 +4,6 @@ package connection
 import (
 	"context"
 	"net"
-	"sync/atomic"
 	"time"
 
 	"fencepost/internal/hangup"
@@ -16,7 +15,6 @@ type key struct{}
 type state struct {
 	conn   net.Conn
 	opened time.Time
-	polled atomic.Bool
 }
 
 // With is for the ConnContext of an http.Server.
@@ -33,12 +31,6 @@ func stateOf(ctx context.Context) *state {
 
 // Opened returns when a request's connection was accepted.
 func Opened(ctx context.Context) time.Time { return stateOf(ctx).opened }
-
-// NotePoll notes that the client at a request's connection follows the members.
-func NotePoll(ctx context.Context) { stateOf(ctx).polled.Store(true) }
-
-// HasPolled reports whether NotePoll was called for a request's connection.
-func HasPolled(ctx context.Context) bool { return stateOf(ctx).polled.Load() }
 
 // Of returns a request's connection, or nil in tests that have none.
 func Of(ctx context.Context) net.Conn { return stateOf(ctx).conn }

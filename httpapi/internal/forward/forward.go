@@ -78,11 +78,6 @@ func (f *Forwarder) forwardOrDetour(w http.ResponseWriter, q *Request, to peers.
 // taken for the whole story. Likewise an answer that says "not accepted" speaks of
 // the repetition alone.
 func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to peers.Route) error {
-	leaveBacklog, err := f.joinBacklog(q, to)
-	if err != nil {
-		return err
-	}
-	defer leaveBacklog()
 	f.makeKey(q, to)
 	var connections atomic.Int32                      // counted by the transport's goroutine
 	watched, end := q.forwardingContext(&connections) // ends when the client leaves,
@@ -93,10 +88,7 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to peers.Route)
 	}
 	defer f.underway.add(leader, end)() // when another node leads,
 	ctx := httptrace.WithClientTrace(watched, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) {
-			connections.Add(1)
-			leaveBacklog()
-		},
+		GotConn: func(httptrace.GotConnInfo) { connections.Add(1) },
 	})
 	upload := &countedUpload{r: q.Body}
 	if q.Streamed {

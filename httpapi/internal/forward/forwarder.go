@@ -41,7 +41,6 @@ type Forwarder struct {
 	access    *access.Source    // nil: no permissions
 	log       hclog.Logger
 	underway  *underway
-	backlog   backlog
 	lingering atomic.Int32  // see limitLingering
 	closes    *rate.Limiter // see ShouldClose
 	monitor   *peers.Monitor
@@ -136,8 +135,6 @@ type Request struct {
 	Moves bool
 	// Renews says that it is a renewal, which goes on once it is sent, even if its client leaves.
 	Renews bool
-	// Direct says that it is addressed to this very node, and not to a load balancer.
-	Direct bool
 	// KeyLife is not 0 if the request lacks an Idempotency-Key. Key is then set to one that lasts so long.
 	KeyLife time.Duration
 	Key     string
