@@ -138,20 +138,6 @@ func TestP7_AForwardedRenewalDoesNotWaitBehindDeadDials(t *testing.T) {
 	})
 }
 
-func TestP7_AnAbandonedRenewalCostsNoConnectionToTheLeader(t *testing.T) {
-	withBurstFollower(t, func(t *testing.T, f *burstFollower) {
-		f.renew(t)
-		for range 10 {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-			f.post(ctx, "/v1/leases/l/renew", `{"token":1}`)
-			cancel()
-		}
-		if got := f.dials.Load(); got != 1 {
-			t.Errorf("the follower has made %d connections, want 1", got)
-		}
-	})
-}
-
 func TestALeaderThatHangsGetsFewDials(t *testing.T) {
 	withBurstFollower(t, func(t *testing.T, f *burstFollower) {
 		const renewals = 100

@@ -79,8 +79,8 @@ func (f *Forwarder) forwardOrDetour(w http.ResponseWriter, q *Request, to peers.
 // the repetition alone.
 func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to peers.Route) error {
 	f.makeKey(q, to)
-	var connections atomic.Int32                      // counted by the transport's goroutine
-	watched, end := q.forwardingContext(&connections) // ends when the client leaves,
+	var connections atomic.Int32                    // counted by the transport's goroutine
+	watched, end := context.WithCancel(q.Context()) // ends when the client leaves,
 	defer end()
 	leader := to.URL
 	if q.Moves {
@@ -137,24 +137,6 @@ func (f *Forwarder) forwardTo(w http.ResponseWriter, q *Request, to peers.Route)
 		return problem.TooLateToAsk()
 	}
 	return f.passWhole(w, q, to, resp)
-}
-
-// forwardingContext ends when the client leaves, unless a renewal has been sent by then. Clients abandon
-// renewals when the leader is slow, and each that ended here would cost a connection to the leader.
-func (q *Request) forwardingContext(connections *atomic.Int32) (context.Context, context.CancelFunc) {
-	if !q.Renews {
-		return context.WithCancel(q.Context())
-	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(q.Context()))
-	stop := context.AfterFunc(q.Context(), func() {
-		if connections.Load() == 0 {
-			cancel()
-		}
-	})
-	return ctx, func() {
-		stop()
-		cancel()
-	}
 }
 
 // passStream passes on the answer to a read as it comes.

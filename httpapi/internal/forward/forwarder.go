@@ -133,8 +133,6 @@ type Request struct {
 	Patience time.Duration
 	// Moves says that it changes the leader itself: another one is no sign of trouble.
 	Moves bool
-	// Renews says that it is a renewal, which goes on once it is sent, even if its client leaves.
-	Renews bool
 	// KeyLife is not 0 if the request lacks an Idempotency-Key. Key is then set to one that lasts so long.
 	KeyLife time.Duration
 	Key     string
