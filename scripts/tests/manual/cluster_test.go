@@ -137,6 +137,7 @@ func TestClusterStartsWhatIsDown(t *testing.T) {
 }
 
 func clusterScript(t *testing.T) string {
+	testtools.Need(t, "bash", "ps", "curl")
 	const path = "../../cluster.sh"
 	testtools.DependOn(t, path)
 	return path
