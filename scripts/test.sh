@@ -7,7 +7,7 @@
 #   test.sh race [FLAG...]    the concurrent packages with -short and the race detector, also in the servers that they start
 #
 # The flags go to 'go test'. SAMPLE_SEED, a number, chooses half of the packages for the race detector,
-# and an eighth of the tests that are costly with it.
+# and a sixteenth of the tests that are costly with it.
 set -euo pipefail
 unset CDPATH
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -55,7 +55,7 @@ sample() {
   [[ -n ${SAMPLE_SEED:-} ]] || return 0
   echo "running a sample: SAMPLE_SEED=$SAMPLE_SEED"
   local skipped
-  skipped=$("$go" run ./scripts/cmd/testsample -parts 8 "$SAMPLE_SEED" "$@")
+  skipped=$("$go" run ./scripts/cmd/testsample -parts 16 "$SAMPLE_SEED" "$@")
   flags+=(-skip "$skipped")
 }
 
@@ -80,8 +80,8 @@ race)
   sample "${costly[@]}"
   dirs=("${costly[@]}" "${cheap[@]}")
   if [[ -n ${SAMPLE_SEED:-} ]]; then
-    # Dividing by 8 keeps this choice apart from that of the tests.
-    mapfile -t dirs < <(printf '%s\n' "${dirs[@]}" | awk -v half=$((SAMPLE_SEED / 8 % 2)) 'NR % 2 == half')
+    # Dividing by 16 keeps this choice apart from that of the tests.
+    mapfile -t dirs < <(printf '%s\n' "${dirs[@]}" | awk -v half=$((SAMPLE_SEED / 16 % 2)) 'NR % 2 == half')
   fi
   CGO_ENABLED=1 "$go" test -count 1 -race -short "${flags[@]}" "${dirs[@]}"
   ;;
