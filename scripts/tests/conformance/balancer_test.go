@@ -123,11 +123,13 @@ func errorsCostFewConnections(s *scene) {
 	refused.Remove()
 	get.want("ok")
 	connections := map[string]bool{}
-	for _, x := range refused.Hits()[:attempts] {
+	hits := refused.Hits()[:attempts]
+	for _, x := range hits {
 		connections[x.RemoteAddr] = true
 	}
-	if len(connections) > attempts/2 {
-		s.timed().Errorf("%d attempts used %d connections", attempts, len(connections))
+	took := hits[attempts-1].Arrived.Sub(hits[0].Arrived)
+	if len(connections) > 4+int(took.Seconds()) {
+		s.timed().Errorf("%d attempts in %s used %d connections", attempts, took, len(connections))
 	}
 }
 

@@ -27,7 +27,7 @@ from .pacing import Pacing
 from .waiters import Waiters
 
 _RETURN_SECONDS = 10.0  # after each failure in a row, before the client goes back to a leader that has failed it
-_RECONNECT_SECONDS = 5.0  # at least, between new connections for error answers: without a majority, all clients get those
+_RECONNECT_SECONDS = 1.0  # at least, between new connections for error answers: without a majority, all clients get those
 _POLL_DELAY_SECONDS = 0.1  # a client that is gone by then needs no members
 _MAX_POLL_DELAYS = 50  # while the node's connection is busy, so that a slow node gets no handshake for a poll
 # Parts of the process's descriptors. The gap keeps a spare from being opened and closed in turn.
