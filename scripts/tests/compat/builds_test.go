@@ -38,8 +38,9 @@ var (
 	v040    = &version{name: "a55bfa3", commit: "a55bfa317274706ea7e3fb50bd0ddac69959a905", logFormat: 4}
 	v050    = &version{name: "5f0cd7b", commit: "5f0cd7b25907c1621b39e4ad69fc972aa56d2d25", logFormat: 4}
 	v060    = &version{name: "e5a6907", commit: "e5a6907490c30c063ec27643da79f93b3e6d9219", logFormat: 4}
+	v070    = &version{name: "9af102d", commit: "9af102d0386c948348b97713369704b934c26e47", logFormat: 4}
 	// releases are upgraded node by node. The oldest comes first.
-	releases = []*version{v010, v020, v030, v040, v050, v060}
+	releases = []*version{v010, v020, v030, v040, v050, v060, v070}
 	older    = append([]*version{format1}, releases...)
 	current  = &version{name: "current"}
 )

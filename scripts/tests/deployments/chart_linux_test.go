@@ -40,6 +40,7 @@ var chartReleases = []chartRelease{
 	{"0.4.0", "0.4.0-dev", "a55bfa317274706ea7e3fb50bd0ddac69959a905"},
 	{"0.5.0", "0.5.0-dev", "5f0cd7b25907c1621b39e4ad69fc972aa56d2d25"},
 	{"0.6.0", "0.6.0", "e5a6907490c30c063ec27643da79f93b3e6d9219"},
+	{"0.7.0", "0.7.0", "9af102d0386c948348b97713369704b934c26e47"},
 }
 
 // scenario names the upgrade from this release, and its namespace.
