@@ -2,6 +2,7 @@ package wire
 
 // Put is the answer to PUT /v1/kv/{key}.
 type Put struct {
+	// The name of the key.
 	Key string `json:"key"`
 	// Index of the write.
 	Version uint64 `json:"version" jsonschema:"minimum=1"`
@@ -11,6 +12,7 @@ type Put struct {
 
 // Deleted is the answer to DELETE /v1/kv/{key}.
 type Deleted struct {
+	// The name of the key.
 	Key string `json:"key"`
 	// false: there was no value.
 	Deleted bool `json:"deleted"`
@@ -20,12 +22,15 @@ type Deleted struct {
 
 // Fenced is the answer to POST /v1/kv/{key}/fence.
 type Fenced struct {
-	Key       string `json:"key"`
+	// The name of the key.
+	Key string `json:"key"`
+	// The key's watermark after the fence. Tokens below it can't change the key.
 	Watermark uint64 `json:"watermark"`
 }
 
 // Key is a guarded key that has a value.
 type Key struct {
+	// The name of the key.
 	Key string `json:"key"`
 	// In standard base64 with padding. Lists have it only with values=true.
 	ValueBase64 *string `json:"value_base64,omitzero"`
@@ -43,6 +48,7 @@ type Key struct {
 
 // Keys is a page of keys in key order. It may be shorter than its limit.
 type Keys struct {
+	// The keys of this page.
 	Keys []Key `json:"keys"`
 	// The parameter after of the next page; empty: this is the last.
 	Next string `json:"next"`
@@ -60,19 +66,22 @@ const (
 // TxnRequest is the body of POST /v1/txn: all operations or none. It has either token, or tokens
 // if it writes under several leases.
 type TxnRequest struct {
+	// The fencing token under which all operations write.
 	Token uint64 `json:"token,omitzero" jsonschema:"minimum=1"`
 	// If given, the token must be this lease's.
 	Lease string `json:"lease,omitzero" jsonschema:"minLength=1,maxLength=512"`
 	// A token for each lease that writes, by the lease's name. Each operation but a check then names its lease.
 	Tokens map[string]uint64 `json:"tokens,omitempty"`
 	// With a move it is always held.
-	Guard string  `json:"guard,omitzero" enum:"Guard" jsonschema:"default=latest"`
-	Ops   []TxnOp `json:"ops" jsonschema:"minItems=1,maxItems=128"`
+	Guard string `json:"guard,omitzero" enum:"Guard" jsonschema:"default=latest"`
+	// The operations, which are applied together or not at all.
+	Ops []TxnOp `json:"ops" jsonschema:"minItems=1,maxItems=128"`
 }
 
 // TxnOp is one operation of a transaction. No key may occur twice.
 type TxnOp struct {
-	Op  string `json:"op" enum:"Op"`
+	Op string `json:"op" enum:"Op"`
+	// The name of the key.
 	Key string `json:"key" jsonschema:"minLength=1,maxLength=512"`
 	// put: the value, which is required, in standard base64 with padding. Line breaks are skipped. At most 512 KiB decoded.
 	ValueBase64 *string `json:"value_base64,omitzero"`
@@ -93,16 +102,20 @@ type TxnOp struct {
 // Txn is the answer to a transaction that was applied.
 type Txn struct {
 	// The version of all values that the transaction put.
-	Version uint64      `json:"version" jsonschema:"minimum=1"`
+	Version uint64 `json:"version" jsonschema:"minimum=1"`
+	// One result for each operation, in the order of the request.
 	Results []TxnResult `json:"results"`
 }
 
 // TxnResult is what one operation did.
 type TxnResult struct {
-	Op  string `json:"op" enum:"Op"`
+	Op string `json:"op" enum:"Op"`
+	// The name of the key.
 	Key string `json:"key"`
 	// The key's version after the transaction; 0 if it has no value.
-	Version   uint64 `json:"version"`
-	Deleted   bool   `json:"deleted"`
+	Version uint64 `json:"version"`
+	// True if the operation was a delete, and the key had a value.
+	Deleted bool `json:"deleted"`
+	// The key's watermark after the transaction.
 	Watermark uint64 `json:"watermark"`
 }

@@ -21,10 +21,13 @@ type AcquireRequest struct {
 
 // Acquired is the answer to an acquire that was granted.
 type Acquired struct {
-	Name   string `json:"name"`
+	// The name of the lease.
+	Name string `json:"name"`
+	// The label that the holder gave in its acquire.
 	Holder string `json:"holder"`
 	// Index of the entry that granted the lease: later acquisitions have greater tokens.
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
+	// How long the lease outlives its last renewal, in milliseconds.
 	TTLMS uint64 `json:"ttl_ms" jsonschema:"minimum=100"`
 	// The lease is held for at least this long, counted from when the client sent the request, plus
 	// waited_ms.
@@ -36,14 +39,18 @@ type Acquired struct {
 	PreviousToken uint64 `json:"previous_token"`
 	// Oldest token that still holds the lease. A resource that checks tokens of a shared lease refuses
 	// those below it.
-	OldestToken uint64            `json:"oldest_token" jsonschema:"minimum=1"`
-	Slots       uint64            `json:"slots" jsonschema:"minimum=1"`
-	Take        uint64            `json:"take" jsonschema:"minimum=1"`
-	Metadata    map[string]string `json:"metadata"`
+	OldestToken uint64 `json:"oldest_token" jsonschema:"minimum=1"`
+	// How many slots the lease has: 1 is an exclusive lease, more a shared one.
+	Slots uint64 `json:"slots" jsonschema:"minimum=1"`
+	// How many of the lease's slots this holder takes.
+	Take uint64 `json:"take" jsonschema:"minimum=1"`
+	// The metadata that the holder gave in its acquire.
+	Metadata map[string]string `json:"metadata"`
 }
 
 // RenewRequest is the body of POST /v1/leases/{name}/renew.
 type RenewRequest struct {
+	// The fencing token that the acquire returned.
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
 	// A new TTL in milliseconds; without it, the lease keeps the one that it has.
 	TTLMS uint64 `json:"ttl_ms,omitzero" jsonschema:"minimum=100,maximum=86400000"`
@@ -51,8 +58,11 @@ type RenewRequest struct {
 
 // Renewed is the answer to a renewal.
 type Renewed struct {
-	Name  string `json:"name"`
+	// The name of the lease.
+	Name string `json:"name"`
+	// The fencing token, which a renewal does not change.
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
+	// How long the lease outlives its last renewal, in milliseconds.
 	TTLMS uint64 `json:"ttl_ms" jsonschema:"minimum=100"`
 	// The lease is held for at least this long, counted from when the client sent the request.
 	ExpiresInMS uint64 `json:"expires_in_ms"`
@@ -74,6 +84,7 @@ type Cancelled struct {
 
 // ReleaseRequest is the body of POST /v1/leases/{name}/release.
 type ReleaseRequest struct {
+	// The fencing token that the acquire returned.
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
 }
 
@@ -87,16 +98,22 @@ type Released struct {
 
 // Lease is a lease that is held, or has ended recently. If it has several holders, the fields from holder through metadata describe the one whose lease ends first.
 type Lease struct {
-	Name   string `json:"name"`
-	Held   bool   `json:"held"`
+	// The name of the lease.
+	Name string `json:"name"`
+	// True if the lease has at least one holder.
+	Held bool `json:"held"`
+	// The label that the holder gave in its acquire. Empty: nobody holds it.
 	Holder string `json:"holder"`
-	// 0: nobody holds it.
+	// The holder's fencing token. 0: nobody holds it.
 	Token uint64 `json:"token"`
+	// How long the lease outlives its last renewal, in milliseconds.
 	TTLMS uint64 `json:"ttl_ms"`
 	// The time that is left. It can be 0 while held is still true.
-	ExpiresInMS uint64            `json:"expires_in_ms"`
-	Renewals    uint64            `json:"renewals"`
-	Metadata    map[string]string `json:"metadata"`
+	ExpiresInMS uint64 `json:"expires_in_ms"`
+	// How often this token was renewed.
+	Renewals uint64 `json:"renewals"`
+	// The metadata that the holder gave in its acquire.
+	Metadata map[string]string `json:"metadata"`
 	// Newest token of the name.
 	LastToken uint64 `json:"last_token" jsonschema:"minimum=1"`
 	// How many wait for it.
@@ -104,10 +121,12 @@ type Lease struct {
 	// For how many more milliseconds nobody is granted the lease, because it has expired.
 	GraceMS uint64 `json:"grace_ms"`
 	// grace_ms is what was left of a lease from before a restore or recovery. An admin can end that wait: POST /v1/unblock.
-	Blocked bool   `json:"blocked,omitzero"`
-	Slots   uint64 `json:"slots" jsonschema:"minimum=1"`
+	Blocked bool `json:"blocked,omitzero"`
+	// How many slots the lease has: 1 is an exclusive lease, more a shared one.
+	Slots uint64 `json:"slots" jsonschema:"minimum=1"`
 	// How many slots can be acquired now.
-	Free    uint64   `json:"free"`
+	Free uint64 `json:"free"`
+	// All present holders. Only a shared lease can have more than one.
 	Holders []Holder `json:"holders"`
 	// Who waits for it: the first 100, in the order in which they will get it. Lists don't have it.
 	Waiters []Waiter `json:"waiters,omitzero"`
@@ -115,29 +134,41 @@ type Lease struct {
 
 // Waiter is somebody who waits for a lease.
 type Waiter struct {
+	// The label that the waiter gave in its acquire.
 	Holder string `json:"holder"`
 	// Place in the queue: the least goes first.
 	Ticket uint64 `json:"ticket" jsonschema:"minimum=1"`
-	Slots  uint64 `json:"slots" jsonschema:"minimum=1"`
-	Take   uint64 `json:"take" jsonschema:"minimum=1"`
+	// How many slots it asks the lease to have.
+	Slots uint64 `json:"slots" jsonschema:"minimum=1"`
+	// How many of the slots it wants to take.
+	Take uint64 `json:"take" jsonschema:"minimum=1"`
 	// For how much longer it waits.
-	WaitMS   uint64            `json:"wait_ms"`
+	WaitMS uint64 `json:"wait_ms"`
+	// The metadata that the waiter gave in its acquire.
 	Metadata map[string]string `json:"metadata"`
 }
 
 // Holder is one holder of a lease.
 type Holder struct {
-	Holder      string            `json:"holder"`
-	Token       uint64            `json:"token" jsonschema:"minimum=1"`
-	Take        uint64            `json:"take" jsonschema:"minimum=1"`
-	TTLMS       uint64            `json:"ttl_ms"`
-	ExpiresInMS uint64            `json:"expires_in_ms"`
-	Renewals    uint64            `json:"renewals"`
-	Metadata    map[string]string `json:"metadata"`
+	// The label that the holder gave in its acquire.
+	Holder string `json:"holder"`
+	// The holder's fencing token.
+	Token uint64 `json:"token" jsonschema:"minimum=1"`
+	// How many of the lease's slots this holder takes.
+	Take uint64 `json:"take" jsonschema:"minimum=1"`
+	// How long the lease outlives its last renewal, in milliseconds.
+	TTLMS uint64 `json:"ttl_ms"`
+	// The time that is left, in milliseconds. It can be 0 until the expiry is committed.
+	ExpiresInMS uint64 `json:"expires_in_ms"`
+	// How often this token was renewed.
+	Renewals uint64 `json:"renewals"`
+	// The metadata that the holder gave in its acquire.
+	Metadata map[string]string `json:"metadata"`
 }
 
 // Leases is a page of leases in name order.
 type Leases struct {
+	// The leases of this page.
 	Leases []Lease `json:"leases"`
 	// The parameter after of the next page; empty: this is the last.
 	Next string `json:"next"`
@@ -145,12 +176,15 @@ type Leases struct {
 
 // RenewManyRequest is the body of POST /v1/renew.
 type RenewManyRequest struct {
+	// The leases to renew.
 	Leases []Renewal `json:"leases" jsonschema:"minItems=1,maxItems=1000"`
 }
 
 // Renewal asks for one lease of many.
 type Renewal struct {
-	Name  string `json:"name" jsonschema:"minLength=1,maxLength=512"`
+	// The name of the lease.
+	Name string `json:"name" jsonschema:"minLength=1,maxLength=512"`
+	// The fencing token that the acquire returned.
 	Token uint64 `json:"token" jsonschema:"minimum=1"`
 	// A new TTL in milliseconds; without it, the lease keeps the one that it has.
 	TTLMS uint64 `json:"ttl_ms,omitzero" jsonschema:"minimum=100,maximum=86400000"`
@@ -158,13 +192,17 @@ type Renewal struct {
 
 // RenewedMany answers each renewal by itself, in the order asked.
 type RenewedMany struct {
+	// One result for each lease of the request.
 	Results []RenewResult `json:"results"`
 }
 
 // RenewResult is a renewal if it has no code, else a refusal.
 type RenewResult struct {
-	Name        string `json:"name"`
-	Token       uint64 `json:"token" jsonschema:"minimum=1"`
+	// The name of the lease.
+	Name string `json:"name"`
+	// The fencing token of the request.
+	Token uint64 `json:"token" jsonschema:"minimum=1"`
+	// The lease is held for at least this long, counted from when the client sent the request. Absent in a refusal.
 	ExpiresInMS uint64 `json:"expires_in_ms,omitzero"`
 	// The code that a single renewal would have been answered with.
 	Code Code `json:"code,omitzero"`

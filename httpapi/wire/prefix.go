@@ -19,18 +19,22 @@ type DeletedPrefix struct {
 	// The total size of their values.
 	Bytes uint64 `json:"bytes"`
 	// How many keys were kept, because they were written after as_of.
-	Kept   uint64 `json:"kept"`
-	AsOf   uint64 `json:"as_of"`
-	DryRun bool   `json:"dry_run"`
+	Kept uint64 `json:"kept"`
+	// Keys that were written after this index were kept. Pass it as as_of in the next request.
+	AsOf uint64 `json:"as_of"`
+	// True if this was a dry run, which changed nothing.
+	DryRun bool `json:"dry_run"`
 	// The field after of the next request; empty: this was the last step.
 	Next string `json:"next"`
-	// Only in a dry run.
+	// The keys that would be deleted. Only in a dry run.
 	Keys []MatchedKey `json:"keys,omitempty"`
 }
 
 // MatchedKey is a key that a deletion by prefix would delete.
 type MatchedKey struct {
-	Key     string `json:"key"`
+	// The name of the key.
+	Key string `json:"key"`
+	// Index of the write that put the value.
 	Version uint64 `json:"version" jsonschema:"minimum=1"`
 	// The size of the value.
 	Bytes uint64 `json:"bytes"`

@@ -9,11 +9,13 @@ const ContentTypeProblem = "application/problem+json"
 // means something in them.
 type Problem struct {
 	// For people.
-	Title  string `json:"title"`
-	Status int    `json:"status"`
+	Title string `json:"title"`
+	// The HTTP status of the answer.
+	Status int `json:"status"`
 	// For people.
 	Detail string `json:"detail,omitzero"`
-	Code   Code   `json:"code"`
+	// The error code, on which programs branch.
+	Code Code `json:"code"`
 	// The field, header or parameter that is wrong.
 	Field string `json:"field,omitzero" codes:"invalid_request too_large token_required?"`
 	// Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and
@@ -30,7 +32,8 @@ type Problem struct {
 	ExpiresInMS *uint64 `json:"expires_in_ms,omitzero" codes:"lease_held?"`
 	// How many wait for the lease.
 	QueueLength *uint64 `json:"queue_length,omitzero" codes:"lease_held"`
-	WaitedMS    *uint64 `json:"waited_ms,omitzero" codes:"lease_held"`
+	// How long the request waited at the leader before it was refused.
+	WaitedMS *uint64 `json:"waited_ms,omitzero" codes:"lease_held"`
 	// If the lease has expired and is in its grace period: for how many more milliseconds nobody gets it.
 	GraceMS *uint64 `json:"grace_ms,omitzero" codes:"lease_held?"`
 	// The slots of the lease that is held.
@@ -48,6 +51,7 @@ type Problem struct {
 	// holder was granted since.
 	Lease string `json:"lease,omitzero" codes:"wrong_lease stale_token?"`
 	// The first index that can be watched from.
-	Oldest     uint64 `json:"oldest,omitzero" codes:"compacted"`
+	Oldest uint64 `json:"oldest,omitzero" codes:"compacted"`
+	// The size that the body or value may have at most.
 	LimitBytes uint64 `json:"limit_bytes,omitzero" codes:"too_large"`
 }

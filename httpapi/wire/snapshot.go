@@ -9,6 +9,7 @@ const ContentTypeBackup = "application/octet-stream"
 
 // Restored is the answer to POST /v1/snapshot/restore.
 type Restored struct {
+	// Always true.
 	Restored bool `json:"restored"`
 	// The restore's index, which is the new floor. No earlier token is greater, and all later tokens are.
 	Index uint64 `json:"index"`
@@ -37,5 +38,6 @@ type BackupSavedRequest struct {
 
 // BackupSaved is the answer to POST /v1/snapshot/saved.
 type BackupSaved struct {
+	// Always true.
 	Recorded bool `json:"recorded"`
 }

@@ -66,6 +66,7 @@ type StreamAnswer struct {
 	// As the header Fencepost-Index.
 	Index uint64 `json:"index"`
 	// The document that answers the plain request.
-	Result  json.RawMessage `json:"result,omitzero" jsonschema:"type=object"`
-	Problem *Problem        `json:"problem,omitzero"`
+	Result json.RawMessage `json:"result,omitzero" jsonschema:"type=object"`
+	// Why the request failed, as in the answer to the plain request.
+	Problem *Problem `json:"problem,omitzero"`
 }

@@ -16,11 +16,13 @@ type Unblocked struct {
 	Count uint64 `json:"count"`
 	// The first 1,000 of them, in name order.
 	Leases []BlockedLease `json:"leases"`
-	DryRun bool           `json:"dry_run"`
+	// True if this was a dry run, which changed nothing.
+	DryRun bool `json:"dry_run"`
 }
 
 // BlockedLease is a lease from before a restore or recovery.
 type BlockedLease struct {
+	// The name of the lease.
 	Name string `json:"name"`
 	// Who was granted it last, and may still be at work.
 	Holder string `json:"holder"`

@@ -42,25 +42,31 @@ type Event struct {
 	Time string `json:"time,omitzero" jsonschema:"format=date-time"`
 	// The name of the lease.
 	Name string `json:"name,omitzero"`
-	Key  string `json:"key,omitzero"`
+	// The key that was changed, or whose write was refused.
+	Key string `json:"key,omitzero"`
 	// Who holds the lease, waits for it, or writes. Nobody after released and expired.
 	Holder string `json:"holder,omitzero"`
 	// The fencing token of the holder, or of the write.
 	Token uint64 `json:"token,omitzero"`
 	// Who held the lease before, or wrote the value before.
 	PreviousHolder string `json:"previous_holder,omitzero"`
-	PreviousToken  uint64 `json:"previous_token,omitzero"`
+	// The token that held the lease before, or wrote the value before.
+	PreviousToken uint64 `json:"previous_token,omitzero"`
 
 	// Place in the queue; granted: absent if the holder did not wait.
 	Ticket uint64 `json:"ticket,omitzero"`
-	Slots  uint64 `json:"slots,omitzero"`
-	Take   uint64 `json:"take,omitzero"`
-	TTLMS  uint64 `json:"ttl_ms,omitzero"`
+	// How many slots the lease has: 1 is an exclusive lease, more a shared one.
+	Slots uint64 `json:"slots,omitzero"`
+	// How many slots the holder or waiter takes, or has given up.
+	Take uint64 `json:"take,omitzero"`
+	// granted, renewed: how long the lease outlives its last renewal, in milliseconds.
+	TTLMS uint64 `json:"ttl_ms,omitzero"`
 	// expired: for how long nobody is granted the lease.
 	GraceMS uint64 `json:"grace_ms,omitzero"`
 	// How many wait for the lease.
-	QueueLength uint64            `json:"queue_length,omitzero"`
-	Metadata    map[string]string `json:"metadata,omitzero"`
+	QueueLength uint64 `json:"queue_length,omitzero"`
+	// The metadata that the holder gave in its acquire.
+	Metadata map[string]string `json:"metadata,omitzero"`
 
 	// The lease that the key belongs to; absent: any lease can change it, or there is no such key.
 	Lease string `json:"lease,omitzero"`
@@ -76,11 +82,13 @@ type Event struct {
 	WriterLease string `json:"writer_lease,omitzero"`
 	// refused: who held that lease then, or the key's lease if there is no writer_lease.
 	CurrentHolder string `json:"current_holder,omitzero"`
-	CurrentToken  uint64 `json:"current_token,omitzero"`
+	// refused: the token of current_holder.
+	CurrentToken uint64 `json:"current_token,omitzero"`
 }
 
 // Compacted is what a watch ends with that was too slow: list again, and watch from there.
 type Compacted struct {
+	// Always compacted.
 	Code Code `json:"code"`
 	// The index up to which nothing was missed.
 	Reached uint64 `json:"reached"`

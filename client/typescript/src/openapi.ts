@@ -265,7 +265,7 @@ export interface paths {
         put?: never;
         /**
          * Delete keys by prefix, as an admin
-         * @description It needs no fencing token, and deletes keys of any lease. Their watermarks stay, and so do their owners, for as long as a token that these have now can write. One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full.
+         * @description It needs no fencing token, and deletes keys of any lease. A deleted key keeps its watermark. It keeps its owning lease until that lease's present holders can no longer write. One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full.
          */
         post: operations["deletePrefix"];
         delete?: never;
@@ -729,14 +729,19 @@ export interface components {
         };
         /** @description Acquired is the answer to an acquire that was granted. */
         Acquired: {
+            /** @description The name of the lease. */
             name: string;
+            /** @description The label that the holder gave in its acquire. */
             holder: string;
             /**
              * Format: int64
              * @description Index of the entry that granted the lease: later acquisitions have greater tokens.
              */
             token: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How long the lease outlives its last renewal, in milliseconds.
+             */
             ttl_ms: number;
             /**
              * Format: int64
@@ -758,16 +763,24 @@ export interface components {
              * @description Oldest token that still holds the lease. A resource that checks tokens of a shared lease refuses those below it.
              */
             oldest_token: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How many slots the lease has: 1 is an exclusive lease, more a shared one.
+             */
             slots: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How many of the lease's slots this holder takes.
+             */
             take: number;
+            /** @description The metadata that the holder gave in its acquire. */
             metadata: {
                 [key: string]: string;
             };
         };
         /** @description BackupSaved is the answer to POST /v1/snapshot/saved. */
         BackupSaved: {
+            /** @description Always true. */
             recorded: boolean;
         };
         /** @description BackupSavedRequest is the body of POST /v1/snapshot/saved. */
@@ -782,6 +795,7 @@ export interface components {
         };
         /** @description BlockedLease is a lease from before a restore or recovery. */
         BlockedLease: {
+            /** @description The name of the lease. */
             name: string;
             /** @description Who was granted it last, and may still be at work. */
             holder: string;
@@ -793,12 +807,17 @@ export interface components {
         };
         /** @description Caller is the answer to GET /v1/whoami. Names are allowed by what they begin with: "" is all of them. */
         Caller: {
-            /** @description Empty: nobody has to authenticate, and everybody may do everything. */
+            /** @description The name under which the caller is authenticated. Empty: nobody has to authenticate, and everybody may do everything. */
             principal: string;
+            /** @description Prefixes of the leases and keys that it may read and list. */
             read: string[];
+            /** @description Prefixes of the leases that it may acquire. */
             acquire: string[];
+            /** @description Prefixes of the keys that it may change. */
             write: string[];
+            /** @description Prefixes of the leases and keys that it may watch. */
             watch: string[];
+            /** @description It may manage the cluster, and release anybody's lease. That includes none of the four permissions above. */
             admin: boolean;
             /** @description It may take backups, even if it is no admin. */
             backup?: boolean;
@@ -829,19 +848,26 @@ export interface components {
         CancelledProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "cancelled";
         };
         /** @description Cluster is the answer to GET /v1/cluster. */
         Cluster: {
-            /** @description Empty: the node is not a member of a cluster yet. */
+            /** @description The id of the cluster. Empty: the node is not a member of a cluster yet. */
             cluster_id: string;
             /** @description Name of the node that leads; empty: unknown. */
             leader: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The Raft term, which grows with each election.
+             */
             term: number;
             /**
              * Format: int64
@@ -858,6 +884,7 @@ export interface components {
              * @description Tokens at or below it are refused on every key.
              */
             floor: number;
+            /** @description The members of the cluster. */
             nodes: components["schemas"]["Node"][];
             /** @description The lease that keeps the cluster from forgetting deleted keys. Absent if there is none. */
             floor_lease?: components["schemas"]["FloorLease"];
@@ -865,7 +892,7 @@ export interface components {
             removed?: boolean;
             /** @description The limits of each node that answers. */
             limits?: components["schemas"]["Limit"][];
-            /** @description Absent if all nodes that answer use their files as they are on disk. */
+            /** @description Files that a node could not reload. Absent if all nodes that answer use their files as they are on disk. */
             rejected_files?: components["schemas"]["RejectedFile"][];
             /** @description For people: what is wrong, and what to do. Examples are a copy of a node, a wrong address, a certificate that is about to expire, or why no leader is elected. */
             problems?: string[];
@@ -874,6 +901,7 @@ export interface components {
         };
         /** @description Compacted is what a watch ends with that was too slow: list again, and watch from there. */
         Compacted: {
+            /** @description Always compacted. */
             code: string;
             /**
              * Format: int64
@@ -890,10 +918,14 @@ export interface components {
         CompactedProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "compacted";
             /**
              * Format: int64
@@ -917,6 +949,7 @@ export interface components {
         };
         /** @description Deleted is the answer to DELETE /v1/kv/{key}. */
         Deleted: {
+            /** @description The name of the key. */
             key: string;
             /** @description false: there was no value. */
             deleted: boolean;
@@ -943,12 +976,16 @@ export interface components {
              * @description How many keys were kept, because they were written after as_of.
              */
             kept: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description Keys that were written after this index were kept. Pass it as as_of in the next request.
+             */
             as_of: number;
+            /** @description True if this was a dry run, which changed nothing. */
             dry_run: boolean;
             /** @description The field after of the next request; empty: this was the last step. */
             next: string;
-            /** @description Only in a dry run. */
+            /** @description The keys that would be deleted. Only in a dry run. */
             keys?: components["schemas"]["MatchedKey"][];
         };
         /** @description Event is one thing that an entry did, or refused to do. Its fields say how things are after the entry, those that begin with previous how they were before. Fields that are zero or empty are left out. */
@@ -970,6 +1007,7 @@ export interface components {
             time?: string;
             /** @description The name of the lease. */
             name?: string;
+            /** @description The key that was changed, or whose write was refused. */
             key?: string;
             /** @description Who holds the lease, waits for it, or writes. Nobody after released and expired. */
             holder?: string;
@@ -980,18 +1018,30 @@ export interface components {
             token?: number;
             /** @description Who held the lease before, or wrote the value before. */
             previous_holder?: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The token that held the lease before, or wrote the value before.
+             */
             previous_token?: number;
             /**
              * Format: int64
              * @description Place in the queue; granted: absent if the holder did not wait.
              */
             ticket?: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How many slots the lease has: 1 is an exclusive lease, more a shared one.
+             */
             slots?: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How many slots the holder or waiter takes, or has given up.
+             */
             take?: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description granted, renewed: how long the lease outlives its last renewal, in milliseconds.
+             */
             ttl_ms?: number;
             /**
              * Format: int64
@@ -1003,6 +1053,7 @@ export interface components {
              * @description How many wait for the lease.
              */
             queue_length?: number;
+            /** @description The metadata that the holder gave in its acquire. */
             metadata?: {
                 [key: string]: string;
             };
@@ -1026,19 +1077,30 @@ export interface components {
             writer_lease?: string;
             /** @description refused: who held that lease then, or the key's lease if there is no writer_lease. */
             current_holder?: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description refused: the token of current_holder.
+             */
             current_token?: number;
         };
         /** @description Fenced is the answer to POST /v1/kv/{key}/fence. */
         Fenced: {
+            /** @description The name of the key. */
             key: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The key's watermark after the fence. Tokens below it can't change the key.
+             */
             watermark: number;
         };
         /** @description FloorLease is the live lease with the oldest token. It keeps the floor from rising, so that watermarks of deleted keys stay, which count against the data quota. */
         FloorLease: {
+            /** @description The name of the lease. */
             name: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description Its oldest live token.
+             */
             token: number;
             /** @description At least this many watermarks of deleted keys are kept because of it. */
             watermarks: number;
@@ -1047,10 +1109,14 @@ export interface components {
         ForbiddenProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "forbidden";
             /**
              * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
@@ -1060,7 +1126,10 @@ export interface components {
         };
         /** @description Gap is a range of entries of which something may be missing. */
         Gap: {
-            /** @enum {string} */
+            /**
+             * @description Which part of the history may be incomplete.
+             * @enum {string}
+             */
             missing: "holders" | "refusals" | "both";
             /**
              * @description not_recorded: no node that answered has recorded it. dropped: it was deleted to make room for newer records. limit: it is kept, but beyond the limit of the request.
@@ -1069,10 +1138,13 @@ export interface components {
             reason: "not_recorded" | "dropped" | "limit";
             /**
              * Format: int64
-             * @description The last entry before the gap, and its time; absent: it reaches back to the beginning.
+             * @description The last entry before the gap; absent: it reaches back to the beginning.
              */
             after_index?: number;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description The time of the entry after_index. Absent if it is not known.
+             */
             from?: string;
             /**
              * Format: int64
@@ -1081,33 +1153,51 @@ export interface components {
             through_index: number;
             /**
              * Format: date-time
-             * @description Absent if it is not known.
+             * @description The time of the entry through_index. Absent if it is not known.
              */
             until?: string;
         };
         /** @description History is who held a lease, and which writes were refused. Its times are by the wall clock of the node that led then. */
         History: {
+            /** @description The name of the lease. */
             name: string;
             /** @description By token, the oldest first. */
             holders: components["schemas"]["Tenure"][];
             /** @description Events of the kind refused, the oldest first: writes with the lease's tokens, to its keys, or to a key of this name. */
             refusals: components["schemas"]["Event"][];
-            /** @description Empty if nothing is missing. */
+            /** @description Where records may be missing. Empty if the answer is complete. */
             gaps: components["schemas"]["Gap"][];
         };
         /** @description Holder is one holder of a lease. */
         Holder: {
+            /** @description The label that the holder gave in its acquire. */
             holder: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The holder's fencing token.
+             */
             token: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How many of the lease's slots this holder takes.
+             */
             take: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How long the lease outlives its last renewal, in milliseconds.
+             */
             ttl_ms: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The time that is left, in milliseconds. It can be 0 until the expiry is committed.
+             */
             expires_in_ms: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How often this token was renewed.
+             */
             renewals: number;
+            /** @description The metadata that the holder gave in its acquire. */
             metadata: {
                 [key: string]: string;
             };
@@ -1116,26 +1206,35 @@ export interface components {
         InternalProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "internal";
         };
         /** @description The request is not valid */
         InvalidRequestProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "invalid_request";
             /** @description The field, header or parameter that is wrong. */
             field: string;
         };
         /** @description JoinRequest is the body of POST /v1/cluster/members. Joining again corrects the record, so it may be repeated freely. */
         JoinRequest: {
+            /** @description The name of the node that joins. */
             name: string;
             /** @description Raft id, made with the data directory. */
             id: string;
@@ -1148,6 +1247,7 @@ export interface components {
              * @default true
              */
             voter?: boolean;
+            /** @description The version of fencepost that it runs. */
             version?: string;
             /** @description Highest command version that it can apply. */
             understands?: number;
@@ -1158,10 +1258,12 @@ export interface components {
         };
         /** @description Joined is the answer to a join. */
         Joined: {
+            /** @description Always true. */
             joined: boolean;
         };
         /** @description Key is a guarded key that has a value. */
         Key: {
+            /** @description The name of the key. */
             key: string;
             /** @description In standard base64 with padding. Lists have it only with values=true. */
             value_base64?: string;
@@ -1189,47 +1291,66 @@ export interface components {
         KeyExpiredProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "key_expired";
         };
         /** @description The Idempotency-Key belongs to another request */
         KeyReusedProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "key_reused";
         };
         /** @description Keys is a page of keys in key order. It may be shorter than its limit. */
         Keys: {
+            /** @description The keys of this page. */
             keys: components["schemas"]["Key"][];
             /** @description The parameter after of the next page; empty: this is the last. */
             next: string;
         };
         /** @description Lease is a lease that is held, or has ended recently. If it has several holders, the fields from holder through metadata describe the one whose lease ends first. */
         Lease: {
+            /** @description The name of the lease. */
             name: string;
+            /** @description True if the lease has at least one holder. */
             held: boolean;
+            /** @description The label that the holder gave in its acquire. Empty: nobody holds it. */
             holder: string;
             /**
              * Format: int64
-             * @description 0: nobody holds it.
+             * @description The holder's fencing token. 0: nobody holds it.
              */
             token: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How long the lease outlives its last renewal, in milliseconds.
+             */
             ttl_ms: number;
             /**
              * Format: int64
              * @description The time that is left. It can be 0 while held is still true.
              */
             expires_in_ms: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How often this token was renewed.
+             */
             renewals: number;
+            /** @description The metadata that the holder gave in its acquire. */
             metadata: {
                 [key: string]: string;
             };
@@ -1250,13 +1371,17 @@ export interface components {
             grace_ms: number;
             /** @description grace_ms is what was left of a lease from before a restore or recovery. An admin can end that wait: POST /v1/unblock. */
             blocked?: boolean;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How many slots the lease has: 1 is an exclusive lease, more a shared one.
+             */
             slots: number;
             /**
              * Format: int64
              * @description How many slots can be acquired now.
              */
             free: number;
+            /** @description All present holders. Only a shared lease can have more than one. */
             holders: components["schemas"]["Holder"][];
             /** @description Who waits for it: the first 100, in the order in which they will get it. Lists don't have it. */
             waiters?: components["schemas"]["Waiter"][];
@@ -1265,10 +1390,14 @@ export interface components {
         LeaseHeldProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "lease_held";
             /** @description Who has the lease. */
             holder?: string;
@@ -1287,7 +1416,10 @@ export interface components {
              * @description How many wait for the lease.
              */
             queue_length: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How long the request waited at the leader before it was refused.
+             */
             waited_ms: number;
             /**
              * Format: int64
@@ -1299,10 +1431,14 @@ export interface components {
         LeaseLostProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "lease_lost";
             /**
              * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
@@ -1322,18 +1458,23 @@ export interface components {
         };
         /** @description Leases is a page of leases in name order. */
         Leases: {
+            /** @description The leases of this page. */
             leases: components["schemas"]["Lease"][];
             /** @description The parameter after of the next page; empty: this is the last. */
             next: string;
         };
         /** @description Limit is how much of one limit a node uses. */
         Limit: {
+            /** @description The name of the node. */
             node: string;
             /** @description The server flag that sets it, such as max-leases. For one principal's share, " per principal" follows. terraform-state is no flag, but the size of the largest state. */
             name: string;
             /** @description What is counted, such as bytes or leases. */
             unit: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How much is in use, counted in unit.
+             */
             used: number;
             /**
              * Format: int64
@@ -1349,8 +1490,12 @@ export interface components {
         };
         /** @description MatchedKey is a key that a deletion by prefix would delete. */
         MatchedKey: {
+            /** @description The name of the key. */
             key: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description Index of the write that put the value.
+             */
             version: number;
             /**
              * Format: int64
@@ -1362,54 +1507,75 @@ export interface components {
         };
         /** @description MemberRemoved is the answer to DELETE /v1/cluster/members/{name}. */
         MemberRemoved: {
+            /** @description Always true. */
             removed: boolean;
+            /** @description The name of the node that was removed. */
             name: string;
         };
         /** @description Method not allowed */
         MethodNotAllowedProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "method_not_allowed";
         };
         /** @description A healthy member has this name */
         NameInUseProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "name_in_use";
         };
         /** @description No leader can be reached */
         NoLeaderProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "no_leader";
         };
         /** @description Node is a member of the cluster. */
         Node: {
+            /** @description The name of the node. */
             name: string;
             /** @description Raft id, made with the data directory. */
             id: string;
+            /** @description Where the other nodes send it Raft's messages, as host:port. */
             raft_addr: string;
+            /** @description Where it serves this API, as host:port. */
             http_addr: string;
-            /** @enum {string} */
+            /**
+             * @description Only voters elect the leader, and count towards a majority.
+             * @enum {string}
+             */
             role: "voter" | "nonvoter";
+            /** @description True if it is the leader. */
             leader: boolean;
             /** @description It is up, and has caught up with the leader. */
             healthy: boolean;
             /**
              * Format: int64
-             * @description 0: unknown.
+             * @description The index of the last entry that it has applied. 0: unknown.
              */
             applied_index: number;
             /**
@@ -1417,6 +1583,7 @@ export interface components {
              * @description How long ago it heard from the leader.
              */
             last_contact_ms: number;
+            /** @description The version of fencepost that it last reported. */
             version: string;
             /** @description Equal on all nodes that use the same permissions. Absent if it is not known, or if there are none. */
             permissions?: string;
@@ -1425,20 +1592,28 @@ export interface components {
         NotEligibleProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "not_eligible";
         };
         /** @description Not found */
         NotFoundProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "not_found";
             /**
              * Format: int64
@@ -1452,59 +1627,81 @@ export interface components {
         NotLiveProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "not_live";
         };
         /** @description The node is not ready */
         NotReadyProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "not_ready";
         };
         /** @description The backup is another cluster's */
         OtherClusterProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "other_cluster";
         };
         /** @description The outcome is unknown: it may have happened */
         OutcomeUnknownProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "outcome_unknown";
         };
         /** @description The node is overloaded */
         OverloadedProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "overloaded";
         };
         /** @description Problem is the document of every answer that is not a success. Programs branch on the code; title and detail are for people. The tag codes says which codes have a field; a question mark, that it may be missing. The pointers are nil where a code has no use for the field, since zero means something in them. */
         Problem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
+            /** @description The error code, on which programs branch. */
             code: string;
             /** @description The field, header or parameter that is wrong. */
             field?: string;
@@ -1535,7 +1732,10 @@ export interface components {
              * @description How many wait for the lease.
              */
             queue_length?: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How long the request waited at the leader before it was refused.
+             */
             waited_ms?: number;
             /**
              * Format: int64
@@ -1568,11 +1768,15 @@ export interface components {
              * @description The first index that can be watched from.
              */
             oldest?: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The size that the body or value may have at most.
+             */
             limit_bytes?: number;
         };
         /** @description Put is the answer to PUT /v1/kv/{key}. */
         Put: {
+            /** @description The name of the key. */
             key: string;
             /**
              * Format: int64
@@ -1589,31 +1793,40 @@ export interface components {
         QueueFullProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "queue_full";
         };
         /** @description A limit was reached */
         QuotaReachedProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "quota_reached";
         };
         /** @description Refusals are the newest refused writes. */
         Refusals: {
             /** @description Events of the kind refused, the oldest first. */
             refusals: components["schemas"]["Event"][];
-            /** @description Empty if nothing is missing. */
+            /** @description Where records may be missing. Empty if the answer is complete. */
             gaps: components["schemas"]["Gap"][];
         };
         /** @description RejectedFile is a file that a node cannot reload. The node keeps the last good version. */
         RejectedFile: {
+            /** @description The name of the node. */
             node: string;
             /** @description What the file is for: permissions, or the TLS of http or raft. */
             use: string;
@@ -1622,7 +1835,10 @@ export interface components {
         };
         /** @description ReleaseRequest is the body of POST /v1/leases/{name}/release. */
         ReleaseRequest: {
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The fencing token that the acquire returned.
+             */
             token: number;
         };
         /** @description Released is the answer to a release. */
@@ -1636,19 +1852,27 @@ export interface components {
         RemovedProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "removed";
         };
         /** @description RenewManyRequest is the body of POST /v1/renew. */
         RenewManyRequest: {
+            /** @description The leases to renew. */
             leases: components["schemas"]["Renewal"][];
         };
         /** @description RenewRequest is the body of POST /v1/leases/{name}/renew. */
         RenewRequest: {
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The fencing token that the acquire returned.
+             */
             token: number;
             /**
              * Format: int64
@@ -1658,10 +1882,17 @@ export interface components {
         };
         /** @description RenewResult is a renewal if it has no code, else a refusal. */
         RenewResult: {
+            /** @description The name of the lease. */
             name: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The fencing token of the request.
+             */
             token: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The lease is held for at least this long, counted from when the client sent the request. Absent in a refusal.
+             */
             expires_in_ms?: number;
             /** @description The code that a single renewal would have been answered with. */
             code?: string;
@@ -1673,8 +1904,12 @@ export interface components {
         };
         /** @description Renewal asks for one lease of many. */
         Renewal: {
+            /** @description The name of the lease. */
             name: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The fencing token that the acquire returned.
+             */
             token: number;
             /**
              * Format: int64
@@ -1684,10 +1919,17 @@ export interface components {
         };
         /** @description Renewed is the answer to a renewal. */
         Renewed: {
+            /** @description The name of the lease. */
             name: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The fencing token, which a renewal does not change.
+             */
             token: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How long the lease outlives its last renewal, in milliseconds.
+             */
             ttl_ms: number;
             /**
              * Format: int64
@@ -1697,10 +1939,12 @@ export interface components {
         };
         /** @description RenewedMany answers each renewal by itself, in the order asked. */
         RenewedMany: {
+            /** @description One result for each lease of the request. */
             results: components["schemas"]["RenewResult"][];
         };
         /** @description Restored is the answer to POST /v1/snapshot/restore. */
         Restored: {
+            /** @description Always true. */
             restored: boolean;
             /**
              * Format: int64
@@ -1739,20 +1983,28 @@ export interface components {
         ShuttingDownProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "shutting_down";
         };
         /** @description The lease has a different number of slots */
         SlotsDifferProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "slots_differ";
             /**
              * Format: int64
@@ -1764,10 +2016,14 @@ export interface components {
         StaleTokenProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "stale_token";
             /**
              * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
@@ -1810,6 +2066,7 @@ export interface components {
             index: number;
             /** @description The document that answers the plain request. */
             result?: Record<string, never>;
+            /** @description Why the request failed, as in the answer to the plain request. */
             problem?: components["schemas"]["Problem"];
         };
         /** @description StreamRequest is a line that a client sends on a stream. No field may be null. */
@@ -1856,8 +2113,12 @@ export interface components {
         };
         /** @description Tenure is the time that one token held a lease. */
         Tenure: {
+            /** @description The label that the holder gave in its acquire. */
             holder: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The holder's fencing token.
+             */
             token: number;
             /**
              * @description held: it goes on. released: the lease was given back, or its acquisition was cancelled. forced: an admin released another principal's lease, or Terraform's force-unlock did. expired: its time ran out. restored: a restore or recovery ended it. unknown: it ended in a gap.
@@ -1869,7 +2130,10 @@ export interface components {
              * @description When the lease was granted. Absent if that time falls in a gap of the history.
              */
             granted?: string;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description When it ended. Absent if it goes on, or if that time falls in a gap of the history.
+             */
             ended?: string;
             /**
              * Format: int64
@@ -1881,6 +2145,7 @@ export interface components {
         TerraformLock: {
             /** @description Made by Terraform for each lock. Of a lock that somebody else has, also who that is, and for how long. */
             ID: string;
+            /** @description What Terraform does under the lock, such as OperationTypeApply. */
             Operation: string;
             /** @description User and host. */
             Who: string;
@@ -1889,10 +2154,14 @@ export interface components {
         TokenNotIssuedProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "token_not_issued";
             /**
              * Format: int64
@@ -1911,10 +2180,14 @@ export interface components {
         TokenRequiredProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "token_required";
             /** @description The field, header or parameter that is wrong. */
             field?: string;
@@ -1923,24 +2196,35 @@ export interface components {
         TooLargeProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "too_large";
             /** @description The field, header or parameter that is wrong. */
             field: string;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The size that the body or value may have at most.
+             */
             limit_bytes: number;
         };
         /** @description Too many requests */
         TooManyRequestsProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "too_many_requests";
         };
         /** @description TransferRequest is the body of POST /v1/cluster/transfer. */
@@ -1960,6 +2244,7 @@ export interface components {
              * @description The version of all values that the transaction put.
              */
             version: number;
+            /** @description One result for each operation, in the order of the request. */
             results: components["schemas"]["TxnResult"][];
         };
         /** @description TxnOp is one operation of a transaction. No key may occur twice. */
@@ -1969,6 +2254,7 @@ export interface components {
              * @enum {string}
              */
             op: "put" | "delete" | "fence" | "check" | "move";
+            /** @description The name of the key. */
             key: string;
             /** @description put: the value, which is required, in standard base64 with padding. Line breaks are skipped. At most 512 KiB decoded. */
             value_base64?: string;
@@ -1990,7 +2276,10 @@ export interface components {
         };
         /** @description TxnRequest is the body of POST /v1/txn: all operations or none. It has either token, or tokens if it writes under several leases. */
         TxnRequest: {
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The fencing token under which all operations write.
+             */
             token?: number;
             /** @description If given, the token must be this lease's. */
             lease?: string;
@@ -2004,6 +2293,7 @@ export interface components {
              * @enum {string}
              */
             guard?: "latest" | "held";
+            /** @description The operations, which are applied together or not at all. */
             ops: components["schemas"]["TxnOp"][];
         };
         /** @description TxnResult is what one operation did. */
@@ -2013,24 +2303,33 @@ export interface components {
              * @enum {string}
              */
             op: "put" | "delete" | "fence" | "check" | "move";
+            /** @description The name of the key. */
             key: string;
             /**
              * Format: int64
              * @description The key's version after the transaction; 0 if it has no value.
              */
             version: number;
+            /** @description True if the operation was a delete, and the key had a value. */
             deleted: boolean;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The key's watermark after the transaction.
+             */
             watermark: number;
         };
         /** @description Authentication required */
         UnauthenticatedProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "unauthenticated";
             /**
              * @description Why the token was refused. With 401 or 403, `cancelled`: the acquire was taken out of its queue, and none of its attempts has a place or the lease. expired: the time of the lease was up. released: it was released. superseded: the lease has a newer token. restored: a backup was restored since. ended: the token is no longer on record. wrong_lease: the token is another lease's. below_watermark: a newer token has touched the key. newer_issued: the lease has a newer token. not_on_record: the lease ended too long ago, or there never was such a token. not_held: the write needs a lease that is still held. timeout: the wait was over. cancelled: the acquire was cancelled, or its client was revoked or gone for too long.
@@ -2056,26 +2355,35 @@ export interface components {
             count: number;
             /** @description The first 1,000 of them, in name order. */
             leases: components["schemas"]["BlockedLease"][];
+            /** @description True if this was a dry run, which changed nothing. */
             dry_run: boolean;
         };
         /** @description The member does not answer at these addresses */
         UnprovenAddressProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "unproven_address";
         };
         /** @description The key has another version */
         VersionMismatchProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "version_mismatch";
             /**
              * Format: int64
@@ -2087,21 +2395,29 @@ export interface components {
         };
         /** @description Waiter is somebody who waits for a lease. */
         Waiter: {
+            /** @description The label that the waiter gave in its acquire. */
             holder: string;
             /**
              * Format: int64
              * @description Place in the queue: the least goes first.
              */
             ticket: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How many slots it asks the lease to have.
+             */
             slots: number;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description How many of the slots it wants to take.
+             */
             take: number;
             /**
              * Format: int64
              * @description For how much longer it waits.
              */
             wait_ms: number;
+            /** @description The metadata that the waiter gave in its acquire. */
             metadata: {
                 [key: string]: string;
             };
@@ -2110,30 +2426,42 @@ export interface components {
         WouldLoseQuorumProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "would_lose_quorum";
         };
         /** @description The node is of another cluster */
         WrongClusterProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "wrong_cluster";
         };
         /** @description Wrong lease */
         WrongLeaseProblem: {
             /** @description For people. */
             title: string;
+            /** @description The HTTP status of the answer. */
             status: number;
             /** @description For people. */
             detail?: string;
-            /** @enum {string} */
+            /**
+             * @description The error code, on which programs branch.
+             * @enum {string}
+             */
             code: "wrong_lease";
             /**
              * Format: int64
@@ -2564,7 +2892,7 @@ export interface components {
         };
     };
     parameters: {
-        /** @description true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. Other values are ignored. */
+        /** @description true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Other values are ignored. */
         "Fencepost-Can-Wait": string;
         /** @description local: a follower redirects to the leader instead of forwarding. */
         "Fencepost-Route": "local";
@@ -4348,7 +4676,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. Other values are ignored. */
+                /** @description true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Other values are ignored. */
                 "Fencepost-Can-Wait"?: components["parameters"]["Fencepost-Can-Wait"];
                 /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
@@ -4520,7 +4848,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. Other values are ignored. */
+                /** @description true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Other values are ignored. */
                 "Fencepost-Can-Wait"?: components["parameters"]["Fencepost-Can-Wait"];
                 /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];

@@ -79,7 +79,8 @@ func keyCalls() []Call {
 			ID:      "deletePrefix",
 			Tag:     "Keys",
 			Summary: "Delete keys by prefix, as an admin",
-			Description: "It needs no fencing token, and deletes keys of any lease. Their watermarks stay, and so do their owners, for as long as a token that these have now can write. " +
+			Description: "It needs no fencing token, and deletes keys of any lease. " +
+				"A deleted key keeps its watermark. It keeps its owning lease until that lease's present holders can no longer write. " +
 				"One request is one atomic step: it looks at 1,000 keys, recently deleted ones included, and ends early at 8 MiB of values. " +
 				"Until next is empty, repeat it with next as after, and with the as_of of the first answer. It works when the cluster is full.",
 			Request: wire.DeletePrefixRequest{Prefix: "reports/", DryRun: true},

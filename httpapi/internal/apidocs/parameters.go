@@ -48,7 +48,7 @@ func Parameters() []Parameter {
 		{"Fencing-Open", "header", "PUT /v1/kv/", aFlag, "If this write creates the key, it belongs to no lease: any lease can change it, and the newest token wins."},
 		{"If-Match", "header", "GET /v1/kv/ PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", anyText, "The key must have this version, in double quotes; *: any value. A read can list several. A write ignores W/ before the version."},
 		{"If-None-Match", "header", "GET /v1/kv/ PUT /v1/kv/ DELETE /v1/kv/ POST /v1/kv/", `{"type":"string","anyOf":[{"enum":["*"]},{"type":"string"}]}`, "*: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them."},
-		{"Fencepost-Can-Wait", "header", "POST /v1/renew POST /v1/leases/{name}/renew", anyText, "true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Just after a change of the leader, it may get a 503 that names the new one. Other values are ignored."},
+		{"Fencepost-Can-Wait", "header", "POST /v1/renew POST /v1/leases/{name}/renew", anyText, "true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Other values are ignored."},
 		{"Last-Event-ID", "header", "GET /v1/watch", anyNumber, "Resumes after this index, whatever from says."},
 		{"Idempotency-Key", "header", "POST /v1/ PUT /v1/ DELETE /v1/ DELETE /tf/", `{"type":"string","minLength":1,"maxLength":128,"pattern":"^[!-~]+$"}`,
 			"Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. " +

@@ -193,6 +193,9 @@ func (p apiPage) documents() {
 			case name == "Event" && field.Key == "kind":
 				kind, meaning = "string", "See the [events](#events)."
 			}
+			if meaning == "" {
+				p.errs = append(p.errs, fmt.Errorf("the field %s of wire.%s needs a comment that says what it means; then run 'make docs'", field.Key, name))
+			}
 			p.Row(label, kind, meaning)
 		}
 	}
