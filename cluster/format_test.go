@@ -64,6 +64,9 @@ func TestP14_ANodeOlderThanTheFormatInUseIsRefused(t *testing.T) {
 		inMixedSim(t, inUse, func(t *testing.T, s *sim, old int) {
 			l := s.leader()
 			from := l.Status().Index
+			if inUse == fsm.Understands {
+				from = 0 // the entry that has recorded the format stops the old member
+			}
 			member := s.nodes[old].recordAs(1)
 			wiped := s.nodes[old].recordAs(1)
 			wiped.Id = "wiped"

@@ -148,8 +148,23 @@ func inSimOn(t *testing.T, setUp func(s *sim), run func(t *testing.T, s *sim)) {
 				t.Fatal(err)
 			}
 		}
+		l.settleFormat()
 		run(t, s)
 	})
+}
+
+// settleFormat records the log format if all members understand it. The leader would otherwise
+// do that in the background, at any point of a test. A test of older members uses inMixedSim.
+func (n *simNode) settleFormat() {
+	n.s.t.Helper()
+	done, err := n.members.changingMembers(n.s.t.Context())
+	if err != nil {
+		n.s.t.Fatal(err)
+	}
+	defer done()
+	if !n.members.recordFormat(n.s.t.Context()) && n.AllUnderstand(fsm.Understands) {
+		n.s.t.Fatal("the log format was not recorded")
+	}
 }
 
 func (n *simNode) boot(server datadir.Server, change func(*Config)) {
