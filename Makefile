@@ -97,6 +97,9 @@ clean: ## remove what the targets above made
 test-long: ## what -short skips or shrinks
 	GO=$(GO) scripts/test.sh long $(TESTFLAGS)
 
+test-repeat: ## repeat the tests of 'make test' under load, and list those that fail by chance (about 20 minutes; ROUNDS=3 CHEAP_ROUNDS=500)
+	GO=$(GO) scripts/repeat.sh
+
 test-rest: ## what 'make test' leaves out: most tests with real processes, the simulator, the manual's commands, deployment, and tools
 	GO=$(GO) scripts/test.sh rest $(TESTFLAGS)
 	$(GO) test -C httpapi/internal/apidocs/generate -count 1 $(TESTFLAGS)
@@ -107,6 +110,9 @@ race: ## the tests with the race detector (TESTFLAGS=-short=false: at full size)
 
 sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000 ROUND_TRIP=30ms; about ten minutes; COVERAGE=1: list the code that never ran)
 	NODES=$(NODES) scripts/sim.sh
+
+grid: ## the outage after a leader's fault, in each simulated situation (about 40 minutes; SEEDS=4 CELLS='^30ms/3/killed/')
+	GRID_CELLS='$(or $(CELLS),.)' GRID_SEEDS=$(or $(SEEDS),16) GOGC=400 $(GO) test -C scripts/tests/sim -count 1 -timeout 6h -run TestP8_ElectionGrid
 
 chaos: build ## kill, stop, cut off and confuse nodes under load, and check every answer (needs Linux; NODES=5 NEMESIS=kill-leader,power-cut HITS=20; SECURE=1: with TLS and permissions)
 	NODES=$(NODES) scripts/chaos.sh
