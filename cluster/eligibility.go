@@ -2,12 +2,15 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"fencepost/cluster/internal/await"
+	"fencepost/cluster/internal/election"
 	"fencepost/internal/noroom"
 	"fencepost/internal/peers"
 )
@@ -39,6 +42,7 @@ type eligibility struct {
 	otherLists  listFindings
 	appendError atomic.Pointer[error]   // of the last append; nil: none
 	appliedTerm atomic.Uint64           // of the last command
+	ownTerm     atomic.Uint64           // the last one that this node has begun
 	failed      atomic.Pointer[failure] // set before Raft starts
 	slowerSince time.Time               // only the loop that hands over uses it
 }
@@ -72,9 +76,21 @@ func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
 	}
 }
 
+// markWhenProven spares a proven leader after a restart, too. ctx ends with the term.
+func (e *eligibility) markWhenProven(ctx context.Context, mb *member, term uint64) {
+	if !await.Sleep(ctx, provenElections*e.cfg.Election) {
+		return
+	}
+	if err := election.MarkProven(mb.store, term); err != nil {
+		e.cfg.Logger.Debug("marking the term as proven failed", "error", err)
+		return
+	}
+	e.cfg.Logger.Debug("marked the term as proven", "term", term)
+}
+
 // whyGiveWay says why this node should hand over if it leads. One that can't commit resigns instead (watchCommits).
 func (e *eligibility) whyGiveWay(mb *member) string {
-	return cmp.Or(e.runningOut(), e.unreachable(mb), e.slower(mb))
+	return cmp.Or(e.runningOut(), e.unreachable(), e.slower(mb))
 }
 
 // whyNotStand says why this candidate asks for no votes. It still gives its own.
@@ -92,8 +108,9 @@ func (e *eligibility) abstentionProblem(mb *member) string {
 	if mb == nil || mb.raft.State() != raft.Candidate || f.term == 0 || e.appliedTerm.Load() > f.term {
 		return ""
 	}
-	needed := mb.backoff.Idle() || e.monitor.Indispensable()
-	if waited := time.Since(f.at); waited > maxAbstention || needed && waited >= f.atLeast {
+	ownTerm := e.ownTerm.Load()
+	othersIdle := mb.backoff.Idle() || ownTerm > f.term && ownTerm == mb.raft.CurrentTerm()
+	if waited := time.Since(f.at); waited > maxAbstention || othersIdle && waited >= f.atLeast {
 		return ""
 	}
 	return "it lets the others stand for election first: " + f.why
@@ -117,7 +134,7 @@ func (e *eligibility) problem() string {
 		return err.Error()
 	}
 	api, raftPort := e.monitor.Unreached()
-	return cmp.Or(e.appendProblem(), api, raftPort, e.addresses.refusal())
+	return cmp.Or(e.appendProblem(), api, raftPort, e.addresses.refusal(), e.monitor.CandidacyProblem())
 }
 
 func (e *eligibility) appendProblem() string {
@@ -142,12 +159,8 @@ func (e *eligibility) runningOut() string {
 
 // unreachable says why nobody can send this leader a request. A Raft address that nobody
 // reaches is no reason to give way: as a follower, this node would get no entries.
-func (e *eligibility) unreachable(mb *member) string {
-	api, raftPort := e.monitor.Unreached()
-	healthy := func(id raft.ServerID) bool { return mb.healthy(string(id)) }
-	if raftPort != "" && !mb.majorityWithout(e.identity.get().ID, healthy) {
-		api = "" // a successor would need this node's vote, and can't ask for it
-	}
+func (e *eligibility) unreachable() string {
+	api, _ := e.monitor.Unreached()
 	return cmp.Or(e.addresses.refusal(), api)
 }
 

@@ -83,11 +83,13 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 			return
 		}
 	}
-	w.cfg.Logger.Info("leading", "term", w.lead.ready.term())
+	term := w.lead.ready.term()
+	w.cfg.Logger.Info("leading", "term", term)
 	w.waits.Begin()
 	var wg sync.WaitGroup
 	wg.Go(func() { w.tendMembers(ctx, mb) })
 	wg.Go(func() { w.waits.Tend(ctx) })
+	wg.Go(func() { w.rule.markWhenProven(ctx, mb, term) })
 	w.keepTime(ctx, mb, pauses)
 	wg.Wait()
 }

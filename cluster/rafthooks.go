@@ -23,6 +23,11 @@ func (t ruledTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, 
 	return t.Transport.RequestPreVote(id, to, args, resp)
 }
 
+func (t ruledTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	t.rule.ownTerm.Store(args.Term)
+	return t.Transport.RequestVote(id, to, args, resp)
+}
+
 // ruledLog tells the rule how each append has ended.
 type ruledLog struct {
 	*storage.Store

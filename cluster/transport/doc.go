@@ -19,6 +19,7 @@
 //	pipeline.go    appends to a distant follower overlap
 //	deposed.go     a leader that has stepped down, or is about to, sends nothing
 //	transport.go   Transport splits large appends, and retries without Raft's backoff
+//	candidacy.go   which votes this node's election waits for
 //	votes.go       voteRetrier: a vote may take longer than the network's timeout
 //	transport.go   commitLimiter announces only commits that are on a majority's disks
 //	terms.go       termLimiter refuses answers of absurd terms
@@ -42,6 +43,7 @@
 //	probes.go      which process has an id, and may take part in elections
 //	order.go       overlapping appends are put in order
 //	coalesce.go    those that have waited share a flush
+//	candidacy.go   a candidate that waits for a vote gives no pre-vote
 //	commits.go     how far this node is behind its leader
 //	late.go        snapshots and calls for an election that are no longer current
 //	snapshots.go   a snapshot whose sender has stopped is given up

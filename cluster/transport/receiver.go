@@ -10,10 +10,11 @@ import (
 
 // A receiver takes every incoming message, and decides whether, when and in which form Raft gets it.
 type receiver struct {
-	node    Node
-	router  *router
-	commits leaderCommits
-	order   reorderBuffer
+	node      Node
+	router    *router
+	candidacy *candidacy
+	commits   leaderCommits
+	order     reorderBuffer
 
 	inbox      chan raft.RPC // to Raft's main goroutine; unbuffered, so no message waits after its checks
 	installing chan struct{} // holds one while Raft installs a snapshot
@@ -23,11 +24,12 @@ type receiver struct {
 	close  func()
 }
 
-func newReceiver(router *router, n Node) *receiver {
+func newReceiver(router *router, candidacy *candidacy, n Node) *receiver {
 	closed := make(chan struct{})
 	return &receiver{
 		node:       n,
 		router:     router,
+		candidacy:  candidacy,
 		order:      reorderBuffer{node: n},
 		inbox:      make(chan raft.RPC),
 		installing: make(chan struct{}, 1),
@@ -78,7 +80,7 @@ func (rc *receiver) receive(rpc raft.RPC) {
 		rc.holdOrRefuse(rpc)
 		return
 	}
-	// 6. Keep copies out of elections.
+	// 6. Keep copies out of elections, and let this node's own election finish.
 	rc.admit(rpc)
 }
 
@@ -165,6 +167,10 @@ func (rc *receiver) admit(rpc raft.RPC) {
 	var candidate *raft.RPCHeader
 	switch q := rpc.Command.(type) {
 	case *raft.RequestPreVoteRequest:
+		if rc.candidacy.awaitsVotes(rc.node.runningRaft()) {
+			rpc.Respond(nil, errAwaitsVotes)
+			return
+		}
 		candidate = &q.RPCHeader
 	case *raft.RequestVoteRequest:
 		candidate = &q.RPCHeader

@@ -111,7 +111,8 @@ func New(ctx context.Context, network Network, n Node) *Transport {
 	router := newRouter(network, n)
 	checked := termLimiter{router, n.Now}
 	limited := commitLimiter{checked, n.CommitLimit}
-	t := &Transport{Network: voteRetrier{limited, ctx, n}, ctx: ctx, node: n, router: router, receiver: newReceiver(router, n)}
+	standing := newCandidacy(voteRetrier{limited, ctx, n})
+	t := &Transport{Network: standing, ctx: ctx, node: n, router: router, receiver: newReceiver(router, standing, n)}
 	t.resigned.Store(new(resignation))
 	router.copies.pause = t.pause
 	t.extra = &extraHeartbeats{router: router, maySend: t.maySend, wake: make(chan struct{}, 1), inFlight: map[raft.ServerID]int{}}

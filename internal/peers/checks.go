@@ -20,6 +20,7 @@ const (
 	askStatus    checkKind = iota // who answers at this URL?
 	tryDetour                     // does a request reach the leader through this URL?
 	probeLeader                   // does the leader answer at this Raft address?
+	probeVoter                    // does the voter with this id answer at its recorded Raft address?
 	locateMember                  // where does the member with this id answer Raft?
 )
 
@@ -120,6 +121,9 @@ func (f *findings) wanted(urls func() []string) map[check]bool {
 		if f.Leader.IsSelf {
 			want(askStatus, m.URL)
 		}
+		if m.Voter && m.ID != f.Leader.ID && f.leaderProbe().err != nil {
+			want(probeVoter, m.ID)
+		}
 		if leaderless || m.Missing {
 			want(locateMember, m.ID)
 			searching = true
@@ -155,6 +159,9 @@ func (m *Monitor) perform(ctx context.Context, f *findings, c check) (o outcome)
 		o.route, o.err = m.tryDetour(ctx, f, c.target)
 	case probeLeader:
 		o.err = m.cfg.Probe(ctx, f.Leader.ID, c.target)
+	case probeVoter:
+		voter, _ := f.member(c.target)
+		o.err = m.cfg.Probe(ctx, voter.ID, voter.RaftAddr)
 	case locateMember:
 		var advertised []string
 		for _, url := range f.urlsOf(c.target) {

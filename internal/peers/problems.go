@@ -100,12 +100,6 @@ func (f *findings) countVoters() (voters, reached int) {
 	return voters, reached
 }
 
-// Indispensable reports whether so many voters don't answer that the others have no majority without this one.
-func (m *Monitor) Indispensable() bool {
-	voters, reached := m.latest.Load().countVoters()
-	return voters > 0 && reached-1 <= voters/2
-}
-
 // memberProblem explains a member that does not answer Raft.
 func (f *findings) memberProblem(m Member, err error) string {
 	urls := f.urlsOf(m.ID)

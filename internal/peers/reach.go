@@ -45,11 +45,44 @@ func (m *Monitor) LeaderCheck() *LeaderCheck {
 		network, ok := errors.AsType[net.Error](api.err)
 		found.TimedOut = ok && network.Timeout()
 	}
-	raft := f.results[check{probeLeader, f.Leader.RaftAddr}]
-	if raft.keepsFailing() || (raft.err != nil && api.keepsFailing()) {
-		found.RaftError = fmt.Sprintf("%s (%v)", f.Leader.RaftAddr, raft.err)
+	if err := f.leaderRaftError(); err != nil {
+		found.RaftError = fmt.Sprintf("%s (%v)", f.Leader.RaftAddr, err)
 	}
 	return found
+}
+
+func (f *findings) leaderProbe() result { return f.results[check{probeLeader, f.Leader.RaftAddr}] }
+
+// leaderRaftError is why the leader's Raft address counts as unreachable; nil: it doesn't.
+func (f *findings) leaderRaftError() error {
+	probe := f.leaderProbe()
+	if probe.keepsFailing() || f.at(f.Leader.URL).keepsFailing() {
+		return probe.err
+	}
+	return nil
+}
+
+// CandidacyProblem says why this follower could not succeed its leader; "": it may. The leader can't tell,
+// because a voter that is down looks to it like one whose link to the leader is dead.
+func (m *Monitor) CandidacyProblem() string {
+	f := m.latest.Load()
+	if f.leaderRaftError() == nil {
+		return ""
+	}
+	voters, reached := 0, 0
+	for _, member := range f.Members {
+		if !member.Voter {
+			continue
+		}
+		voters++
+		if member.ID == f.ID || f.results[check{probeVoter, member.ID}].ok() {
+			reached++
+		}
+	}
+	if reached > voters/2 {
+		return ""
+	}
+	return fmt.Sprintf("it could not win an election: it reaches only %d of %d voters, and the leader does not answer at its recorded Raft address %s", reached, voters, f.Leader.RaftAddr)
 }
 
 // Unreached says why no follower reaches this leader's API, and why none reaches its Raft address.

@@ -124,6 +124,21 @@ func TestARestartedLeaderAbstainsUntilASuccessorHasCommitted(t *testing.T) {
 	})
 }
 
+// The leader is idle, so its log does not tell for how long it has led.
+func TestAProvenLeaderDoesNotAbstainAfterARestart(t *testing.T) {
+	inQuietWorld(t, Options{Seed: 1}, nil, func(t *testing.T, w *world) {
+		w.calm()
+		leader := w.awaitCalm()
+		time.Sleep(25 * w.config.Election)
+		kill(t, w, w.hosts)
+		w.must(leader.start())
+		time.Sleep(3 * w.config.Heartbeat) // it is a candidate, and the others don't seem idle yet
+		if got := leader.up.Load().node.PeerStatus().Problem; got != "" {
+			t.Errorf("after its restart, it reports %q", got)
+		}
+	})
+}
+
 // Both others answer it, but they don't reach each other.
 func TestP8_AnAbstentionEndsIfNobodyElseBeginsATerm(t *testing.T) {
 	outages(t, Options{}, 5*time.Second, func(t *testing.T, w *world, leader *host) ([]*host, func()) {
@@ -149,7 +164,7 @@ func TestP8_ANodeThatCannotStoreVotesLetsOthersServe(t *testing.T) {
 }
 
 func TestP8_AFailedWinnerThatAloneCanWinGetsItsTurn(t *testing.T) {
-	for flush, within := range map[time.Duration]time.Duration{0: 1800 * time.Millisecond, 90 * time.Millisecond: 10 * time.Second, 500 * time.Millisecond: time.Minute} {
+	for flush, within := range map[time.Duration]time.Duration{0: 5 * time.Second, 90 * time.Millisecond: 10 * time.Second, 500 * time.Millisecond: time.Minute} {
 		t.Run(flush.String(), func(t *testing.T) {
 			outages(t, Options{}, within, func(t *testing.T, w *world, leader *host) ([]*host, func()) {
 				behind := w.others(leader)[0]

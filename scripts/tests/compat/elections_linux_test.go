@@ -1,0 +1,155 @@
+//go:build suite
+
+package compat
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testtools"
+)
+
+// An electorate is three nodes with TLS and the default timeouts.
+type electorate struct{ *nodes.TestCluster }
+
+func startElectorate(t testing.TB, v *version) electorate {
+	config := nodes.Config{Program: v.program, TLS: true, Flags: []string{"--log-level=debug", "--disk-bound=1h"}}
+	return electorate{nodes.Start(t, config)}
+}
+
+// awaitLeader returns a leader above a term, once it has granted a lease.
+func (c electorate) awaitLeader(above uint64) (leader *nodes.Node, term uint64) {
+	ctx, cancel := context.WithTimeout(c.T.Context(), patience)
+	defer cancel()
+	for granted := false; !granted; {
+		var err error
+		leader, term, err = c.WaitLeader(ctx, above)
+		if err != nil {
+			c.T.Fatal(err)
+		}
+		path := fmt.Sprintf("/v1/leases/%d/acquire", time.Now().UnixNano())
+		granted = leader.DoContext(ctx, "POST", path, `{"holder":"h","ttl_ms":3600000}`).Status == 200
+	}
+	return leader, term
+}
+
+// slowDown makes each flush of a node take 300 ms. heal fails the test unless one has.
+func (c electorate) slowDown(n *nodes.Node) (heal func()) {
+	testtools.Need(c.T, "strace")
+	trace := filepath.Join(c.T.TempDir(), "trace")
+	var strace nodes.Process
+	strace.Name = "strace"
+	strace.Log = trace + ".log"
+	strace.EndWith(c.T)
+	err := strace.Launch(exec.Command("strace", "-f", "-o", trace, "-p", strconv.Itoa(n.PID()),
+		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_enter=300000"), true)
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	poll.Within(c.T, patience, "a flush is slow", func() bool {
+		c.awaitLeader(0)
+		calls, _ := os.ReadFile(trace)
+		return strings.Contains(string(calls), "(DELAYED)")
+	})
+	return func() {
+		if err := strace.Kill(); err != nil {
+			c.T.Fatal(err)
+		}
+	}
+}
+
+// The followers are of the newest release, and then of this version.
+func TestP8_AProvenLeaderRestartsBesideASlowFollower(t *testing.T) {
+	forEach(t, []*version{releases[len(releases)-1], current}, func(t *testing.T, followers *version) {
+		c := startElectorate(t, followers)
+		leader := c.Nodes[0]
+		leader.Program = current.program
+		c.Restart(leader)
+		heal := c.slowDown(c.Nodes[1])
+		defer heal()
+		var term uint64
+		poll.Within(t, patience, "n1 has proven itself as leader", func() bool {
+			var now *nodes.Node
+			now, term = c.awaitLeader(0)
+			if now != leader {
+				now.Do("POST", "/v1/cluster/transfer", `{"to":"n1"}`)
+			}
+			return now == leader && strings.Contains(leader.Logs(), fmt.Sprintf("marked the term as proven: term=%d\n", term))
+		})
+
+		c.Kill(leader)
+		before := len(leader.Logs())
+		c.Launch(leader)
+		c.awaitLeader(term)
+		// If it loses an election of its own, it does not abstain either.
+		if logs := leader.Logs()[before:]; strings.Contains(logs, "before its restart") {
+			t.Errorf("the restarted leader has abstained:\n%s", logs)
+		}
+
+		leader.Program = followers.program // a release opens the directory with the mark
+		c.Restart(leader)
+	})
+}
+
+// BenchmarkOutage compares the median outages of this version and the newest release, which take turns.
+//
+//	make compat SAMPLE_SEED=0 TESTFLAGS='-run ^$$ -bench Outage -benchtime 15x'
+func BenchmarkOutage(b *testing.B) {
+	for name, measure := range map[string]func(electorate) time.Duration{
+		"killed leader":                  electorate.killLeader,
+		"restart beside a slow follower": electorate.restartBesideSlowFollower,
+	} {
+		b.Run(name, func(b *testing.B) {
+			ours := startElectorate(b, current)
+			released := startElectorate(b, releases[len(releases)-1])
+			var ourOutages, releasedOutages []time.Duration
+			for b.Loop() {
+				ourOutages = append(ourOutages, measure(ours))
+				releasedOutages = append(releasedOutages, measure(released))
+			}
+			b.ReportMetric(medianSeconds(ourOutages), "s")
+			b.ReportMetric(medianSeconds(releasedOutages), "released-s")
+			b.ReportMetric(medianSeconds(ourOutages)/medianSeconds(releasedOutages), "ratio")
+		})
+	}
+}
+
+func medianSeconds(outages []time.Duration) float64 {
+	slices.Sort(outages)
+	return outages[len(outages)/2].Seconds()
+}
+
+func (c electorate) killLeader() time.Duration {
+	leader, term := c.awaitLeader(0)
+	began := time.Now()
+	c.Kill(leader)
+	c.awaitLeader(term)
+	outage := time.Since(began)
+	c.Restart(leader)
+	c.AwaitHealthy()
+	return outage
+}
+
+func (c electorate) restartBesideSlowFollower() time.Duration {
+	time.Sleep(11 * time.Second) // the leader proves itself
+	heal := c.slowDown(c.Follower())
+	leader, term := c.awaitLeader(0)
+	began := time.Now()
+	c.Kill(leader)
+	c.Launch(leader)
+	c.awaitLeader(term)
+	outage := time.Since(began)
+	heal()
+	c.AwaitHealthy()
+	return outage
+}
