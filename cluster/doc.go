@@ -37,7 +37,8 @@
 //	leader.go            what it does then
 //	transfer.go          handing leadership over, on request or by the rule
 //	yieldstall.go        a leader that cannot commit resigns
-//	eligibility.go       who should give way, may stand and may take over, and why
+//	leadrule.go          who should give way, may stand and may take over, and why
+//	eligibility.go       the facts for that rule, and the last failure of this node
 //	rafthooks.go         where Raft asks that rule, and tells of wins and failures
 //
 // Members:

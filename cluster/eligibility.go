@@ -29,8 +29,7 @@ const (
 	maxAbstention = time.Minute
 )
 
-// eligibility is the rule for who may lead: see the table in docs/internals/architecture.md.
-// Its answers are reasons for the log and the status; "": there is none.
+// eligibility gathers the facts for the rule in leadrule.go, and remembers this node's last failure.
 type eligibility struct {
 	cfg       *Config
 	identity  *identity
@@ -88,53 +87,59 @@ func (e *eligibility) markWhenProven(ctx context.Context, mb *member, term uint6
 	e.cfg.Logger.Debug("marked the term as proven", "term", term)
 }
 
-// whyGiveWay says why this node should hand over if it leads. One that can't commit resigns instead (watchCommits).
+// verdict applies the rule to this node now. Its giveWay leaves out a slow disk: see whyGiveWay.
+func (e *eligibility) verdict() verdict { return e.facts().decide() }
+
+// whyGiveWay says why this node should hand over if it leads. Only the loop that hands over calls it.
 func (e *eligibility) whyGiveWay(mb *member) string {
-	return cmp.Or(e.runningOut(), e.unreachable(), e.slower(mb))
+	f := e.facts()
+	f.muchSlower = e.isMuchSlower(mb)
+	return f.decide().giveWay
 }
 
-// whyNotStand says why this candidate asks for no votes. It still gives its own.
-func (e *eligibility) whyNotStand() string {
+func (e *eligibility) facts() leadFacts {
 	mb := e.life.member.Load()
-	if mb != nil && mb.store.OutOfRoom() {
-		return e.runningOut()
+	f := leadFacts{
+		appendFails:     e.appendProblem(),
+		otherMemberList: e.refusesHandOver(),
+		addressRefused:  e.addresses.refusal(),
+		lacksMajority:   e.monitor.CandidacyProblem(),
 	}
-	return e.abstentionProblem(mb)
+	f.apiUnreached, f.raftUnreached = e.monitor.Unreached()
+	if full := mb.diskError(); full != nil {
+		state, _ := noroom.Describe(full)
+		f.diskFull = "its disk " + state
+	}
+	if err := e.cfg.certificateError(); err != nil {
+		f.certificateExpires = err.Error()
+	}
+	if err := e.copies.Abstains(); err != nil {
+		f.isCopy = err.Error()
+	}
+	if mb != nil {
+		f.logFull = mb.store.OutOfRoom()
+		f.election = e.electionFacts(mb)
+	}
+	return f
 }
 
-// abstentionProblem holds until a later leader has committed, unless the others can't do without this node.
-func (e *eligibility) abstentionProblem(mb *member) string {
-	f := e.failed.Load()
-	if mb == nil || mb.raft.State() != raft.Candidate || f.term == 0 || e.appliedTerm.Load() > f.term {
-		return ""
+func (e *eligibility) electionFacts(mb *member) electionFacts {
+	failed := *e.failed.Load()
+	return electionFacts{
+		failed:      failed,
+		sinceFailed: time.Since(failed.at),
+		isCandidate: mb.raft.State() == raft.Candidate,
+		currentTerm: mb.raft.CurrentTerm(),
+		appliedTerm: e.appliedTerm.Load(),
+		ownTerm:     e.ownTerm.Load(),
+		idle:        mb.backoff.Idle(),
 	}
-	ownTerm := e.ownTerm.Load()
-	othersIdle := mb.backoff.Idle() || ownTerm > f.term && ownTerm == mb.raft.CurrentTerm()
-	if waited := time.Since(f.at); waited > maxAbstention || othersIdle && waited >= f.atLeast {
-		return ""
-	}
-	return "it lets the others stand for election first: " + f.why
 }
-
-// whyNotTakeOver says why no leader should choose this node as its successor.
-func (e *eligibility) whyNotTakeOver() string { return cmp.Or(e.problem(), e.runningOut()) }
 
 // refusesHandOver reports whether this node must not lead even if it is chosen, because its member list differs.
 func (e *eligibility) refusesHandOver() bool {
 	mb := e.life.member.Load()
 	return mb != nil && e.otherLists.has(e.identity.get().ID, mb.memberList())
-}
-
-// problem is the part of whyNotTakeOver that the node's Condition does not report.
-func (e *eligibility) problem() string {
-	if e.refusesHandOver() {
-		return otherMembersProblem
-	}
-	if err := e.copies.Abstains(); err != nil {
-		return err.Error()
-	}
-	api, raftPort := e.monitor.Unreached()
-	return cmp.Or(e.appendProblem(), api, raftPort, e.addresses.refusal(), e.monitor.CandidacyProblem())
 }
 
 func (e *eligibility) appendProblem() string {
@@ -144,28 +149,8 @@ func (e *eligibility) appendProblem() string {
 	return ""
 }
 
-// runningOut names a full disk or an expiring certificate. The journal and the Raft connections
-// work for a while longer, so a hand-over now saves an election.
-func (e *eligibility) runningOut() string {
-	if full := e.life.member.Load().diskError(); full != nil {
-		state, _ := noroom.Describe(full)
-		return "its disk " + state
-	}
-	if err := e.cfg.certificateError(); err != nil {
-		return err.Error()
-	}
-	return ""
-}
-
-// unreachable says why nobody can send this leader a request. A Raft address that nobody
-// reaches is no reason to give way: as a follower, this node would get no entries.
-func (e *eligibility) unreachable() string {
-	api, _ := e.monitor.Unreached()
-	return cmp.Or(e.addresses.refusal(), api)
-}
-
-// slower names this leader's disk if it is very slow, and a majority without it is quick.
-func (e *eligibility) slower(mb *member) string {
+// isMuchSlower reports whether this leader's disk is very slow, and a majority without it is quick.
+func (e *eligibility) isMuchSlower(mb *member) bool {
 	flushes := mb.store.Flushes()
 	quick := func(id raft.ServerID) bool {
 		took, known := mb.transport.AppendTime(id)
@@ -179,7 +164,7 @@ func (e *eligibility) slower(mb *member) string {
 		e.slowerSince = time.Now()
 	// When all disks recover together, this one may be the last to show it. So only a later flush counts.
 	case flushes.Slow >= handOverFlush && flushes.LatestBegan.After(e.slowerSince):
-		return "its disk is much slower than its followers'"
+		return true
 	}
-	return ""
+	return false
 }

@@ -39,7 +39,7 @@ type PeerStatus struct {
 	// LastContactMS is how long ago the node heard from the leader.
 	LastContactMS int64 `json:"last_contact_ms"`
 	// Unfit says that the node should not lead: its log can't grow, a certificate has expired,
-	// its addresses or its member list are wrong, or it is a copy.
+	// its addresses or its member list are wrong, it could not win an election, or it is a copy.
 	Unfit bool `json:"unfit,omitempty"`
 	// Removed says that its cluster does not have the node any more.
 	Removed bool `json:"removed,omitempty"`
@@ -77,17 +77,18 @@ func (n *Node) PeerStatus() PeerStatus { return n.report.PeerStatus() }
 
 func (rp *reporter) PeerStatus() PeerStatus {
 	id, s := rp.identity.get(), rp.Status()
+	verdict := rp.rule.verdict()
 	f := PeerStatus{
 		Name: id.Name, ID: id.ID, RaftAddr: rp.cfg.advertiseRaft(), HTTPAddr: rp.cfg.HTTPAddr,
 		ClusterID: id.ClusterID, Index: s.Index, LastContactMS: s.LastContact.Milliseconds(),
-		Unfit: rp.rule.whyNotTakeOver() != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.conditionWithProblems(),
+		Unfit: verdict.notTakeOver != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.conditionWithProblems(),
 	}
 	if s.Removed {
 		return f
 	}
 	f.Boot, f.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.monitor.LeaderCheck())
 	mb := rp.life.member.Load()
-	f.Problem = cmp.Or(rp.rule.problem(), rp.copies.notices.get(id.ID), slowDiskProblem(mb), rp.rule.abstentionProblem(mb))
+	f.Problem = cmp.Or(verdict.problem, rp.copies.notices.get(id.ID), slowDiskProblem(mb), verdict.abstention)
 	for _, m := range id.Bootstrap {
 		f.Members = append(f.Members, m.ID)
 	}

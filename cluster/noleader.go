@@ -35,7 +35,7 @@ func (rp *reporter) electionProblems() []string {
 		return nil
 	}
 	electionTime := max(electionExpected, electionsExpected*rp.cfg.Election)
-	if rp.rule.whyNotStand() != "" || rp.rule.appendProblem() != "" {
+	if rp.rule.verdict().notStand != "" || rp.rule.appendProblem() != "" {
 		electionTime = math.MaxInt64 // its own problem explains why a reachable majority elects nobody
 	}
 	return rp.monitor.Problems(peers.Settings{

@@ -17,7 +17,7 @@ type ruledTransport struct {
 }
 
 func (t ruledTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if why := t.rule.whyNotStand(); why != "" {
+	if why := t.rule.verdict().notStand; why != "" {
 		return errors.New(why)
 	}
 	return t.Transport.RequestPreVote(id, to, args, resp)

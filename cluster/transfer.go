@@ -108,7 +108,7 @@ func (tr *transfers) yieldWhenDue(ctx context.Context, mb *member) {
 func (tr *transfers) yield(ctx context.Context, mb *member, why string, tried map[string]int) (asked bool) {
 	term := mb.raft.CurrentTerm()
 	to, ok := tr.successor(ctx, mb, tried)
-	if !ok || !to.Healthy && tr.rule.runningOut() == "" {
+	if !ok || !to.Healthy && tr.rule.verdict().runningOut == "" {
 		return false
 	}
 	tried[to.ID]++
