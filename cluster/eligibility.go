@@ -42,29 +42,24 @@ type eligibility struct {
 	appendError atomic.Pointer[error]   // of the last append; nil: none
 	appliedTerm atomic.Uint64           // of the last command
 	ownTerm     atomic.Uint64           // the last one that this node has begun
+	unreached   atomic.Bool             // at its last failure, and by any candidate since
 	failed      atomic.Pointer[failure] // set before Raft starts
 	slowerSince time.Time               // only the loop that hands over uses it
 }
 
 // A failure is the last term that this node has won and then given up or lost; 0: none.
 type failure struct {
-	term    uint64
-	at      time.Time
-	why     string
-	atLeast time.Duration // for how long it abstains although the others seem unable to win
+	term uint64
+	at   time.Time
+	why  string
 }
 
 // abstain has this node let the others go first after a term. It would often win again: its log
 // is the longest, its followers still refuse other candidates, and its disk may be quicker.
 func (e *eligibility) abstain(term uint64, why string) {
-	f := &failure{term: term, at: time.Now(), why: why}
-	if api, _ := e.monitor.Unreached(); api != "" { // it may not see the others' terms, so it waits longer after each win
-		f.atLeast = 10 * e.cfg.Election
-		if last := e.failed.Load(); last != nil && last.term != term && time.Since(last.at) < 2*maxAbstention {
-			f.atLeast = max(f.atLeast, min(2*last.atLeast, maxAbstention))
-		}
-	}
-	e.failed.Store(f)
+	api, raftPort := e.monitor.Unreached()
+	e.unreached.Store(api != "" && raftPort != "")
+	e.failed.Store(&failure{term: term, at: time.Now(), why: why})
 }
 
 // noteStepDown spares a proven leader without a known fault, which may just have been cut off for a moment.
@@ -133,6 +128,7 @@ func (e *eligibility) electionFacts(mb *member) electionFacts {
 		appliedTerm: e.appliedTerm.Load(),
 		ownTerm:     e.ownTerm.Load(),
 		idle:        mb.backoff.Idle(),
+		unreached:   e.unreached.Load(),
 	}
 }
 

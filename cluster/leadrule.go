@@ -32,6 +32,7 @@ type electionFacts struct {
 	appliedTerm uint64 // of the last command
 	ownTerm     uint64 // the last one that this node has begun
 	idle        bool   // see election.Backoff.Idle
+	unreached   bool   // it gets no requests for its vote, so the others always seem idle
 }
 
 // A verdict has the reasons for what a node does; "": there is none.
@@ -79,7 +80,7 @@ func (f electionFacts) abstentionProblem() string {
 	}
 	// On slow disks it needs several terms to win, and must not wait again after each.
 	standsAlready := f.ownTerm > f.failed.term && f.ownTerm == f.currentTerm
-	if (f.idle || standsAlready) && f.sinceFailed >= f.failed.atLeast {
+	if f.idle && !f.unreached || standsAlready {
 		return ""
 	}
 	return "it lets the others stand for election first: " + f.failed.why

@@ -54,7 +54,7 @@ func TestP8_WhenAnAbstentionEnds(t *testing.T) {
 		"a successor has committed": {func(f *electionFacts) { f.appliedTerm = 6 }, false},
 		"a minute has passed":       {func(f *electionFacts) { f.sinceFailed = maxAbstention + 1 }, false},
 		"the others are idle":       {func(f *electionFacts) { f.idle = true }, false},
-		"it can't see their terms":  {func(f *electionFacts) { f.idle, f.failed.atLeast = true, 4*time.Second }, true},
+		"it can't see their terms":  {func(f *electionFacts) { f.idle, f.unreached = true, true }, true},
 		"no term has begun yet":     {func(f *electionFacts) { f.currentTerm = 5 }, true},
 		"it has begun this term":    {func(f *electionFacts) { f.ownTerm = 6 }, false},
 		"another has begun since":   {func(f *electionFacts) { f.ownTerm, f.currentTerm = 6, 7 }, true},

@@ -57,6 +57,8 @@ func (n *Node) observe(mb *member) {
 			if event.LeaderID != "" {
 				n.metrics.leaderChanges.Inc()
 			}
+		case raft.RequestPreVoteRequest, raft.RequestVoteRequest:
+			n.rule.unreached.Store(false)
 		case raft.RaftState:
 			if event == raft.Leader {
 				ledTerm, won = mb.raft.CurrentTerm(), time.Now()

@@ -223,25 +223,57 @@ func losesEntries(h *host) {
 	whileLeading(h)
 }
 
-// Behind a firewall, a former leader gets no request for its vote, so the others seem idle to it.
-func TestP8_AnUnreachableWinnerWaitsLongerEachTime(t *testing.T) {
+func TestP8_AnUnreachableLeaderStaysIfItsFollowersCannotReachEachOther(t *testing.T) {
 	inCalmWorld(t, Options{}, func(t *testing.T, w *world, leader *host) {
 		others := w.others(leader)
 		for _, l := range w.across(others[:1], others[1:]) {
 			l.cut()
 		}
 		w.net.firewall(leader.name).cut()
-		lastTerm, _ := leader.leads()
-		lastWin := time.Now()
-		w.expect(5*time.Minute, "it waits for half a minute, and still gets its turn", func() bool {
-			term, leads := leader.leads()
-			if !leads || term == lastTerm {
-				return false
-			}
-			waited := time.Since(lastWin)
-			lastTerm = term
-			lastWin = time.Now()
-			return waited > 30*time.Second
-		})
+		term, _ := leader.leads()
+		time.Sleep(2 * givesWayWithin)
+		if now, leads := leader.leads(); !leads || now != term {
+			t.Errorf("it has not kept term %d: %s", term, w.describe(w.topology()))
+		}
+		if got := others[0].up.Load().node.PeerStatus().Problem; !strings.Contains(got, "reaches only 1 of 3 voters") {
+			t.Errorf("a follower reports %q", got)
+		}
+		for _, l := range w.across(others[:1], others[1:]) {
+			l.heal()
+		}
+		w.expect(givesWayWithin, "another node leads", func() bool { return slices.Contains(others, w.leader()) })
 	})
+}
+
+// Behind a firewall, a former leader gets no request for its vote, so the others seem idle to it.
+// Here its successor crashes during the hand-over, and the third node lacks an entry.
+func TestP8_AnUnreachableFormerLeaderWaitsUntilItIsReached(t *testing.T) {
+	for _, heals := range []bool{false, true} {
+		inCalmWorld(t, Options{}, func(t *testing.T, w *world, leader *host) {
+			others := w.others(leader)
+			deadLinks := w.across([]*host{leader}, others[1:])
+			for _, l := range deadLinks {
+				l.cut()
+			}
+			w.commit(t)
+			heal := slowDown(others, 300*time.Millisecond)
+			w.net.firewall(leader.name).cut()
+			w.expect(3*givesWayWithin, "it gives way", func() bool { return w.leader() == nil })
+			others[0].crash()
+			heal()
+			for _, l := range deadLinks {
+				l.heal()
+			}
+			time.Sleep(30 * time.Second)
+			if w.leader() != nil {
+				t.Fatalf("it has not waited for half a minute: %s", w.describe(w.topology()))
+			}
+			if heals {
+				w.net.firewall(leader.name).heal()
+				w.expectServing(10 * time.Second)
+			} else {
+				w.expectServing(time.Minute)
+			}
+		})
+	}
 }
