@@ -125,18 +125,23 @@ func TestARestartedLeaderAbstainsUntilASuccessorHasCommitted(t *testing.T) {
 }
 
 // The leader is idle, so its log does not tell for how long it has led.
-func TestAProvenLeaderDoesNotAbstainAfterARestart(t *testing.T) {
-	inQuietWorld(t, Options{Seed: 1}, nil, func(t *testing.T, w *world) {
-		w.calm()
-		leader := w.awaitCalm()
-		time.Sleep(25 * w.config.Election)
-		kill(t, w, w.hosts)
-		w.must(leader.start())
-		time.Sleep(3 * w.config.Heartbeat) // it is a candidate, and the others don't seem idle yet
-		if got := leader.up.Load().node.PeerStatus().Problem; got != "" {
-			t.Errorf("after its restart, it reports %q", got)
-		}
-	})
+func TestAProvenLeaderDoesNotAbstain(t *testing.T) {
+	for _, restarted := range []bool{false, true} {
+		inQuietWorld(t, Options{Seed: 1}, nil, func(t *testing.T, w *world) {
+			w.calm()
+			leader := w.awaitCalm()
+			time.Sleep(25 * w.config.Election)
+			kill(t, w, w.others(leader))
+			if restarted {
+				restarts(leader)
+			}
+			w.expect(5*time.Second, "it has stepped down", func() bool { return w.leader() == nil })
+			time.Sleep(3 * w.config.Heartbeat) // it is a candidate, and the others don't seem idle yet
+			if got := leader.up.Load().node.PeerStatus().Problem; got != "" {
+				t.Errorf("restarted: %t; it reports %q", restarted, got)
+			}
+		})
+	}
 }
 
 // Both others answer it, but they don't reach each other.
