@@ -27,6 +27,8 @@ type copyGuard struct {
 	notices  *notices
 	boot     string // see process.Boot
 	witness  witness
+	// hasMajority is peers.Monitor.HasMajority, which the answer to a probe carries.
+	hasMajority func() *bool
 
 	// storing holds one while why is changed and stored. A mutex would stop the simulator's fake time.
 	storing chan struct{}
@@ -117,6 +119,7 @@ func (g *copyGuard) AnswerProbe(id raft.ServerID, from raft.ServerAddress, quest
 		g.notices.set(string(id), copyNotice(from))
 	}
 	answer := g.self(mb)
+	answer.HasMajority = g.hasMajority()
 	if note.FindTwin {
 		answer.Twin = g.twinOf(mb, id, from, note.From)
 	}

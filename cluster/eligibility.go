@@ -72,7 +72,7 @@ func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
 
 // markWhenProven spares a proven leader after a restart, too. ctx ends with the term.
 func (e *eligibility) markWhenProven(ctx context.Context, mb *member, term uint64) {
-	if !await.Sleep(ctx, provenElections*e.cfg.Election) {
+	if !await.Sleep(ctx, provenElections*e.cfg.Election) || !mb.leads(term) {
 		return
 	}
 	if err := election.MarkProven(mb.store, term); err != nil {
@@ -82,14 +82,39 @@ func (e *eligibility) markWhenProven(ctx context.Context, mb *member, term uint6
 	e.cfg.Logger.Debug("marked the term as proven", "term", term)
 }
 
-// verdict applies the rule to this node now. Its giveWay leaves out a slow disk: see whyGiveWay.
+// verdict applies the rule to this node now. For giveWay, it lacks some facts: use whyGiveWay.
 func (e *eligibility) verdict() verdict { return e.facts().decide() }
 
 // whyGiveWay says why this node should hand over if it leads. Only the loop that hands over calls it.
-func (e *eligibility) whyGiveWay(mb *member) string {
+func (e *eligibility) whyGiveWay(ctx context.Context, mb *member) string {
 	f := e.facts()
 	f.muchSlower = e.isMuchSlower(mb)
+	if f.apiUnreached != "" && f.raftUnreached != "" {
+		f.voteNeeded = !e.followersHaveMajority(ctx, mb)
+	}
 	return f.decide().giveWay
+}
+
+// followersHaveMajority reports whether the followers could elect a leader without this one. It asks
+// them, because a voter that is down looks from here like one whose link to this node is dead.
+func (e *eligibility) followersHaveMajority(ctx context.Context, mb *member) bool {
+	self := e.identity.get().ID
+	healthy := func(id raft.ServerID) bool { return mb.healthy(string(id)) }
+	guess := mb.majorityWithout(self, healthy) // for followers of an older version
+	for _, s := range mb.configuration().Servers {
+		if s.Suffrage != raft.Voter || string(s.ID) == self || !healthy(s.ID) {
+			continue
+		}
+		follower, err := e.copies.probe(ctx, mb, s.ID, s.Address)
+		if err != nil || follower.HasMajority == nil || follower.Copy {
+			continue
+		}
+		if *follower.HasMajority {
+			return true
+		}
+		guess = false
+	}
+	return guess
 }
 
 func (e *eligibility) facts() leadFacts {
@@ -98,7 +123,6 @@ func (e *eligibility) facts() leadFacts {
 		appendFails:     e.appendProblem(),
 		otherMemberList: e.refusesHandOver(),
 		addressRefused:  e.addresses.refusal(),
-		lacksMajority:   e.monitor.CandidacyProblem(),
 	}
 	f.apiUnreached, f.raftUnreached = e.monitor.Unreached()
 	if full := mb.diskError(); full != nil {

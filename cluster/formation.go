@@ -39,7 +39,7 @@ type PeerStatus struct {
 	// LastContactMS is how long ago the node heard from the leader.
 	LastContactMS int64 `json:"last_contact_ms"`
 	// Unfit says that the node should not lead: its log can't grow, a certificate has expired,
-	// its addresses or its member list are wrong, it could not win an election, or it is a copy.
+	// its addresses or its member list are wrong, or it is a copy.
 	Unfit bool `json:"unfit,omitempty"`
 	// Removed says that its cluster does not have the node any more.
 	Removed bool `json:"removed,omitempty"`

@@ -50,6 +50,8 @@ type leaderWork struct {
 // followLeadership starts and ends the leader's work. Raft's channel is always
 // drained: it blocks Raft otherwise.
 func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
+	var marking sync.WaitGroup // the end of a term does not wait for that write
+	defer marking.Wait()
 	stop := func() {}
 	defer func() { stop() }()
 	for {
@@ -68,6 +70,8 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 				continue
 			}
 			term, cancel := context.WithCancel(ctx)
+			won := mb.raft.CurrentTerm()
+			marking.Go(func() { w.rule.markWhenProven(term, mb, won) })
 			var serving sync.WaitGroup
 			serving.Go(func() { w.serve(term, mb) })
 			stop = func() { cancel(); serving.Wait() }
@@ -83,13 +87,11 @@ func (w *leaderWork) serve(ctx context.Context, mb *member) {
 			return
 		}
 	}
-	term := w.lead.ready.term()
-	w.cfg.Logger.Info("leading", "term", term)
+	w.cfg.Logger.Info("leading", "term", w.lead.ready.term())
 	w.waits.Begin()
 	var wg sync.WaitGroup
 	wg.Go(func() { w.tendMembers(ctx, mb) })
 	wg.Go(func() { w.waits.Tend(ctx) })
-	wg.Go(func() { w.rule.markWhenProven(ctx, mb, term) })
 	w.keepTime(ctx, mb, pauses)
 	wg.Wait()
 }

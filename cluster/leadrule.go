@@ -16,7 +16,7 @@ type leadFacts struct {
 	addressRefused     string
 	apiUnreached       string // as leader
 	raftUnreached      string // as leader
-	lacksMajority      string // as follower of a leader that it can't ask for a vote
+	voteNeeded         bool   // as leader: a successor would need its vote, and can't ask for it
 	otherMemberList    bool
 	isCopy             string
 
@@ -54,7 +54,10 @@ func (f leadFacts) decide() (v verdict) {
 	v.runningOut = cmp.Or(f.diskFull, f.certificateExpires)
 
 	// An unreached Raft address is no reason to give way: as a follower, this node would get no entries.
-	v.giveWay = cmp.Or(v.runningOut, f.addressRefused, f.apiUnreached)
+	v.giveWay = cmp.Or(v.runningOut, f.addressRefused)
+	if !f.voteNeeded {
+		v.giveWay = cmp.Or(v.giveWay, f.apiUnreached)
+	}
 	if f.muchSlower {
 		v.giveWay = cmp.Or(v.giveWay, "its disk is much slower than its followers'")
 	}
@@ -65,7 +68,7 @@ func (f leadFacts) decide() (v verdict) {
 		v.notStand = v.runningOut
 	}
 
-	v.problem = cmp.Or(f.isCopy, f.appendFails, f.apiUnreached, f.raftUnreached, f.addressRefused, f.lacksMajority)
+	v.problem = cmp.Or(f.isCopy, f.appendFails, f.apiUnreached, f.raftUnreached, f.addressRefused)
 	if f.otherMemberList {
 		v.problem = otherMembersProblem
 	}

@@ -31,7 +31,7 @@ func TestP8_WhoMayLead(t *testing.T) {
 		"is reached at neither port":       {leadFacts{apiUnreached: "x", raftUnreached: "x"}, does{handsOver: true, stands: true}},
 		"has an unreached Raft address":    {leadFacts{raftUnreached: "x"}, does{stands: true}},
 		"has a much slower disk":           {leadFacts{muchSlower: true}, does{handsOver: true, stands: true, takesOver: true}},
-		"reaches no leader or majority":    {leadFacts{lacksMajority: "x"}, does{stands: true}},
+		"is unreached, but needed":         {leadFacts{apiUnreached: "x", raftUnreached: "x", voteNeeded: true}, does{stands: true}},
 		"has another member list":          {leadFacts{otherMemberList: true}, does{stands: true}},
 		"is a copy (the transport's part)": {leadFacts{isCopy: "x"}, does{stands: true}},
 	} {

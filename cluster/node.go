@@ -149,9 +149,11 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.locator = newLocator(cfg, life, n.copies)
 	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout())}
 	n.monitor = peers.NewMonitor(peers.Config{
-		Client: n.peers.Client, View: n.report.peerView, URLs: n.PeerURLs, Probe: n.locator.probeMember, Locate: n.locator.locateMember, Log: cfg.Logger,
+		Client: n.peers.Client, View: n.report.peerView, URLs: n.PeerURLs, Log: cfg.Logger,
+		Probe: n.locator.probeMember, ProbeVoter: n.locator.probeVoter, Locate: n.locator.locateMember,
 	})
 	n.rule.monitor = n.monitor
+	n.copies.hasMajority = n.monitor.HasMajority
 	n.report.monitor = n.monitor
 	n.roster = &roster{cfg: cfg, identity: id, life: life, machine: m, peers: n.peers, report: n.report, notices: notices, foundAt: n.monitor.URLOf}
 	n.transfers = &transfers{cfg: cfg, identity: id, life: life, lead: lead, roster: n.roster, rule: n.rule, atRaft: p.atRaft.Load}

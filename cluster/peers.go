@@ -62,6 +62,15 @@ func (lo *locator) probeMember(ctx context.Context, id, address string) error {
 	return err
 }
 
+// probeVoter is peers.Config.ProbeVoter.
+func (lo *locator) probeVoter(ctx context.Context, id, address string) error {
+	p, err := lo.copies.probe(ctx, lo.life.member.Load(), raft.ServerID(id), raft.ServerAddress(address))
+	if err == nil && p.Copy {
+		return errors.New("it is a copy")
+	}
+	return err
+}
+
 // locateMember is peers.Config.Locate. Recording a new address takes a leader, and electing one takes
 // the addresses. So until they are recorded, the transport is told where the members are.
 func (lo *locator) locateMember(ctx context.Context, id string, advertised []string) error {

@@ -45,6 +45,8 @@ type process struct {
 	Recorded raft.ServerAddress `json:"recorded,omitempty"` // its address in its own copy of Raft's configuration
 	Copy     bool               `json:"copy,omitempty"`     // it knows that it is a copy
 
+	HasMajority *bool `json:"has_majority,omitempty"` // see peers.Monitor.HasMajority; nil up to version 0.7.0
+
 	Twin *process `json:"twin,omitempty"` // the answer to probeNote.FindTwin
 }
 

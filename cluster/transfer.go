@@ -89,7 +89,7 @@ type transfers struct {
 func (tr *transfers) yieldWhenDue(ctx context.Context, mb *member) {
 	tried := map[string]int{}
 	for pause := yieldRetry; await.Sleep(ctx, yieldLook); {
-		why := tr.rule.whyGiveWay(mb)
+		why := tr.rule.whyGiveWay(ctx, mb)
 		switch {
 		case why == "":
 			pause = yieldRetry

@@ -20,7 +20,7 @@ const (
 	askStatus    checkKind = iota // who answers at this URL?
 	tryDetour                     // does a request reach the leader through this URL?
 	probeLeader                   // does the leader answer at this Raft address?
-	probeVoter                    // does the voter with this id answer at its recorded Raft address?
+	probeVoter                    // could the voter with this id vote, at its recorded Raft address?
 	locateMember                  // where does the member with this id answer Raft?
 )
 
@@ -121,7 +121,7 @@ func (f *findings) wanted(urls func() []string) map[check]bool {
 		if f.Leader.IsSelf {
 			want(askStatus, m.URL)
 		}
-		if m.Voter && m.ID != f.Leader.ID && f.leaderProbe().err != nil {
+		if m.Voter && m.ID != f.Leader.ID && f.missesBothPorts() {
 			want(probeVoter, m.ID)
 		}
 		if leaderless || m.Missing {
@@ -161,7 +161,7 @@ func (m *Monitor) perform(ctx context.Context, f *findings, c check) (o outcome)
 		o.err = m.cfg.Probe(ctx, f.Leader.ID, c.target)
 	case probeVoter:
 		voter, _ := f.member(c.target)
-		o.err = m.cfg.Probe(ctx, voter.ID, voter.RaftAddr)
+		o.err = m.cfg.ProbeVoter(ctx, voter.ID, voter.RaftAddr)
 	case locateMember:
 		var advertised []string
 		for _, url := range f.urlsOf(c.target) {

@@ -51,6 +51,8 @@ type Config struct {
 	URLs func() []string
 	// Probe checks that a member answers Raft at an address. It is called only if a View has a Raft address.
 	Probe func(ctx context.Context, id, address string) error
+	// ProbeVoter is like Probe, but also fails if the member says that it does not vote.
+	ProbeVoter func(ctx context.Context, id, address string) error
 	// Locate directs Raft's messages to where a member answers. advertised are the Raft addresses
 	// that APIs with its id have given. It is called only if a View has members.
 	Locate func(ctx context.Context, id string, advertised []string) error

@@ -45,29 +45,19 @@ func (m *Monitor) LeaderCheck() *LeaderCheck {
 		network, ok := errors.AsType[net.Error](api.err)
 		found.TimedOut = ok && network.Timeout()
 	}
-	if err := f.leaderRaftError(); err != nil {
-		found.RaftError = fmt.Sprintf("%s (%v)", f.Leader.RaftAddr, err)
+	raft := f.results[check{probeLeader, f.Leader.RaftAddr}]
+	if raft.keepsFailing() || (raft.err != nil && api.keepsFailing()) {
+		found.RaftError = fmt.Sprintf("%s (%v)", f.Leader.RaftAddr, raft.err)
 	}
 	return found
 }
 
-func (f *findings) leaderProbe() result { return f.results[check{probeLeader, f.Leader.RaftAddr}] }
-
-// leaderRaftError is why the leader's Raft address counts as unreachable; nil: it doesn't.
-func (f *findings) leaderRaftError() error {
-	probe := f.leaderProbe()
-	if probe.keepsFailing() || f.at(f.Leader.URL).keepsFailing() {
-		return probe.err
-	}
-	return nil
-}
-
-// CandidacyProblem says why this follower could not succeed its leader; "": it may. The leader can't tell,
-// because a voter that is down looks to it like one whose link to the leader is dead.
-func (m *Monitor) CandidacyProblem() string {
+// HasMajority reports whether this follower reaches a majority of the voters without its leader.
+// It finds that out only while it reaches neither of the leader's addresses, and returns nil otherwise.
+func (m *Monitor) HasMajority() *bool {
 	f := m.latest.Load()
-	if f.leaderRaftError() == nil {
-		return ""
+	if !f.missesBothPorts() {
+		return nil
 	}
 	voters, reached := 0, 0
 	for _, member := range f.Members {
@@ -79,10 +69,11 @@ func (m *Monitor) CandidacyProblem() string {
 			reached++
 		}
 	}
-	if reached > voters/2 {
-		return ""
-	}
-	return fmt.Sprintf("it could not win an election: it reaches only %d of %d voters, and the leader does not answer at its recorded Raft address %s", reached, voters, f.Leader.RaftAddr)
+	return new(reached > voters/2)
+}
+
+func (f *findings) missesBothPorts() bool {
+	return f.cutOff() && f.results[check{probeLeader, f.Leader.RaftAddr}].err != nil
 }
 
 // Unreached says why no follower reaches this leader's API, and why none reaches its Raft address.
