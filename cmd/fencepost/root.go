@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -130,7 +131,8 @@ environment overrides the file:
 			if cmd.Flags().Lookup(long) != nil {
 				return exit.UsageError(fmt.Errorf("%w: did you mean --%s with two dashes?", err, long))
 			}
-			err = fmt.Errorf("%w (an argument that begins with - goes after --)", err)
+			suggestion := options.SuggestFlag(cmd, cmp.Or(long, none.GetSpecifiedName()))
+			err = fmt.Errorf("%w%s (an argument that begins with - goes after --)", err, suggestion)
 		}
 		return exit.UsageError(err)
 	})

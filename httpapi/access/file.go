@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"fencepost/internal/yamlindent"
 )
 
 // reloadEvery is how often a changed file is looked for.
@@ -48,10 +50,10 @@ func Load(path string) (*Policy, error) {
 	d := newDecoder(string(text))
 	d.KnownFields(true)
 	if err := d.Decode(p); err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: %w", path, p.file.explain(err))
+		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(text, p.file.explain(err)))
 	}
 	if err := p.validate(); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(text, err))
 	}
 	return p, nil
 }

@@ -36,7 +36,7 @@ var layers = map[string][]string{
 	"cluster":           {"cluster", "fsm", "internal/noroom", "internal/peers"},
 
 	"httpapi/wire":                {},
-	"httpapi/access":              {"cluster/certs", "cluster/datadir", "fsm"},
+	"httpapi/access":              {"cluster/certs", "cluster/datadir", "fsm", "internal/yamlindent"},
 	"httpapi/internal/connection": {"cluster/certs", "cluster/datadir", "internal/hangup"},
 	"httpapi/internal/multiplex":  {"httpapi/internal/admission", "httpapi/wire"},
 	"httpapi/internal/problem":    {"httpapi/wire", "cluster"},
@@ -72,17 +72,19 @@ var layers = map[string][]string{
 	"internal/noroom":  {},
 	"internal/peers":   {"cluster/certs", "httpapi/wire"},
 
+	"internal/yamlindent": {},
+
 	"examples": {"client"},
 
 	"guard":   {"internal/fencing"},
-	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard", "internal/noroom"},
+	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard", "internal/noroom", "internal/yamlindent"},
 	"scripts": {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
 }
 
 // generators make the documentation. Go's rule for internal packages keeps them beside the product.
 var generators = []string{"httpapi/internal/apidocs", "cmd/fencepost/internal/reference"}
 
-// These run inside other people's programs, and bring no third party's code with them. Only the server links internal/hangup.
+// These run inside other people's programs, and bring no third party's code with them. Only the program links internal/hangup and internal/yamlindent.
 var standardLibraryOnly = map[string]bool{"client": true, "guard": true, "internal": true}
 
 // These serve any way in.
@@ -158,7 +160,7 @@ func mayImport(from, name, module string) bool {
 	if !ok {
 		first, _, _ := strings.Cut(name, "/")
 		top, _, _ := strings.Cut(from, "/")
-		return !standardLibraryOnly[top] || from == "internal/hangup" || !strings.Contains(first, ".")
+		return !standardLibraryOnly[top] || from == "internal/hangup" || from == "internal/yamlindent" || !strings.Contains(first, ".")
 	}
 	to := layerOf(ours + "/")
 	return to == from || slices.ContainsFunc(layers[from], func(l string) bool { return to == l || strings.HasPrefix(to, l+"/") })

@@ -18,6 +18,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"fencepost/cmd/fencepost/internal/stream"
+	"fencepost/internal/yamlindent"
 )
 
 // Sources has, by flag, the variable or the line of the file that has set it.
@@ -39,7 +40,7 @@ func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnin
 			return nil, nil, fmt.Errorf("read --config: %w", err)
 		}
 		if err := s.fromFile(raw, cmd, review); err != nil {
-			return nil, nil, fmt.Errorf("%s: %w", stream.InputName(path), err)
+			return nil, nil, fmt.Errorf("%s: %w", stream.InputName(path), yamlindent.Explain(raw, err))
 		}
 		review.note("config", hasMoreDocuments(raw), "has several YAML documents: all but the first are ignored")
 	}
@@ -217,7 +218,7 @@ func section(n *yaml.Node, at, target *cobra.Command, values map[string]*yaml.No
 		}
 		f := at.LocalFlags().Lookup(key.Value)
 		if f == nil || !settable(f) || f.Name == "config" {
-			return fmt.Errorf("line %d: unknown key %q: it is neither a flag nor a command of %q", key.Line, key.Value, at.CommandPath())
+			return fmt.Errorf("line %d: unknown key %q: it is neither a flag nor a command of %q%s", key.Line, key.Value, at.CommandPath(), suggestKey(at, key.Value))
 		}
 		values[key.Value] = value
 	}
@@ -275,5 +276,6 @@ func FillFromFile(cmd *cobra.Command, path string) error {
 	if err := cmd.ParseFlags([]string{"--config", path}); err != nil {
 		return err
 	}
-	return Sources{}.fromFile(raw, cmd, &flagReview{FlagSet: cmd.Flags()})
+	err = Sources{}.fromFile(raw, cmd, &flagReview{FlagSet: cmd.Flags()})
+	return yamlindent.Explain(raw, err)
 }

@@ -13,6 +13,8 @@ import (
 	"slices"
 
 	"go.yaml.in/yaml/v3"
+
+	"fencepost/internal/yamlindent"
 )
 
 const (
@@ -148,7 +150,7 @@ func (p *plan) editConfig(file, template string, edit func(*settings) error) err
 		text, err = encode(&doc)
 	}
 	if err != nil {
-		return fmt.Errorf("%s can't be updated: correct it, or delete it to get a new one: %w", p.path(file), err)
+		return fmt.Errorf("%s can't be updated: correct it, or delete it to get a new one: %w", p.path(file), yamlindent.Explain(text, err))
 	}
 	return p.write(file, text, publicFile)
 }

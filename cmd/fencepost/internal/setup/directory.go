@@ -27,6 +27,7 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/internal/yamlindent"
 )
 
 const (
@@ -186,7 +187,7 @@ func (p *plan) loadState() error {
 		err = errors.New("trusted_cas must be ascending, and include issuing_ca")
 	}
 	if err != nil {
-		return fmt.Errorf("%s is damaged, or not from 'fencepost init': %w", p.path(stateFile), err)
+		return fmt.Errorf("%s is damaged, or not from 'fencepost init': %w", p.path(stateFile), yamlindent.Explain(text, err))
 	}
 	return nil
 }
