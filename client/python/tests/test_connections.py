@@ -70,7 +70,7 @@ class Kept(unittest.TestCase):
         send()
         self.assertEqual(len(relay.sockets), 70 + 6)
 
-    @unittest.mock.patch("fencepost._runtime.descriptors.resource.getrlimit", lambda kind: (10_000, 10_000))
+    @unittest.mock.patch("fencepost._runtime.descriptors.getrlimit", lambda kind: (10_000, 10_000))
     def test_descriptors_are_scarce_from_a_quarter_of_the_limit(self):
         self.assertEqual((is_scarce(2499), is_scarce(2500)), (False, True))
 

@@ -49,6 +49,13 @@ class Files(unittest.TestCase):
             eventually("the new token is sent", lambda client=client, token=token: self.sent(client) == token)
             client = pickle.loads(pickle.dumps(client))
 
+    def test_a_reload_does_not_call_a_patched_open(self) -> None:
+        client = Client(self.node.url, auth_token_file=self.path)
+        self.path.write_text("second")
+        with unittest.mock.patch("builtins.open", unittest.mock.mock_open(read_data=b"of-the-test")) as patched:
+            eventually("another token is sent", lambda: self.sent(client) != "in-file")
+        patched.assert_not_called()
+
     def test_a_file_that_hangs_holds_up_no_call(self) -> None:
         client = Client(self.node.url, auth_token_file=self.path)
         self.path.unlink()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import pathlib
+import pkgutil
 import shutil
 import socket
 import ssl
@@ -20,7 +21,7 @@ from fencepost import AsyncClient, Client, Lease, Unavailable
 from fencepost._cluster.pacing import Pacing
 from fencepost._http.pooled import Chore
 from fencepost._runtime.blocking import run
-from fencepost._runtime.descriptors import Priority
+from fencepost._runtime.descriptors import Priority, close_spares, refill_spares
 
 from .relay import Relay, Seen
 from .servers import be_patient, eventually, missing
@@ -85,6 +86,16 @@ class Failures(Case):
         with unittest.mock.patch("fencepost._cluster.nodes.part_used", return_value=0.8):
             nodes._warm(nodes.all()[0], None)
         self.assertEqual(nodes._pool.get().addresses(), {nodes.all()[0]})
+
+    def test_looking_at_the_descriptors_calls_nothing_that_a_program_has_patched(self) -> None:
+        server, tls = self.certificate()
+        client = Client([Relay(self, tls=server).url for _ in range(2)], tls=tls)
+        for name in "builtins.open", "io.open", "io.FileIO", "os.open", "resource.getrlimit":
+            with self.subTest(name), unittest.mock.patch(name, wraps=pkgutil.resolve_name(name)) as patched:
+                close_spares()
+                refill_spares()
+                client._nodes._warm(client._nodes.all()[0], None)
+                patched.assert_not_called()
 
     def test_a_hint_costs_a_renewal_no_handshake(self) -> None:
         server, tls = self.certificate()

@@ -6,6 +6,7 @@ import codecs
 import os
 import re
 import ssl
+from io import BufferedReader, FileIO
 from typing import Any
 
 from .. import _limits as limits
@@ -27,9 +28,14 @@ def absolute(what: str, given: str | os.PathLike[str]) -> str:
 
 
 def _read(path: str) -> _Content:
-    with open(path, "rb") as file:
-        content = _Content(file.read(limits.MAX_FILE_BYTES + 1).removeprefix(codecs.BOM_UTF8))
-        size = os.fstat(file.fileno()).st_size or f"at least {len(content)}"  # a pipe has no size
+    """Avoids open, which a program's test may have patched while the files are reloaded in the background."""
+    with BufferedReader(FileIO(path)) as file:
+        return _content(path, file)
+
+
+def _content(path: str, file: BufferedReader) -> _Content:
+    content = _Content(file.read(limits.MAX_FILE_BYTES + 1).removeprefix(codecs.BOM_UTF8))
+    size = os.fstat(file.fileno()).st_size or f"at least {len(content)}"  # a pipe has no size
     if len(content) > limits.MAX_FILE_BYTES:
         raise ValueError(f"{path} has {size} bytes, and the limit is {limits.MAX_FILE_BYTES}")
     return content
@@ -40,10 +46,14 @@ class TokenFile:
         self.path, self.token = path, Secret("")
         self.replaced = False  # it has had more than one token
         self.rereadable = os.path.isfile(path)  # a pipe is not
-        self.reload()
+        with open(path, "rb") as file:  # in the program's own call, so its test may supply the token
+            self._take(_content(path, file))
 
     def reload(self) -> None:
-        token = Secret(_read(self.path).strip().decode("latin-1"))
+        self._take(_read(self.path))
+
+    def _take(self, content: _Content) -> None:
+        token = Secret(content.strip().decode("latin-1"))
         if not token:
             raise ValueError(f"the token file {self.path} is empty")
         if len(token) > limits.MAX_TOKEN_BYTES:

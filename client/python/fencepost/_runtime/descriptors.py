@@ -1,4 +1,6 @@
-"""Shares the file descriptors of the process, so that waiters can't cost a holder its lease."""
+"""Shares the file descriptors of the process, so that waiters can't cost a holder its lease.
+
+This runs in the background, also while a program's test has patched open. So the functions are bound at import."""
 
 from __future__ import annotations
 
@@ -9,11 +11,14 @@ import math
 import os
 import socket
 import sys
+from io import FileIO
+from os import close as close_descriptor
+from os import open as open_descriptor
 
 from .._errors import NoDescriptor
 
 if sys.platform != "win32":
-    import resource
+    from resource import RLIM_INFINITY, RLIMIT_NOFILE, getrlimit
 
 _SPARE_DESCRIPTORS = 4  # that stay open, and are closed to make room for a renewal or a release
 _MAX_HEADROOM = 256  # descriptors that waiters leave to others; a quarter of a smaller limit
@@ -32,26 +37,26 @@ def ceiling(priority: Priority) -> float:
     number, so a high one shows that few are left, whoever has the others."""
     if sys.platform == "win32" or priority is not Priority.WAITER:
         return math.inf
-    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    return math.inf if limit == resource.RLIM_INFINITY else limit - min(limit // 4, _MAX_HEADROOM)
+    limit = getrlimit(RLIMIT_NOFILE)[0]
+    return math.inf if limit == RLIM_INFINITY else limit - min(limit // 4, _MAX_HEADROOM)
 
 
 def is_scarce(descriptor: int) -> bool:
     """Whether its number shows that the process uses a quarter of its descriptors."""
     if sys.platform == "win32":
         return False
-    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    return limit != resource.RLIM_INFINITY and descriptor >= limit // 4
+    limit = getrlimit(RLIMIT_NOFILE)[0]
+    return limit != RLIM_INFINITY and descriptor >= limit // 4
 
 
 def part_used() -> float:
     """Which part of its descriptors the process uses at least, from 0 to 1. It goes by the lowest free number."""
     if sys.platform == "win32":
         return 0.0
-    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    limit = getrlimit(RLIMIT_NOFILE)[0]
     try:
-        with open(os.devnull, "rb", buffering=0) as probe:
-            return 0.0 if limit == resource.RLIM_INFINITY else probe.fileno() / limit
+        with FileIO(os.devnull) as probe:
+            return 0.0 if limit == RLIM_INFINITY else probe.fileno() / limit
     except OSError as e:
         return 1.0 if e.errno in (errno.EMFILE, errno.ENFILE) else 0.0
 
@@ -82,7 +87,7 @@ def has_spares() -> bool:
 def refill_spares() -> None:
     for _ in range(_SPARE_DESCRIPTORS - len(_spares)):
         try:
-            _spares.append(os.open(os.devnull, os.O_RDONLY))
+            _spares.append(open_descriptor(os.devnull, os.O_RDONLY))
         except OSError as e:
             if e.errno is None:  # from a signal handler
                 raise
@@ -100,5 +105,5 @@ def _close_spare() -> bool:
     except IndexError:
         return False
     with contextlib.suppress(OSError):
-        os.close(spare)
+        close_descriptor(spare)
     return True
