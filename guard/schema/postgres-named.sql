@@ -13,10 +13,11 @@ DECLARE
   upgrading boolean := EXISTS (SELECT FROM pg_locks
     WHERE pid = pg_backend_pid() AND relation = 'fencepost.sessions'::regclass AND mode = 'AccessExclusiveLock');
   required  text[] := ARRAY['fencepost_guarded', 'fencepost_guarded_row'] || CASE WHEN NOT upgrading THEN ARRAY['fencepost_fence'] END;
-  -- A session looks for a deadlock once, after it has waited this long, and fails if it finds one.
-  detection interval := current_setting('deadlock_timeout');
+  -- A session looks for a deadlock once, after it has waited for its deadlock_timeout, and fails if it finds one.
+  timeouts  interval[] := ARRAY[current_setting('deadlock_timeout')::interval];
+  setting   text;
   -- How long the set-up may wait in all while it holds a table.
-  budget    interval := least('200ms', detection / 5, nullif(usual::interval, '0'));
+  budget    interval;
   spent     interval := '0';
   began     timestamptz;
   waits     int := 0;
@@ -26,6 +27,21 @@ DECLARE
   blocked   boolean;
 BEGIN
   PERFORM pg_advisory_xact_lock(hashtextextended('fencepost set-up', 0));
+  -- The logins of jobs may have other timeouts than this session.
+  BEGIN
+    FOREACH setting IN ARRAY ARRAY (
+      SELECT DISTINCT split_part(entry, '=', 2) FROM pg_db_role_setting, unnest(setconfig) entry
+        WHERE split_part(entry, '=', 1) = 'deadlock_timeout'
+          AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+          AND (setrole = 0 OR setrole IN (SELECT oid FROM pg_roles WHERE rolcanlogin AND has_database_privilege(oid, current_database(), 'CONNECT'))))
+    LOOP
+      -- The catalogue has the value as it was typed. lock_timeout has the same units, and every role may set it.
+      timeouts := timeouts || set_config('lock_timeout', setting, true)::interval;
+      PERFORM set_config('lock_timeout', usual, true);
+    END LOOP;
+  EXCEPTION WHEN insufficient_privilege THEN -- the catalogue is hidden
+  END;
+  budget := least('200ms', (SELECT min(t) FROM unnest(timeouts) t) / 5, nullif(usual::interval, '0'));
   FOR attempt IN 1..200 LOOP
     EXIT WHEN waits = 50; -- each wait holds up the writers of a table
     IF NOT has_locks THEN
@@ -69,7 +85,7 @@ BEGIN
                     -- We hold a weaker lock here, so a session in our way that began to wait for it would fail at once.
                     OR bool_or(relation = member) AND pid = pg_backend_pid()
                     -- A session is about to look for a deadlock, and the one in our way could close the cycle during our wait.
-                    OR clock_timestamp() - min(waitstart) BETWEEN 0.6 * detection AND 1.5 * detection)) THEN
+                    OR bool_or(EXISTS (SELECT FROM unnest(timeouts) t WHERE clock_timestamp() - waitstart BETWEEN 0.6 * t AND 1.5 * t)))) THEN
                 RAISE;
               END IF;
               PERFORM set_config('lock_timeout', ceil(1000 * extract(epoch FROM budget - spent))::text, true);

@@ -21,6 +21,9 @@ func TestCompatSetUpOfBusyTables(t *testing.T) {
 		"unprotect partitions":        func(p *shop.Shop) { unprotectBesideReaders(p, []string{"by@"}, "by@", "first@", "second@") },
 		"protect beside writers":      protectBesideWriters,
 		"a job has queued":            besideQueuedJob,
+		"a login looks early":         besideImpatientJob,
+		"a login looks late":          besideLateCycleOfPatientJob,
+		"the logins are hidden":       loginsAreHidden,
 		"a cycle closes later":        besideLateCycle,
 		"the waits share their limit": waitsShareTheirLimit,
 		"a table was read earlier":    migrationHasReadTheTable,
@@ -130,8 +133,51 @@ func besideQueuedJob(p *shop.Shop) {
 	p.Want(<-setUp, "")
 }
 
+// setDeadlockTimeout changes the jobs' login, and not the one of the set-up.
+func setDeadlockTimeout(p *shop.Shop, value string) {
+	p.Client("ALTER ROLE "+p.Level+" IN DATABASE "+p.Database+" SET deadlock_timeout = "+value, "")
+}
+
+func loginsAreHidden(p *shop.Shop) {
+	p.Client(`\connect `+p.Database+"\nREVOKE SELECT ON pg_db_role_setting FROM PUBLIC", "")
+	p.SetUp(setUpOf(p, "a@"))
+	wantProtected(p, 1)
+}
+
+const writeAOnceBIsAwaited = `DO $$ BEGIN
+	WHILE NOT EXISTS (SELECT FROM pg_locks WHERE relation = 'b@'::regclass AND waitstart < clock_timestamp() - interval '5ms') LOOP
+		PERFORM pg_sleep(0.001);
+	END LOOP; END $$; DELETE FROM a@; COMMIT`
+
+// The set-up holds table a, and waits for the job's table b. The job then needs table a, and looks for a deadlock before 200 ms are over.
+func besideImpatientJob(p *shop.Shop) {
+	p.SetUp(setUpOf(p))
+	setDeadlockTimeout(p, "150") // milliseconds, which as an interval would be seconds
+	writer := p.Begin("DELETE FROM a@")
+	job := p.Begin("DELETE FROM b@")
+	setUp := startSetUp(p, p.Dialect.Plain(setUpOf(p, "a@", "b@")))
+	poll.Eventually(p.T, "the set-up queues", func() bool {
+		return p.Number(p.Observer, "SELECT count(*) FROM pg_locks WHERE relation = 'a@'::regclass AND NOT granted") == 1
+	})
+	jobDone := inBackground(p, job, writeAOnceBIsAwaited)
+
+	p.Want(p.Exec(writer, "COMMIT"), "")
+
+	p.Want(<-jobDone, "")
+	p.Want(<-setUp, "")
+	wantProtected(p, 2)
+}
+
 // The holder of table b begins to wait for the queued job only after the set-up has got table a.
-func besideLateCycle(p *shop.Shop) {
+func besideLateCycle(p *shop.Shop) { closeCycleBefore(p, 1000) }
+
+func besideLateCycleOfPatientJob(p *shop.Shop) {
+	setDeadlockTimeout(p, "'2s'")
+	closeCycleBefore(p, 2000)
+}
+
+// closeCycleBefore takes the time after which the job looks for a deadlock.
+func closeCycleBefore(p *shop.Shop, timeoutMS int) {
 	text := protectAndPlanRemoval(p, "a@", "b@")
 	reader := p.Begin("TABLE a@")
 	holder := p.Begin("TABLE b@")
@@ -139,8 +185,8 @@ func besideLateCycle(p *shop.Shop) {
 	setUp := startSetUp(p, text)
 	sleep, jobDone := queueBehindSetUp(p, job)
 
-	holderDone := inBackground(p, holder, fmt.Sprintf(sleep, 970)+"LOCK c@; COMMIT")
-	p.Want(p.Exec(reader, fmt.Sprintf(sleep, 850)+"COMMIT"), "")
+	holderDone := inBackground(p, holder, fmt.Sprintf(sleep, timeoutMS-30)+"LOCK c@; COMMIT")
+	p.Want(p.Exec(reader, fmt.Sprintf(sleep, timeoutMS-150)+"COMMIT"), "")
 
 	p.Want(<-jobDone, "")
 	p.Want(<-holderDone, "")
