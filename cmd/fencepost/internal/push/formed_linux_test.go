@@ -4,6 +4,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"fencepost/cmd/fencepost/internal/exit"
 	"fencepost/scripts/testkit/nodes"
@@ -64,6 +65,68 @@ func TestACopyOfTheDirectoryKeepsJoinOnly(t *testing.T) {
 	write(s.here(folderConfig), read(s.here(folderConfig))+"  max-leases: 5000\n")
 	s.push(Options{}, exit.Done, configFile)
 	s.wantJoinOnly(true)
+}
+
+// branch is a copy of the directory that has added a node.
+func (s *site) branch() *site {
+	b := s.copy()
+	must(b.Add([]string{b.newMachine("n2")}))
+	return b
+}
+
+func TestABranchFromBeforeJoinOnlyCanBePushedAfterIt(t *testing.T) {
+	for name, setting := range map[string]string{"left out": "", "off": "  join-only: false\n"} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, 1)
+			write(s.here(folderConfig), read(s.here(folderConfig))+setting)
+			s.push(Options{}, exit.Done)
+			write(s.on("n1", "data/node.json"), memberOfC1)
+			branch := s.branch()
+			s.copy().push(Options{}, exit.Done)
+			s.wantJoinOnly(true)
+
+			branch.push(Options{}, exit.Done)
+
+			s.wantJoinOnly(true)
+			branch.checkInstalled("n1", "n2")
+		})
+	}
+}
+
+func TestJoinOnlyHidesNoChangeOnTheMachine(t *testing.T) {
+	for name, change := range map[string]func(s, branch *site){
+		"changed back before": func(s, _ *site) {
+			s.rewrite(read(s.here(folderConfig)))
+			s.copy().push(Options{}, exit.Done)
+		},
+		"changed back since": func(s, branch *site) {
+			s.copy().push(Options{}, exit.Done)
+			protected := read(s.on("n1", machineConfig))
+			branch.copy().push(Options{}, exit.Done)
+			s.rewrite(protected)
+		},
+		"changed, and the note touched": func(s, _ *site) {
+			s.copy().push(Options{}, exit.Done)
+			s.rewrite(read(s.on("n1", machineConfig)) + "  max-leases: 5000\n")
+			must(0, os.Chmod(s.on("n1", "etc/"+unprotectedFile), 0o600))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := formedSite(t)
+			branch := s.branch()
+			change(s, branch)
+			branch.changesNothing(Options{}, exit.Refused, "--overwrite n1/"+configFile)
+		})
+	}
+}
+
+// rewrite changes n1's configuration on its machine. File times are coarse, so it waits until that shows as later than all before.
+func (s *site) rewrite(config string) {
+	began := time.Now()
+	poll.Eventually(s.T, "the file has a later time", func() bool {
+		write(s.on("n1", machineConfig), config)
+		return must(os.Stat(s.on("n1", machineConfig))).ModTime().After(began)
+	})
 }
 
 func TestAProgramWithoutJoinOnlyDoesNotGetIt(t *testing.T) {

@@ -24,6 +24,9 @@ import (
 // has another socket, it has been restarted.
 const restartFile = ".push-restart"
 
+// isOwnNote reports whether a file is one that pushes keep on a machine for each other.
+func isOwnNote(name string) bool { return name == restartFile || name == unprotectedFile }
+
 // A machine is what a push has found on a node's host.
 type machine struct {
 	place     string // equal if two sessions are in the same directory of the same machine
@@ -94,7 +97,7 @@ func (n *node) inspect() error {
 	if err != nil {
 		return err
 	}
-	names := append(slices.Collect(maps.Keys(n.Files)), restartFile)
+	names := append(slices.Collect(maps.Keys(n.Files)), restartFile, unprotectedFile)
 	if n.machine.files, err = n.describe(names, skew); err != nil {
 		return err
 	}
@@ -156,7 +159,7 @@ func parseTime(text string) (time.Time, error) {
 }
 
 func (n *node) describe(names []string, skew time.Duration) (map[string]file, error) {
-	understood := []string{configFile, permissionsFile, "api.crt", "api-ca.crt", "raft.crt", "raft-ca.crt", restartFile, "node.json"}
+	understood := []string{configFile, permissionsFile, "api.crt", "api-ca.crt", "raft.crt", "raft-ca.crt", restartFile, unprotectedFile, "node.json"}
 	var commands []string
 	for i, name := range names {
 		content := ""
@@ -233,7 +236,7 @@ func modeOf(name string) string {
 // install replaces files on the machine. Those that are named in keep are saved first.
 func (n *node) install(files map[string][]byte, keep []string) error {
 	commands, commit := []string{"begin_staging"}, []string{"commit"}
-	// In reverse order, each key precedes its certificate, and restartFile comes last.
+	// In reverse order, each key precedes its certificate, and the push's own hidden files come last.
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(files))) {
 		commands = append(commands, command("stage", name, modeOf(name), setup.Checksum(files[name]), base64.StdEncoding.EncodeToString(files[name])))
 		old, exists := n.machine.files[name]
@@ -250,7 +253,7 @@ func (n *node) install(files map[string][]byte, keep []string) error {
 func (n *node) noteInstalled(files map[string][]byte) {
 	for name, content := range files {
 		n.machine.files[name] = file{checksum: setup.Checksum(content), content: content, ownerID: n.machine.ownerID, mode: modeOf(name), written: time.Now()}
-		if name != restartFile && !slices.Contains(n.installed, name) {
+		if !isOwnNote(name) && !slices.Contains(n.installed, name) {
 			n.installed = append(n.installed, name)
 		}
 	}

@@ -263,6 +263,9 @@ func (n *node) differing(files map[string][]byte) map[string][]byte {
 	if config, changes := changed[configFile]; changes && n.running && !sameSettings(n.has(configFile), config) {
 		changed[restartFile] = []byte(n.machine.service.socket + "\n")
 	}
+	if note := n.noteOfProtection(changed[configFile]); note != nil {
+		changed[unprotectedFile] = note
+	}
 	return changed
 }
 
@@ -284,7 +287,7 @@ func (p *push) installAndAwait(ctx context.Context, n *node, files map[string][]
 func (p *push) rememberIntermediate(changes map[*node]map[string][]byte, until time.Time) error {
 	for n, files := range changes {
 		for name, content := range files {
-			if name == restartFile || slices.Equal(content, n.Files[name]) {
+			if isOwnNote(name) || slices.Equal(content, n.Files[name]) {
 				continue
 			}
 			if err := p.export.Remember(n.Name, name, content, until); err != nil {

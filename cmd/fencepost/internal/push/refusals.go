@@ -86,6 +86,11 @@ func (p *push) conflict(n *node, name string) string {
 		if f.checksum == setup.Checksum(protected) || slices.Equal(unmarked, setup.WithoutFormedMark(n.Files[name])) {
 			return ""
 		}
+		if before, ok := n.configBeforeProtection(); ok {
+			if replaced, known := p.export.Origin(n.Name, name, before.Checksum); known && !before.Written.After(replaced) {
+				return ""
+			}
+		}
 		checksums = append(checksums, setup.Checksum(unmarked))
 	}
 	why := "was changed on the machine, or is from another copy of this directory"
