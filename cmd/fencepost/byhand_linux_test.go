@@ -20,6 +20,8 @@ printf '#!/bin/sh\necho "ExecStart={ argv[]=fencepost server --config %s --data-
 chmod +x bin/systemctl
 PATH=$PWD/bin:$PATH
 member() { for dir; do mkdir -p $dir; echo '{"version": 2, "name": "n1", "id": "n1-1", "cluster_id": "c1"}' >$dir/node.json; done; }
+unit() { printf 'ExecStart={ argv[]=%s ; ignore_errors=no ; }\n' "$1" >show; shift; printf '%s\n' User=locks UnitFileState=disabled "$@" >>show; printf '#!/bin/sh\ncat show\n' >bin/systemctl; }
+server="fencepost server --config $PWD/etc/fencepost.yaml"
 start() { "$PROGRAM" server --log-level=started --config etc/fencepost.yaml "$@"; }
 `
 
@@ -39,6 +41,13 @@ func TestAStartByHandTakesNoOtherDataThanTheUnit(t *testing.T) {
 		{`member var; "$PROGRAM" init renew; start --config fencepost-cluster/nodes/n1/fencepost.yaml`, refuses},
 		{"member var etc/data; start", "two directories"},
 		{"member etc/data; touch var/node.json var/raft.db; start", "two directories"},
+		{`member var; unit "$server --data-dir \${D}" Environment=D=$PWD/var; start`, refuses},
+		{`member var; echo "A='--data-dir $PWD/var'" >env; unit "$server \$A" "EnvironmentFiles=$PWD/env (ignore_errors=no)"; start`, refuses},
+		{`member var; unit "$server --data-dir var" WorkingDirectory=$PWD; start`, refuses},
+		{`member var; unit "$server --data-dir $PWD/var" InvocationID=1; start`, refuses},
+		{`member var; unit "$server --data-dir $PWD/var" InvocationID=1; export INVOCATION_ID=1; start`, starts},
+		{`unit "sh -c . ./env; $server --data-dir \$D" UnitFileState=enabled; start`, "can't tell where"},
+		{`member etc/data; unit "sh -c . ./env; $server --data-dir \$D" UnitFileState=enabled; start`, starts},
 		{"member etc/data; start", starts},
 		{"sed -i s/enabled/disabled/ bin/systemctl; start", starts},
 		{"member var; start --data-dir etc/data", starts},

@@ -44,19 +44,23 @@ func (s Start) checkImage(volume string) error {
 }
 
 func (s Start) checkUnit(u unit) error {
-	if !filepath.IsAbs(u.dataDir) || !s.isNodeOf(u) || sameFile(u.dataDir, s.DataDir) {
+	if u.config == "" || !s.isNodeOf(u) || sameFile(u.dataDir, s.DataDir) {
 		return nil
 	}
 	// An enabled unit's data may be on a volume that is not mounted, or unreadable for this user.
-	unitHasNode := hasData(u.dataDir) || u.enabled && !hasData(s.DataDir)
-	if !unitHasNode {
+	mayHaveNode := u.enabled && !hasData(s.DataDir)
+	if u.unknown != "" && mayHaveNode {
+		return fmt.Errorf("not started: can't tell where %s keeps this node's data, because %s. In %s the node would start empty, "+
+			"and could replace the real member.\nStart the unit with 'sudo systemctl start fencepost', or name the directory with --data-dir", unitName, u.unknown, s.DataDir)
+	}
+	if u.dataDir == "" || !hasData(u.dataDir) && !mayHaveNode {
 		return nil
 	}
 	advice := fmt.Sprintf("Start the unit with:\n  sudo systemctl start fencepost\n"+
 		"Or run it in this terminal as the unit's user, because it can't open files that root leaves there:\n"+
 		"  sudo -u %s fencepost server --config %s --data-dir %s",
 		display.Quoted(cmp.Or(u.user, "root")), display.Quoted(u.config), display.Quoted(u.dataDir))
-	return s.refusal("fencepost.service", u.dataDir, advice)
+	return s.refusal(unitName, u.dataDir, advice)
 }
 
 func (s Start) refusal(starter, dir, advice string) error {
