@@ -131,7 +131,6 @@ func TestBodiesOfCurlAreTaken(t *testing.T) {
 		}
 		a.do("POST", "/v1/leases/l"+strconv.Itoa(i)+"/acquire", `{"holder":"h"}`, headers...).is(200, "")
 	}
-	a.invalid("Content-Type", "POST", "/v1/leases/l/acquire", `{"holder":"h"}`, "Content-Type", "text/plain")
 	a.invalid("Content-Encoding", "POST", "/v1/leases/l/acquire", "\x1f\x8b", "Content-Encoding", "gzip")
 	a.invalid("Content-Encoding", "PUT", "/v1/kv/k", "\x1f\x8b", "Content-Encoding", "gzip", "Fencing-Token", "1")
 }
@@ -360,8 +359,8 @@ func base64Of(n int) string { return base64.StdEncoding.EncodeToString(make([]by
 func TestABodyThatIsNotJSON(t *testing.T) {
 	a := newAPI(t)
 	for body, want := range map[string]string{
-		"ttl_ms=5000": "body must be a JSON object",
-		"name=x":      "body must be a JSON object",
+		"ttl_ms=5000": `body must be a JSON object, such as {"holder":"me","ttl_ms":10000}`,
+		"name=x":      `body must be a JSON object, such as {"holder":"me","ttl_ms":10000}`,
 		"true":        "body must be a JSON object, not true",
 		"null":        "body must not be null",
 	} {

@@ -16,9 +16,13 @@ import (
 	"fencepost/httpapi/wire"
 )
 
+// noSuchPath must keep its first three words: by them, Python clients tell a wrong path from a missing key.
+const noSuchPath = "no such path; the calls, such as POST /v1/leases/{name}/acquire, are described at /v1/openapi.json"
+
 // route is an operation, with its metrics.
 type route struct {
 	operation
+	place     *place // nil if it is unrouted
 	seconds   *prometheus.HistogramVec
 	observers sync.Map // of prometheus.Observer, by method and status
 }
@@ -57,7 +61,7 @@ func newRouter(m *metrics, all []operation) *router {
 				return asked == path || named && strings.HasPrefix(asked, path)
 			}).Handler(places[path])
 		}
-		places[path].routes[o.method+verb] = &route{operation: o, seconds: m.seconds}
+		places[path].routes[o.method+verb] = &route{operation: o, place: places[path], seconds: m.seconds}
 		if o.stream != "" {
 			streamed[o.stream] = places[path].routes[o.method+verb]
 		}
@@ -92,11 +96,26 @@ func (p *place) calls() string {
 	return strings.Join(all, ", ")
 }
 
+// verbHint is for a refused read of a name that ends in a verb, such as h/acquire: a POST may have been meant.
+// It is empty for other names.
+func (r *route) verbHint(name string) string {
+	i := strings.LastIndexByte(name, '/')
+	if r.place == nil || i < 0 {
+		return ""
+	}
+	verb := name[i+1:]
+	meant := r.place.routes[http.MethodPost+"/"+verb]
+	if meant == nil {
+		return ""
+	}
+	return "; to " + verb + ", send a POST, not a GET: POST " + meant.path
+}
+
 // find returns the route of a request and the name in its path. With an error, the route may be unrouted.
 func (rt *router) find(r *http.Request, answer http.Header, l *service.Limits) (_ *route, name string, _ error) {
 	var match mux.RouteMatch
 	if !rt.mux.Match(r, &match) {
-		return rt.unrouted, "", problem.New(wire.CodeNotFound, "no such path")
+		return rt.unrouted, "", problem.New(wire.CodeNotFound, noSuchPath)
 	}
 	p := match.Handler.(*place)
 	path, _ := forward.RawTarget(r)

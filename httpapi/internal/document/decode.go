@@ -32,12 +32,12 @@ func Decode(document []byte, into any, opts ...json.Options) error {
 			return nil
 		}
 		if !mayBeSpelling(err) {
-			return notDecoded(document, err)
+			return notDecoded(document, into, err)
 		}
 	}
 	document, refused := normalize(document, nullable(into))
 	if err := json.Unmarshal(document, into, withSpellings(opts)); err != nil {
-		return notDecoded(document, err)
+		return notDecoded(document, into, err)
 	}
 	return refused
 }
@@ -92,7 +92,7 @@ func skipElements(d *jsontext.Decoder) (count int) {
 }
 
 // notDecoded turns the library's error into one that names the field and says what it must be.
-func notDecoded(document []byte, err error) error {
+func notDecoded(document []byte, into any, err error) error {
 	var own *problem.Error
 	var syntax *jsontext.SyntacticError
 	var value *json.SemanticError
@@ -108,7 +108,7 @@ func notDecoded(document []byte, err error) error {
 			return problem.Invalid("body", "must be UTF-8, but looks like UTF-16")
 		}
 		if !bytes.HasPrefix(bytes.TrimLeft(document, " \t\r\n"), []byte("{")) {
-			return problem.Invalid(field, "must be a JSON object")
+			return problem.Invalid(field, "must be a JSON object, "+example(into))
 		}
 		return problem.Invalid(field, "is not JSON: "+syntax.Err.Error())
 	case !errors.As(err, &value):
@@ -126,6 +126,17 @@ func notDecoded(document []byte, err error) error {
 		jsontext.KindString: "a string", jsontext.KindBeginObject: "an object", jsontext.KindBeginArray: "an array",
 	}[value.JSONKind]
 	return problem.Invalid(field, "must be "+cmp.Or(want, "a JSON object")+", not "+cmp.Or(is, value.JSONKind.String()))
+}
+
+// example shows a small body for a request, or says where to find one.
+func example(request any) string {
+	switch request.(type) {
+	case *wire.AcquireRequest:
+		return `such as {"holder":"me","ttl_ms":10000}`
+	case *Renew, *wire.ReleaseRequest:
+		return `such as {"token":9}`
+	}
+	return "as described at /v1/openapi.json"
 }
 
 // fieldNames returns the JSON names of a struct's fields, including those of embedded structs.
