@@ -41,6 +41,9 @@ const Forever time.Duration = math.MaxInt64
 
 // Wait sets how long to wait for a lease that somebody else holds. By default, the call does not wait.
 // Waiters get the lease in the order in which they came. They keep their place if a connection breaks, or a node fails.
+//
+// Make the wait a few seconds shorter than the deadline of your context. Then [ErrHeld] means that the lease is held,
+// and an *[OutcomeError] that the cluster is down. If the deadline ends the wait, you get [ErrUnknown] for a held lease, too.
 func Wait(d time.Duration) AcquireOption {
 	return func(a *acquisition) error {
 		if d < 0 {

@@ -68,7 +68,8 @@ type Error struct {
 	Node        string        // the name of the node that answered
 	Oldest      uint64        // for ErrCompacted, the first index that can still be watched
 
-	index uint64 // that the answer reflects; 0: not told
+	index uint64        // that the answer reflects; 0: not told
+	lag   time.Duration // of a stale read that has found nothing
 }
 
 // Error returns the code and the explanation.
@@ -157,6 +158,8 @@ func (e *OutcomeError) Error() string {
 	switch {
 	case e.outcome == retry.MaybeAppliedEarlier:
 		what = "no answer; this call changed nothing, but an earlier one with the same Idempotency-Key may have"
+	case e.Unknown && e.waitEnd != nil:
+		what = "the wait was ended before a grant arrived; outcome unknown"
 	case e.Unknown:
 		what = "outcome unknown: it may have happened"
 	case interruption != nil:
@@ -246,6 +249,7 @@ func newError(r *call.Refusal) *Error {
 		Node:        r.Node,
 		Oldest:      r.Oldest,
 		index:       r.Index,
+		lag:         r.Lag,
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"net/url"
 	"strings"
 
 	"fencepost/client/internal/call"
@@ -93,42 +94,55 @@ type Key struct {
 // Get reads a key. The read is linearizable: it sees every write that had completed when it began.
 // It returns [ErrNotFound] if the key has no value. That *[Error] has the key's watermark, if there is one.
 func (c *Client) Get(ctx context.Context, key string) (*Key, error) {
-	what := "get " + key
 	req := call.Request{Short: call.Short{Op: wire.StreamOpGet, Name: key}, ReadOnly: true}
+	k, _, err := c.getKey(ctx, key, req)
+	return k, err
+}
+
+func (c *Client) getKey(ctx context.Context, key string, req call.Request) (*Key, call.Answer, error) {
+	what := "get " + key
 	var document wire.Key
 	answer, err := c.do(ctx, what, &req, &document)
 	if err != nil {
-		return nil, err
+		return nil, answer, err
 	}
 	k, err := decodeKey(&document)
 	if err != nil {
-		return nil, callError(what, answer.Malformed(err))
+		return nil, answer, callError(what, answer.Malformed(err))
 	}
-	return k, nil
+	return k, answer, nil
 }
 
 // List returns one page of keys, sorted by name, with their values if values is true.
 // Pass next as the After of the following page. It is empty on the last page.
 func (c *Client) List(ctx context.Context, p Page, values bool) (keys []*Key, next string, err error) {
-	const what = "list keys"
+	keys, next, _, err = c.listKeys(ctx, call.Get("/v1/kv", p.keysQuery(values)))
+	return keys, next, err
+}
+
+func (p Page) keysQuery(values bool) url.Values {
 	query := p.query()
 	if values {
 		query.Set("values", "true")
 	}
-	req := call.Get("/v1/kv", query)
+	return query
+}
+
+func (c *Client) listKeys(ctx context.Context, req call.Request) (keys []*Key, next string, answer call.Answer, err error) {
+	const what = "list keys"
 	var page wire.Keys
-	answer, err := c.do(ctx, what, &req, &page)
+	answer, err = c.do(ctx, what, &req, &page)
 	if err != nil {
-		return nil, "", err
+		return nil, "", answer, err
 	}
 	for i := range page.Keys {
 		k, err := decodeKey(&page.Keys[i])
 		if err != nil {
-			return nil, "", callError(what, answer.Malformed(err))
+			return nil, "", answer, callError(what, answer.Malformed(err))
 		}
 		keys = append(keys, k)
 	}
-	return keys, page.Next, nil
+	return keys, page.Next, answer, nil
 }
 
 func decodeKey(k *wire.Key) (*Key, error) {

@@ -33,10 +33,20 @@ func (c *Client) do(ctx context.Context, what string, req *call.Request, documen
 	began := time.Now()
 	answer, err := c.caller.Do(ctx, req, document)
 	err = callError(what, err)
-	if failure, ok := err.(*OutcomeError); ok && time.Since(began) < req.Wait {
+	if failure, ok := err.(*OutcomeError); ok && cutsShort(ctx, began, req.Wait) {
 		failure.waitEnd = ctx.Err()
 	}
 	return answer, err
+}
+
+// cutsShort reports whether an end of ctx at this moment comes before the end of a wait.
+// A deadline counts by when it was due, since the call may notice it late.
+func cutsShort(ctx context.Context, began time.Time, wait time.Duration) bool {
+	waited := time.Since(began)
+	if deadline, ok := ctx.Deadline(); ok {
+		waited = min(waited, deadline.Sub(began))
+	}
+	return wait > 0 && waited <= wait
 }
 
 // post is do for a request with a JSON body.

@@ -246,19 +246,24 @@ func newFenceCommand(env *environment) *cobra.Command {
 }
 
 func newGetCommand(env *environment) *cobra.Command {
-	return &cobra.Command{
+	var r reading
+	c := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print a value",
 		Long: `Print a value, byte for byte. On a terminal it ends with a newline, and control
 characters are escaped. With -o json: version, token and watermark, too.`,
 		Args: arguments(1, "KEY"),
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
-			k, err := c.Get(ctx, args[0])
+			k, err := r.key(ctx, c, args[0])
+			r.tellLag(env)
 			if err != nil {
 				return err
 			}
 			if env.output == outputJSON {
-				return env.printJSON(keyDocument{k.Key, &k.Value, k.Version, k.Token, k.Watermark, k.ContentType, k.Lease})
+				return env.printJSON(struct {
+					keyDocument
+					lagDocument
+				}{keyDocument{k.Key, &k.Value, k.Version, k.Token, k.Watermark, k.ContentType, k.Lease}, r.lagDocument})
 			}
 			if stream.IsTerminal(env.stdout) {
 				_, err = fmt.Fprintln(env.stdout, strings.TrimSuffix(display.Printable(string(k.Value)), "\n"))
@@ -268,6 +273,8 @@ characters are escaped. With -o json: version, token and watermark, too.`,
 			return err
 		}),
 	}
+	r.flags(c)
+	return c
 }
 
 // keyDocument is a key as the API shows it; a value is in base64, nil is none.
@@ -283,16 +290,18 @@ type keyDocument struct {
 
 func newKeyListCommand(env *environment) *cobra.Command {
 	var values bool
+	var r reading
 	c := &cobra.Command{
 		Use: "list [PREFIX]", Short: "List keys", Args: arguments(0, "PREFIX"),
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			if values && env.output != outputJSON {
 				return exit.UsageError(errors.New("--values needs -o json: values may be any bytes"))
 			}
-			keys, err := allPages("keys", args, func(p client.Page) ([]*client.Key, string, error) { return c.List(ctx, p, values) })
+			keys, err := allPages("keys", args, func(p client.Page) ([]*client.Key, string, error) { return r.keys(ctx, c, p, values) })
 			if err != nil {
 				return err
 			}
+			r.tellLag(env)
 			documents := []keyDocument{}
 			rows := [][]string{{"KEY", "VERSION", "TOKEN", "WATERMARK", "LEASE", "CONTENT TYPE"}}
 			for _, k := range keys {
@@ -303,10 +312,14 @@ func newKeyListCommand(env *environment) *cobra.Command {
 				documents = append(documents, d)
 				rows = append(rows, []string{k.Key, number(k.Version), number(k.Token), number(k.Watermark), leaseOrOpen(k.Lease), k.ContentType})
 			}
-			return env.table(map[string]any{"keys": documents}, rows...)
+			return env.table(struct {
+				Keys []keyDocument `json:"keys"`
+				lagDocument
+			}{documents, r.lagDocument}, rows...)
 		}),
 	}
 	c.Flags().BoolVar(&values, "values", false, "print values, too (with -o json)")
+	r.flags(c)
 	return options.DeclareCommand(c, options.PrefixArgument)
 }
 

@@ -134,6 +134,7 @@ func newReleaseCommand(env *environment) *cobra.Command {
 }
 
 func newLeasesCommand(env *environment) *cobra.Command {
+	var r reading
 	c := &cobra.Command{
 		Use: "leases [PREFIX | NAME]", Short: "List leases: who holds them, and which ended recently", Args: arguments(0, "PREFIX"),
 		Long: `List leases: who holds them, and which ended recently.
@@ -150,17 +151,17 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
   unfinished  no success is recorded: it has failed, unless you may not see that it is running
   started     with --at-most-once, which records no result
 
-'fencepost jobs' lists all such jobs.`,
+'fencepost jobs' lists all such jobs. With --stale, the runs are left out.`,
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {
 			all, err := allPages("leases", args, func(p client.Page) ([]wire.Lease, string, error) {
-				page, err := c.ListLeases(ctx, p)
+				page, err := r.leases(ctx, c, p)
 				if err != nil {
 					return nil, "", err
 				}
 				return page.Leases, page.Next, nil
 			})
 			name := strings.Join(args, "")
-			if isForbidden(err) && name != "" {
+			if isForbidden(err) && name != "" && !r.stale {
 				return env.printOnlyRuns(ctx, c, name, err)
 			}
 			if err != nil {
@@ -168,7 +169,7 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 			}
 			named := len(args) == 1 && len(all) > 0 && all[0].Name == args[0] // it sorts before all longer names
 			if named && all[0].QueueLength > 0 {
-				if all[0], err = withWaiters(ctx, c, all[0]); err != nil {
+				if all[0], err = r.withWaiters(ctx, c, all[0]); err != nil {
 					return err
 				}
 			}
@@ -176,14 +177,21 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 			if named {
 				lease = &all[0]
 			}
-			runs := env.lastRuns(ctx, c, lease, name)
+			r.tellLag(env)
+			var runs []lastruns.Run
+			if !r.stale {
+				runs = env.lastRuns(ctx, c, lease, name)
+			}
 			if len(all) == 0 && len(runs) == 0 {
 				fmt.Fprintf(env.stderr, "No lease on record begins with %q.\n", name)
 			}
 			if slices.ContainsFunc(all, func(l wire.Lease) bool { return l.Blocked }) {
 				fmt.Fprintln(env.stderr, "blocked: by a lease from before a restore or recovery. See 'fencepost unblock --help'.")
 			}
-			err = env.table(leasesDocument{all, runs}, leaseRows(all)...)
+			err = env.table(struct {
+				leasesDocument
+				lagDocument
+			}{leasesDocument{all, runs}, r.lagDocument}, leaseRows(all)...)
 			if err != nil || env.output == outputJSON {
 				return err
 			}
@@ -193,12 +201,13 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
 			return lastruns.Print(env.stdout, name, runs)
 		}),
 	}
+	r.flags(c)
 	return options.DeclareCommand(c, options.LeaseArgument, options.PrefixArgument)
 }
 
 // withWaiters reads a listed lease again, because a list has no waiters.
-func withWaiters(ctx context.Context, c *client.Client, listed wire.Lease) (wire.Lease, error) {
-	l, err := c.GetLease(ctx, listed.Name)
+func (r *reading) withWaiters(ctx context.Context, c *client.Client, listed wire.Lease) (wire.Lease, error) {
+	l, err := r.lease(ctx, c, listed.Name)
 	if err != nil {
 		return listed, err
 	}

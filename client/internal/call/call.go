@@ -21,6 +21,7 @@ import (
 type Answer struct {
 	Body  []byte
 	Index uint64        // of the log, that it reflects; 0: not told
+	Lag   time.Duration // of a stale read
 	Sent  clock.Instant // just before the answered attempt was sent
 	URL   string        // of the node
 	Key   string        // the call's idempotency key; "" for a read

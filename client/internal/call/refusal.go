@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"fencepost/client/internal/endpoints"
 	"fencepost/client/internal/retry"
@@ -16,9 +17,10 @@ import (
 // A Refusal is any answer but a success. It has no Code if it is not a node's.
 type Refusal struct {
 	wire.Problem
-	Node   string // that answered
-	Leader string // its URL, if that node knew it
-	Index  uint64 // of the log, that the answer reflects; 0: not told
+	Node   string        // that answered
+	Leader string        // its URL, if that node knew it
+	Index  uint64        // of the log, that the answer reflects; 0: not told
+	Lag    time.Duration // of a stale read that has found nothing
 }
 
 func (r *Refusal) Error() string {

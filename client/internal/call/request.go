@@ -25,6 +25,8 @@ type Request struct {
 
 	// ReadOnly says that the call changes nothing, so it needs no idempotency key.
 	ReadOnly bool
+	// Stale says that Path asks for a stale read. Only an answer that tells its lag counts.
+	Stale bool
 	// Key is the application's own idempotency key. Without one, the call makes its own.
 	Key string
 	// Check, if set, is called before each attempt. An error ends the call.
@@ -90,7 +92,8 @@ func Escape(name string) string { return (&url.URL{Path: "/" + name}).EscapedPat
 // LeasePath returns the path of a lease.
 func LeasePath(name string) string { return "/v1/leases/" + Escape(name) }
 
-func keyPath(key string) string { return "/v1/kv/" + Escape(key) }
+// KeyPath returns the path of a key.
+func KeyPath(key string) string { return "/v1/kv/" + Escape(key) }
 
 // WithQuery appends a query to a path, unless it is empty.
 func WithQuery(path string, query url.Values) string {
@@ -113,13 +116,13 @@ func (r *Request) route() (method, path string) {
 	case wire.StreamOpTxn:
 		return http.MethodPost, "/v1/txn"
 	case wire.StreamOpGet:
-		return http.MethodGet, keyPath(name)
+		return http.MethodGet, KeyPath(name)
 	case wire.StreamOpPut:
-		return http.MethodPut, keyPath(name)
+		return http.MethodPut, KeyPath(name)
 	case wire.StreamOpDelete:
-		return http.MethodDelete, keyPath(name)
+		return http.MethodDelete, KeyPath(name)
 	case wire.StreamOpFence:
-		return http.MethodPost, keyPath(name) + "/fence"
+		return http.MethodPost, KeyPath(name) + "/fence"
 	}
 	return r.Method, r.Path
 }
