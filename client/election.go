@@ -45,6 +45,7 @@ func NewElection(c *Client, name string, opts ...AcquireOption) *Election {
 //
 // The candidate leads until the returned lease ends, so work under [Lease.Context]. After that, call Campaign
 // again to be a candidate again. Campaign fails if this Election already leads, or is already campaigning.
+// [Election.Run] does all that for you.
 func (e *Election) Campaign(ctx context.Context, value string) (*Lease, error) {
 	if err := e.stand(); err != nil {
 		return nil, fmt.Errorf("campaign for %s: %w", e.name, err)
@@ -109,8 +110,8 @@ func (e *Election) Resign(ctx context.Context) error {
 	return l.Release(ctx)
 }
 
-// Observe yields the current leader, and then each change, in order. It outlasts outages, but may then skip
-// leaders that came and went meanwhile. It ends with an error when ctx ends, or if the cluster refuses it.
+// Observe yields the current leader, and then each change, in order. During an outage it yields nothing, so its last
+// answer stands. Afterwards it may skip leaders that came and went meanwhile. It ends with an error when ctx ends, or if the cluster refuses it.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		o := &observer{e: e, yield: yield}

@@ -40,12 +40,8 @@ func ExampleElection() {
 		}
 		defer c.Close()
 		e := client.NewElection(c, "leaders/billing", client.TTL(5*time.Second))
-		l, err := e.Campaign(context.Background(), name) // a service does this in a loop
-		if err != nil {
-			return err
-		}
-		err = work(l.Context(), c, l)
-		return errors.Join(err, e.Resign(context.Background()))
+		// A service's work returns only when its context ends. Run then campaigns again if the lease was lost.
+		return e.Run(context.Background(), name, func(ctx context.Context, l *client.Lease) error { return work(ctx, c, l) })
 	}
 
 	for _, name := range []string{"first", "second"} {
