@@ -32,6 +32,7 @@
 //
 // Built on leases are [Election], which chooses a leader, [Client.DoOnce], which runs a scheduled job on only
 // one machine, and [Client.DoAll], which holds several leases. With [Slots], a lease is a semaphore.
+// The package fencepost/client/presence tells which replicas of a service are up.
 //
 // # Fencing tokens and keys
 //
@@ -49,6 +50,8 @@
 //
 // Every change has an index, which is its position in the cluster's log. The version of a key is the index of
 // its last write. [Client.Watch] reports changes in the order of their indexes.
+//
+// Reads need a majority of the nodes. Without one, [Client.GetStale] and its relatives still return what one node has.
 //
 // # Errors
 //

@@ -36,6 +36,9 @@ type Watch struct {
 	UntilNow bool
 	// Begun, if set, is called once, when the watch is connected. It misses no event after that.
 	Begun func()
+	// Connected, if set, is called with true each time that a node begins to serve the watch, and with false
+	// when that connection has ended. The watch goes on when it has returned.
+	Connected func(bool)
 	// Patience is how long the watch may be disconnected before it fails with ErrUnavailable.
 	// 0 means no limit.
 	Patience time.Duration
@@ -171,6 +174,7 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 
 	silence := time.AfterFunc(maxWatchSilence, func() { disconnect(call.Overdue(node, maxWatchSilence)) })
 	defer silence.Stop()
+	connected := false
 	err := w.cursor.Read(resp.Body, events.Handler{
 		Line: func() {
 			silence.Reset(maxWatchSilence)
@@ -180,9 +184,18 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 				disconnect(errors.New("the TLS files have changed"))
 			}
 		},
-		Message: func() { w.alive = time.Now() },
-		Event:   func(e events.Event) bool { return w.yield(&Event{Event: e.Event, Last: e.Last, Raw: e.Raw}, nil) },
+		Message: func() {
+			if !connected { // only now, since the first message has the position from which to resume
+				connected = true
+				w.tellConnected(true)
+			}
+			w.alive = time.Now()
+		},
+		Event: func(e events.Event) bool { return w.yield(&Event{Event: e.Event, Last: e.Last, Raw: e.Raw}, nil) },
 	})
+	if connected {
+		w.tellConnected(false)
+	}
 	if err == events.ErrStopped || err == io.EOF && w.watch.UntilNow && w.caughtUp(resp) {
 		return retry.Result{Verdict: retry.Answered}
 	}
@@ -193,6 +206,12 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 		err = cmp.Or(context.Cause(connection), fmt.Errorf("the stream of %s ended: %w", node.URL, err))
 	}
 	return retry.Result{Verdict: retry.Unavailable, Sent: true, Err: err}
+}
+
+func (w *watcher) tellConnected(connected bool) {
+	if w.watch.Connected != nil {
+		w.watch.Connected(connected)
+	}
 }
 
 // caughtUp reports whether the watch has reached the present. A proxy may end a response that was cut as if it were whole.

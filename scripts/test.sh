@@ -29,7 +29,7 @@ for package in $packages; do
   ./cmd/fencepost | ./cluster | ./cluster/storage | ./scripts/tests/sim | ./scripts/cmd/killleaders | ./scripts/testkit/nodes) costly+=("$dir") ;;
   ./cmd/fencepost/internal/server | ./cmd/fencepost/internal/bench | ./httpapi | ./httpapi/internal/terraform) costly+=("$dir") ;;
   ./scripts/tests/endtoend) costly=("$dir" "${costly[@]}") ;; # it takes longest, so it starts first
-  ./client | ./client/partition | ./client/fenceposttest | ./cmd/fencepost/internal/push) costly+=("$dir") ;;
+  ./client | ./client/partition | ./client/presence | ./client/fenceposttest | ./cmd/fencepost/internal/push) costly+=("$dir") ;;
   ./cmd/*/debuglog | ./cmd/*/display | ./cmd/*/exit | ./cmd/*/options | ./cmd/*/status) sequential+=("$dir") ;;
   *) cheap+=("$dir") ;;
   esac

@@ -1,0 +1,182 @@
+package presence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"fencepost/client"
+)
+
+// A Member is a replica that is up, as far as the cluster knows.
+type Member struct {
+	Value  string // what it passed to Join, or else its Holder
+	Holder string // its label; see [client.Holder]
+	Token  uint64 // of its lease; it grows when the member joins again
+}
+
+// A View is the list of a group's members at one moment.
+type View struct {
+	// Members are sorted by Value, and then by Holder. You may keep or change the slice.
+	Members []Member
+	// Current is false while the cluster can't confirm the list. Members is then the last list that was known,
+	// which is empty if there was none.
+	Current bool
+}
+
+// Watch yields the members of a group, and again after each change. If your loop is slow, it skips to the newest view.
+// You may leave the loop at any time.
+//
+// If the cluster becomes unavailable, Watch yields the last list with Current false: within 10 seconds if the
+// connection breaks, and within 30 if it goes silent. An ordinary failover doesn't cause that. After a restore,
+// Current is false until members can join again.
+//
+// An error is the last thing that it yields, along with the last list. It matches ctx.Err() if ctx has ended.
+// Otherwise it is a refusal that no retry can cure, such as a missing permission.
+func Watch(ctx context.Context, c *client.Client, group string) iter.Seq2[View, error] {
+	return func(yield func(View, error) bool) {
+		list := newRoster()
+		err := validate(c, group)
+		if err == nil {
+			o := &observer{client: c, name: leaseOf(group), list: list}
+			err = o.yieldViews(ctx, yield)
+		}
+		if err != nil {
+			last, _, _ := list.view()
+			yield(View{Members: last.Members}, fmt.Errorf("watch the group %s: %w", group, err))
+		}
+	}
+}
+
+// errReadAgain ends a watch whose events no longer lead to the present list.
+var errReadAgain = errors.New("the list must be read again")
+
+// An observer keeps a roster in step with the cluster.
+type observer struct {
+	client *client.Client
+	name   string // of the lease
+	list   *roster
+}
+
+// yieldViews runs the observer beside the caller's loop. It returns nil if the caller has left that loop.
+func (o *observer) yieldViews(ctx context.Context, yield func(View, error) bool) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var failure error
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		failure = o.run(ctx)
+	}()
+	defer func() {
+		cancel()
+		<-ended
+	}()
+
+	var told *View
+	for {
+		view, ready, expires := o.list.view()
+		isNew := told == nil || told.Current != view.Current || !slices.Equal(told.Members, view.Members)
+		if ready && isNew {
+			told = &View{Members: slices.Clone(view.Members), Current: view.Current}
+			if !yield(view, nil) {
+				return nil
+			}
+		}
+		select {
+		case <-ended:
+			return failure
+		case <-o.list.changed:
+		case <-expires:
+		}
+	}
+}
+
+// run follows the group until ctx ends, or an error is permanent.
+func (o *observer) run(ctx context.Context) (err error) {
+	var failures failureLog
+	loop := requestLoop()
+	loop.Until(ctx, func() bool {
+		err = o.follow(ctx)
+		if permanent(err) {
+			return true
+		}
+		if !errors.Is(err, errReadAgain) {
+			failures.warn(ctx, "watching the group failed, trying again", o.name, err)
+		}
+		return false
+	})
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return err
+}
+
+// follow opens a watch, reads the list once, and then applies the events. It never returns nil.
+//
+// After a long break it gives up, so that the list is read again. A watch that resumed would replay old lists as current.
+func (o *observer) follow(ctx context.Context) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	cutOff := time.AfterFunc(client.Forever, func() { stop(errReadAgain) })
+	defer cutOff.Stop()
+
+	hasRead := false
+	onConnection := func(connected bool) {
+		if !connected {
+			o.list.doubt(reconnectTime)
+			cutOff.Reset(reconnectTime)
+			return
+		}
+		cutOff.Stop()
+		if ctx.Err() != nil {
+			return
+		}
+		if hasRead {
+			o.list.confirm()
+			return
+		}
+		hasRead = true
+		if err := o.read(ctx); err != nil {
+			stop(err)
+		}
+	}
+	for e, err := range o.client.Watch(ctx, client.Watch{Prefix: o.name, Kinds: []string{client.WatchLease}, Connected: onConnection}) {
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case errors.Is(err, client.ErrCompacted):
+			return errReadAgain
+		case err != nil:
+			return err
+		case e.Kind == client.EventRestored:
+			o.list.doubt(0)
+			return errReadAgain
+		case e.Name == o.name:
+			o.list.apply(e)
+		}
+	}
+	return errReadAgain // not reached: a watch ends with an error
+}
+
+// read replaces the roster. While a restore blocks the lease, it waits: members may well be up, but can't join yet.
+func (o *observer) read(ctx context.Context) (err error) {
+	var l *client.LeaseStatus
+	loop := requestLoop()
+	loop.Until(ctx, func() bool {
+		l, err = o.client.GetLease(ctx, o.name)
+		return err != nil || !l.Blocked
+	})
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, client.ErrNotFound):
+		l = new(client.LeaseStatus)
+	case err != nil:
+		return err
+	}
+	o.list.replace(l)
+	return nil
+}
