@@ -71,7 +71,7 @@ func prepareFor(t *testing.T, page string) string {
 	t.Helper()
 	name := filepath.Base(page)
 	ownCluster := slices.ContainsFunc(pasted(t, page), func(b testdocs.Block) bool { return strings.Contains(b.Text, "make cluster") })
-	slow := []string{"databases.md", "fence.md", "database-life.md", "django.md", "terraform.md", "go.md", "partitions.md"}
+	slow := []string{"databases.md", "fence.md", "database-life.md", "django.md", "terraform.md", "go.md", "partitions.md", "service.md"}
 	if testing.Short() && (ownCluster || slices.Contains(slow, name)) {
 		t.Skip("slow: starts several servers, or the compiler")
 	}

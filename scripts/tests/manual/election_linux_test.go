@@ -2,7 +2,6 @@ package manual
 
 import (
 	"context"
-	"errors"
 	"log"
 	"os"
 	"os/exec"
@@ -19,52 +18,36 @@ import (
 	"fencepost/scripts/testkit/testtools"
 )
 
-func runCandidate(c *client.Client, lead func(context.Context, *client.Lease) error) error {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
+func runCandidate(ctx context.Context, c *client.Client, bill func(context.Context, *client.Lease) error) error {
 	election := client.NewElection(c, "billing")
-	for {
-		lease, err := election.Campaign(ctx, "10.0.0.7:8080") // returns when this copy leads
-		if errors.Is(err, context.Canceled) {
-			return nil
-		}
-		if err != nil {
-			return err // the cluster refuses this client
-		}
+	return election.Run(ctx, "10.0.0.7:8080", func(ctx context.Context, lease *client.Lease) error {
+		return bill(ctx, lease) // must return when ctx ends
+	})
+}
 
-		work, stopWork := context.WithCancel(lease.Context())
-		detach := context.AfterFunc(ctx, stopWork)
-		err = lead(work, lease) // must return when work ends
-		log.Println("no longer leading:", err)
-		detach()
-		stopWork()
-
-		resigning, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		if err := election.Resign(resigning); err != nil {
-			log.Println("could not resign, so the lease ends by its TTL:", err)
+func TestThePagesShowCodeThatRuns(t *testing.T) {
+	for page, source := range map[string]string{
+		"docs/guide/election.md": "scripts/tests/manual/election_linux_test.go",
+		"docs/guide/service.md":  "examples/service/main.go",
+	} {
+		code := strings.ReplaceAll(checkout.Read(t, source), "\t", "")
+		examples := testdocs.Blocks(t, page, "", "go")
+		if len(examples) == 0 {
+			t.Errorf("%s has no Go", page)
 		}
-		cancel()
-
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(time.Second): // lead may fail again at once
+		for _, example := range examples {
+			if !strings.Contains(code, strings.ReplaceAll(example.Text, "\t", "")) {
+				t.Errorf("%s lacks this example of %s:\n%s", source, page, example.Text)
+			}
 		}
 	}
 }
 
-func TestThePageShowsThisElectionLoop(t *testing.T) {
-	example := testdocs.Blocks(t, "docs/guide/election.md", "In Go", "go")[0].Text
-	if !strings.Contains(checkout.Read(t, "scripts/tests/manual/election_linux_test.go"), example) {
-		t.Errorf("this file lacks the page's example:\n%s", example)
-	}
-}
-
-func TestTheElectionLoopPausesAndEndsOnSIGTERM(t *testing.T) {
+func TestACandidateEndsOnSIGTERM(t *testing.T) {
 	t.Parallel()
 	const nodeVariable = "FENCEPOST_TEST_CANDIDATE_AT"
 	if url := os.Getenv(nodeVariable); url != "" {
-		failOnceAndLead(t, url)
+		leadUntilSIGTERM(t, url)
 		return
 	}
 	c := testtools.StartNodes(t, 1, nodes.StableFlags()...)
@@ -82,25 +65,19 @@ func TestTheElectionLoopPausesAndEndsOnSIGTERM(t *testing.T) {
 	wantExit(t, standby, 0, "PASS")
 	c.API.AwaitQueue("billing", 0)
 	check(t, leader.Signal(syscall.SIGTERM))
-	wantExit(t, leader, 0, "no longer leading: context canceled")
+	wantExit(t, leader, 0, "PASS")
 	c.API.Acquire("billing", time.Minute)
 }
 
-func failOnceAndLead(t *testing.T, url string) {
+func leadUntilSIGTERM(t *testing.T, url string) {
 	c, err := client.New([]string{url})
 	check(t, err)
 	defer c.Close()
-	var failed time.Time
-	check(t, runCandidate(c, func(ctx context.Context, _ *client.Lease) error {
-		if failed.IsZero() {
-			failed = time.Now()
-			return errors.New("broken")
-		}
-		if pause := time.Since(failed); pause < time.Second {
-			t.Errorf("tried again after %s", pause)
-		}
+	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGTERM)
+	defer stop()
+	check(t, runCandidate(ctx, c, func(ctx context.Context, _ *client.Lease) error {
 		log.Println("at work")
 		<-ctx.Done()
-		return ctx.Err()
+		return context.Cause(ctx)
 	}))
 }

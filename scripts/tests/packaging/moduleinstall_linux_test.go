@@ -26,31 +26,17 @@ const publicName = "github.com/somebody/fencepost"
 // Only the download of our dependencies uses the network.
 func TestModulesInstallOutsideTheCheckout(t *testing.T) {
 	t.Parallel()
-	testtools.Need(t, "git", "make")
-	proxies := strings.TrimSuffix(shell{t, ".", nil}.run("go", "env", "GOPROXY"), ",direct")
-	repository := checkout.Copy(t)
-	gitConfig := filepath.Join(t.TempDir(), "gitconfig")
-	writeText(t, gitConfig, fmt.Sprintf("[url %q]\ninsteadOf = https://%s\n[user]\nname = test\nemail = test@example.com\n", "file://"+repository, publicName))
-	owner := shell{t, repository, nil}.
-		with("GIT_CONFIG_GLOBAL="+gitConfig, "GIT_CONFIG_NOSYSTEM=1", "GIT_ALLOW_PROTOCOL=file").
-		with("GOPROXY="+proxies, "GONOPROXY=none", "GOSUMDB=off", "GOTOOLCHAIN=local")
-	owner.run("go", "mod", "download")
-	owner.run("go", "mod", "download", "-C", "integrations")
+	owner := newOwner(t)
+	repository := owner.dir
 	owner.run("make", "module", "NAME="+publicName)
 	owner.run("go", "list", "-C", "integrations", "-test", "-deps", "./...") // the checkout still works
 	owner.run("git", "init", "-q")
 	owner.run("git", "add", "-A")
 	owner.run("git", "commit", "-qm", "Rename")
 
-	// Users have module caches of their own. The downloads in a cache have a proxy's layout.
-	dependencies := "file://" + owner.run("go", "env", "GOMODCACHE") + "/cache/download"
-	user := func(cache string, env ...string) shell {
-		s := shell{t, t.TempDir(), owner.env}.with("GOMODCACHE="+cache, "GOFLAGS=-modcacherw "+os.Getenv("GOFLAGS")).with(env...)
-		s.run("go", "mod", "init", "example.com/user")
-		return s
-	}
+	dependencies := downloadsOf(owner)
 	cache := t.TempDir()
-	fromGit := func() shell { return user(cache, "GOPROXY="+dependencies, "GONOPROXY="+publicName) }
+	fromGit := func() shell { return newUser(owner, cache, "GOPROXY="+dependencies, "GONOPROXY="+publicName) }
 	cluster := nodes.Start(t, nodes.Config{Program: testtools.Program(t), Count: 1, Flags: nodes.StableFlags()})
 	runExamples(fromGit(), repository, cluster.URLs()[0])
 	getIntegrations(fromGit(), "latest", "v0.0.0-")
@@ -69,9 +55,59 @@ func TestModulesInstallOutsideTheCheckout(t *testing.T) {
 	owner.run("mkdir", zips+"/github.com")
 	owner.run("cp", "-r", cache+"/cache/download/github.com/somebody", zips+"/github.com")
 	owner.run("rm", "-rf", ".git", cache+"/cache/vcs", cache+"/cache/download/github.com/somebody", cache+"/github.com/somebody")
-	fromZip := func() shell { return user(cache, "GOPROXY=file://"+zips+","+dependencies) }
+	fromZip := func() shell { return newUser(owner, cache, "GOPROXY=file://"+zips+","+dependencies) }
 	getIntegrations(fromZip(), version, version) // first: with GONOPROXY set, a cached client would hide them
 	runExamples(fromZip(), repository, cluster.URLs()[0])
+}
+
+// The guide's commands use a repository whose module was not renamed.
+func TestAReplaceUsesARepositoryAsItIs(t *testing.T) {
+	t.Parallel()
+	owner := newOwner(t)
+	owner.run("git", "init", "-q", "-b", "main")
+	owner.run("git", "add", "-A")
+	owner.run("git", "commit", "-qm", "Import")
+	guide := strings.ReplaceAll(checkout.Read(t, "docs/guide/go.md"), "github.com/you/fencepost", publicName)
+	replaces := regexp.MustCompile(`-replace=fencepost\S*@main`).FindAllString(guide, -1)
+	if len(replaces) != 2 {
+		t.Fatalf("the guide has %q, want a replace for the client, and one for the integrations", replaces)
+	}
+
+	cache := t.TempDir()
+	for i, imported := range []string{"fencepost/client/presence", "fencepost/integrations/gocron"} {
+		user := newUser(owner, cache, "GOPROXY="+downloadsOf(owner)+","+owner.run("go", "env", "GOPROXY"), "GONOPROXY="+publicName)
+		writeText(t, filepath.Join(user.dir, "main.go"), fmt.Sprintf("package main\nimport _ %q\nfunc main() {}\n", imported))
+		user.run(append([]string{"go", "mod", "edit"}, replaces[:i+1]...)...)
+		user.run("go", "mod", "tidy")
+		user.run("go", "build", "-o", "example", ".")
+	}
+}
+
+// newOwner returns a shell in a copy of the sources, to which git sends the public name.
+func newOwner(t *testing.T) shell {
+	testtools.Need(t, "git", "make")
+	proxies := strings.TrimSuffix(shell{t, ".", nil}.run("go", "env", "GOPROXY"), ",direct")
+	repository := checkout.Copy(t)
+	gitConfig := filepath.Join(t.TempDir(), "gitconfig")
+	writeText(t, gitConfig, fmt.Sprintf("[url %q]\ninsteadOf = https://%s\n[user]\nname = test\nemail = test@example.com\n", "file://"+repository, publicName))
+	owner := shell{t, repository, nil}.
+		with("GIT_CONFIG_GLOBAL="+gitConfig, "GIT_CONFIG_NOSYSTEM=1", "GIT_ALLOW_PROTOCOL=file").
+		with("GOPROXY="+proxies, "GONOPROXY=none", "GOSUMDB=off", "GOTOOLCHAIN=local")
+	owner.run("go", "mod", "download")
+	owner.run("go", "mod", "download", "-C", "integrations")
+	return owner
+}
+
+// downloadsOf returns a value for GOPROXY: the downloads in a module cache have a proxy's layout.
+func downloadsOf(owner shell) string {
+	return "file://" + owner.run("go", "env", "GOMODCACHE") + "/cache/download"
+}
+
+// newUser returns a shell in an empty module, with a module cache of its own.
+func newUser(owner shell, cache string, env ...string) shell {
+	s := shell{owner.t, owner.t.TempDir(), owner.env}.with("GOMODCACHE="+cache, "GOFLAGS=-modcacherw "+os.Getenv("GOFLAGS")).with(env...)
+	s.run("go", "mod", "init", "example.com/user")
+	return s
 }
 
 var mainOfPage = regexp.MustCompile(`(?s)cat > main.go <<'END'\n(.*?)END\n`)
