@@ -69,13 +69,13 @@ func TestAnotherModuleBuildsWithoutRaft(t *testing.T) {
 	var ours []string
 	for _, p := range strings.Fields(run("list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", ".")) {
 		switch {
-		case p == "fencepost/client", p == "fencepost/httpapi/wire", p == "example.com/user":
+		case p == "fencepost/client", p == "fencepost/httpapi/wire", p == "fencepost/internal/rundetails", p == "example.com/user":
 			ours = append(ours, p)
 		case !strings.HasPrefix(p, "fencepost/client/internal/"):
 			t.Errorf("the build needs %s", p)
 		}
 	}
-	if len(ours) != 3 {
+	if len(ours) != 4 {
 		t.Errorf("the build has %q", ours)
 	}
 }

@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -109,6 +108,8 @@ func (c *Client) DoOnce(ctx context.Context, name string, once Once, f func(cont
 // A OnceTurn is one machine's attempt at a run. It has the steps of [Client.DoOnce], for programs
 // that acquire and release the lease themselves. It is not safe for concurrent use.
 type OnceTurn struct {
+	detailsLink
+
 	c         *Client
 	name, key string
 	once      Once
@@ -170,6 +171,7 @@ func (t *OnceTurn) read(ctx context.Context) error {
 	switch {
 	case errors.Is(err, ErrNotFound):
 		t.record, t.version, t.size = onceRecord{}, 0, 0
+		t.shared().Stored = nil
 		return nil
 	case err != nil:
 		return err
@@ -180,6 +182,7 @@ func (t *OnceTurn) read(ctx context.Context) error {
 		return fmt.Errorf("key %s is no record of runs, so delete it or give the job another name: %w", t.key, err)
 	}
 	t.version, t.size = k.Version, len(k.Value)
+	t.shared().Stored = k.Value
 	return nil
 }
 
@@ -196,13 +199,7 @@ func (t *OnceTurn) Begin(ctx context.Context, l *Lease) (run OnceRun, due bool, 
 	if t.once.AtMostOnce {
 		run.State = onceStarted
 	}
-	ctx = WithIdempotencyKey(ctx, "")
-	before := t.size
-	err = t.put(ctx, run, l.Guard(Held))
-	if err == nil && !t.once.AtMostOnce && t.size > before {
-		// The quota counts a write on top of the value that it replaces, which has just grown.
-		err = t.put(ctx, run, l.Guard(Held))
-	}
+	err = t.putAttempt(WithIdempotencyKey(ctx, ""), run, l.Guard(Held))
 	switch {
 	case err != nil && t.once.AtMostOnce && errors.Is(err, ErrUnknown):
 		return run, false, fmt.Errorf("the run may count as started, and then no machine makes it: %w", err)
@@ -210,19 +207,6 @@ func (t *OnceTurn) Begin(ctx context.Context, l *Lease) (run OnceRun, due bool, 
 		return run, false, fmt.Errorf("a run could not be recorded: %w", err)
 	}
 	t.run, t.lease = run, l
+	t.shared().Rewrite = t.rewrite
 	return run, true, nil
-}
-
-func (t *OnceTurn) put(ctx context.Context, run OnceRun, w Write) error {
-	value, err := json.Marshal(t.record.with(run))
-	if err != nil {
-		return err
-	}
-	w.ContentType = "application/json"
-	put, err := t.c.Put(ctx, t.key, value, w.If(t.version))
-	if err != nil {
-		return err
-	}
-	t.version, t.size = put.Version, len(value)
-	return nil
 }

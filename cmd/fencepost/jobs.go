@@ -22,18 +22,23 @@ const jobsHelp = `List the jobs that run once per period or value ('fencepost lo
 ones first. You see up to 100,000 jobs whose records you may read: the keys NAME/once and
 NAME/once/JOB that begin with PREFIX. A job that has never run has no record.
 
-  failed             its last run has no success on record, and no longer holds the lease
+  failed             its last run is over and has no success on record, or its record is damaged
   running or failed  you may not read its lease, which would tell
   running
-  started            with --at-most-once, which records no result: its start counts
+  started            with --at-most-once: its start counts, whatever its result
   succeeded
 
 Both times are when a run was started, so their ages include any wait for the lease. They
 are in your time zone, and with -o json in UTC. -o prometheus prints them for the textfile
 collector of node_exporter.
 
+For runs of 'fencepost lock', DURATION is how long the command itself took, or has been
+running. RESULT is its exit code or signal, or why it can't start. "no end recorded" means
+that lock was killed, lost the lease, or could not write the record.
+
 With --max-age, it is a check for cron or a monitor. It lists only the jobs that have no
-success so recent, or a time over ten minutes in the future. -o prometheus still has all.
+success so recent, a time over ten minutes in the future, or a damaged record. -o prometheus
+still has all.
 
 Exit codes:
 
@@ -110,12 +115,13 @@ func (e *environment) printJobs(list []jobs.Job, now time.Time, complete bool) e
 	case outputJSON:
 		return e.printJSON(map[string]any{"jobs": jobs.Documents(list, now), "complete": complete})
 	case outputPrometheus:
-		return jobs.PrintMetrics(e.stdout, list)
+		return jobs.PrintMetrics(e.stdout, list, now)
 	}
 	err := jobs.PrintTable(e.stdout, list, now)
 	if len(list) > 0 {
 		fmt.Fprintln(e.stderr, "Ages count from a run's start, and include any wait for the lease.")
 	}
+	jobs.PrintReruns(e.stderr, list)
 	return err
 }
 

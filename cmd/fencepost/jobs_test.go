@@ -53,11 +53,11 @@ func TestJobsShowsWhatTheCallerMayRead(t *testing.T) {
 	onceLock(t, c, "b"+as["team"], "echo not the failed run; exec sleep 600").Lines(1)
 	onceLock(t, c, "a/hung --once-for tue"+as["team"], "echo began; exec sleep 600").Lines(1)
 
-	const mail = `b \(mail\) +started .*at most once\)\n`
+	const mail = `b \(mail\) +started .*at most once\).*exit code 1\n`
 	at := c.Endpoints()
-	wantJobs(t, at, as["team"], exitDone, `SUCCESS\nb +failed +web2 .*ago.*ago\)\na/hung +running  .*never\n`+mail+`a/fine +succeeded .*\n.*note" is left out.*\n.*any wait`)
-	wantJobs(t, at, as["auditor"], exitDone, `SUCCESS\na/hung +running or failed .*\n`+mail+`Ages`)
-	wantJobs(t, at, "b"+as["auditor"], exitDone, `SUCCESS\n`+mail+`Ages`)
+	wantJobs(t, at, as["team"], exitDone, `RESULT\nb +failed +web2 .*ago.*ago\).*\na/hung +running  .*never .*\n`+mail+`a/fine +succeeded .*\n.*note" is left out.*\n.*any wait`)
+	wantJobs(t, at, as["auditor"], exitDone, `RESULT\na/hung +running or failed .*\n`+mail+`Ages`)
+	wantJobs(t, at, "b"+as["auditor"], exitDone, `RESULT\n`+mail+`Ages`)
 	wantJobs(t, at, "--max-age 1h"+as["stranger"], exitUnavailable, `forbidden`)
 	wantJobs(t, at, "--max-age 1h --auth-token wrong", exitUnavailable, `unauth`)
 }
@@ -85,7 +85,7 @@ func TestJobsChecksAndExportsAges(t *testing.T) {
 	wantJobs(t, at, "--max-age 0s", exitUsage, `from 1s`)
 	wantJobs(t, testtools.DeadURL(t), "--max-age 26h --timeout 100ms", exitUnavailable, `can't list the jobs`)
 	wantJobs(t, at, "old -o json", exitDone, `"last_success": "2025-12-31T23:30:00Z"`)
-	wantJobs(t, at, "-o prometheus", exitDone, `(?s)success\w+\{lease="never",name=""\} 0\n.*lease="good/\\"\\\\é".*lease="old",name=""\} 1767223800\n$`)
+	wantJobs(t, at, "-o prometheus", exitDone, `(?s)success\w+\{lease="never",name=""\} 0\n.*lease="good/\\"\\\\é".*lease="old",name=""\} 1767223800\n#`)
 
 	inBerlin := exec.Command(c.Program, "jobs", "old", "--endpoints", at, "--timeout", "2m")
 	inBerlin.Env = []string{"TZ=Europe/Berlin"}

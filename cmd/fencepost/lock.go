@@ -130,6 +130,10 @@ exits with 0, they say who ran it and exit with 0; if not, the next one tries. R
 recorded in the key NAME/once. The command finds the start of its period, or the value, in
 FENCEPOST_PERIOD. To forget all runs: fencepost lock NAME -- fencepost kv delete NAME/once
 
+The record says how the command ended, and 'fencepost jobs' shows that. A command that can't
+start is recorded as a failed run, if the job is due and its lease is free. With a --wait
+under 10s, lock first pauses for five seconds, so that other machines can take the lease.
+
 Jobs that share a lease need a record each: with --once-name JOB, it is NAME/once/JOB. A new
 name starts an empty record, so name only the job that has never run.`
 

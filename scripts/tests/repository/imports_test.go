@@ -61,7 +61,7 @@ var layers = map[string][]string{
 	"client/internal/transport":   {"client/internal/clock", "client/internal/credentials"},
 	"client/internal/stream":      {"client/internal/clock", "client/internal/credentials", "client/internal/retry", "httpapi/wire"},
 	"client/internal/endpoints":   {"client/internal/clock", "client/internal/stream", "client/internal/transport", "client/internal/retry", "client/internal/background", "httpapi/wire"},
-	"client":                      {"client", "httpapi/wire"},
+	"client":                      {"client", "httpapi/wire", "internal/rundetails"},
 	"client/internal/call": {
 		"client/internal/endpoints", "client/internal/stream", "client/internal/transport", "client/internal/idempotency", "client/internal/flatjson",
 		"client/internal/credentials", "client/internal/retry", "client/internal/clock", "client/internal/background", "httpapi/wire",
@@ -73,11 +73,12 @@ var layers = map[string][]string{
 	"internal/peers":   {"cluster/certs", "httpapi/wire"},
 
 	"internal/yamlindent": {},
+	"internal/rundetails": {},
 
 	"examples": {"client"},
 
 	"guard":   {"internal/fencing"},
-	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard", "internal/noroom", "internal/yamlindent"},
+	"cmd":     {"cmd/fencepost/internal/reference", "httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard", "internal/noroom", "internal/rundetails", "internal/yamlindent"},
 	"scripts": {"httpapi/wire", "httpapi", "cluster", "fsm", "client", "guard"},
 }
 

@@ -132,46 +132,45 @@ func (s *search) list(ctx context.Context, prefix string, candidates chan<- Job)
 // its record is still the same after the lease was seen without its token.
 func (s *search) read(ctx context.Context, job Job) error {
 	mayReadLease := slices.ContainsFunc(s.readable, func(prefix string) bool { return strings.HasPrefix(job.Lease, prefix) })
-	var abandoned uint64 // a version of the record whose run doesn't hold the lease
+	var lease *wire.Lease
+	var leaseAfter uint64 // the version of the record that was read before the lease
 	for range maxRereads {
 		key, err := paced(ctx, func() (*client.Key, error) { return s.client.Get(ctx, job.Key) })
 		if err != nil {
 			return unlessNotFound(err)
 		}
-		runs := lastruns.Parse(key.Value)
-		if len(runs) == 0 {
+		if key.Version != leaseAfter {
+			lease = nil
+		}
+		var ok bool
+		job.Verdict, ok = lastruns.Judge(key.Value, lease)
+		if !ok {
 			s.noteSkipped(job.Key)
 			return nil
 		}
-		job.setRuns(runs)
-		if job.State == Succeeded || !mayReadLease {
+		if lease != nil || !job.MayBeRunning() || !mayReadLease {
 			break
 		}
-		if key.Version == abandoned {
-			if job.State == RunningOrFailed {
-				job.State = Failed
-			}
-			break
-		}
-		held, err := s.holds(ctx, job.Lease, job.Last.Token)
+		lease, err = s.lease(ctx, job.Lease)
 		if err != nil {
 			return err
 		}
-		if held {
-			job.State = Running
+		if verdict, _ := lastruns.Judge(key.Value, lease); verdict.State == lastruns.Running {
+			job.Verdict = verdict
 			break
 		}
-		abandoned = key.Version
+		leaseAfter = key.Version
 	}
 	return s.add(job)
 }
 
-func (s *search) holds(ctx context.Context, name string, token uint64) (bool, error) {
+// lease returns a lease without holders if the cluster has forgotten it.
+func (s *search) lease(ctx context.Context, name string) (*wire.Lease, error) {
 	lease, err := paced(ctx, func() (*wire.Lease, error) { return s.client.GetLease(ctx, name) })
-	if err != nil {
-		return false, unlessNotFound(err)
+	if errors.Is(err, client.ErrNotFound) {
+		return &wire.Lease{Name: name}, nil
 	}
-	return slices.ContainsFunc(lease.Holders, func(h wire.Holder) bool { return h.Token == token }), nil
+	return lease, err
 }
 
 func unlessNotFound(err error) error {

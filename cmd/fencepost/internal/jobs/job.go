@@ -6,52 +6,17 @@ import (
 	"slices"
 	"time"
 
-	"fencepost/client"
+	"fencepost/cmd/fencepost/internal/lastruns"
 )
 
 // maxClockSkew is how far in the future a time may be before the check fails.
 const maxClockSkew = 10 * time.Minute
 
-// A State says how a job's last run has gone.
-type State string
-
-// The states of a job.
-const (
-	Failed          State = "failed"
-	RunningOrFailed State = "running or failed" // the caller may not read the lease
-	Running         State = "running"
-	Started         State = "started" // at most once, which records no result
-	Succeeded       State = "succeeded"
-)
-
-// A Job is what its record and its lease say of a job.
+// A Job is a record, and what it says.
 type Job struct {
 	Key, Lease string
 	Name       string // "" for the job without a name
-	State      State
-	Last       client.OnceRun
-	// Success is the start of the last run that counts: one that succeeded, or was made at most once.
-	// It is zero if there is none.
-	Success time.Time
-}
-
-// setRuns takes in a record's runs, oldest first.
-func (j *Job) setRuns(runs []client.OnceRun) {
-	j.Success = time.Time{}
-	for _, run := range runs {
-		if run.State != "trying" {
-			j.Success = run.Started
-		}
-	}
-	j.Last = runs[len(runs)-1]
-	switch j.Last.State {
-	case "done":
-		j.State = Succeeded
-	case "started":
-		j.State = Started
-	default:
-		j.State = RunningOrFailed
-	}
+	lastruns.Verdict
 }
 
 // Title names the job for people.
@@ -62,11 +27,11 @@ func (j *Job) Title() string {
 	return j.Lease + " (" + j.Name + ")"
 }
 
-// Overdue returns the jobs that have no success within maxAge, or a time far in the future.
+// Overdue returns the jobs that have no success within maxAge, a time far in the future, or a damaged record.
 func Overdue(jobs []Job, now time.Time, maxAge time.Duration) (overdue []Job) {
 	latest := now.Add(maxClockSkew)
 	for _, j := range jobs {
-		if j.Success.Before(now.Add(-maxAge)) || j.Success.After(latest) || j.Last.Started.After(latest) {
+		if j.Damaged || j.Counted.Before(now.Add(-maxAge)) || j.Counted.After(latest) || j.Last.Started.After(latest) {
 			overdue = append(overdue, j)
 		}
 	}
@@ -74,7 +39,7 @@ func Overdue(jobs []Job, now time.Time, maxAge time.Duration) (overdue []Job) {
 }
 
 func sortUnfinishedFirst(jobs []Job) {
-	order := []State{Failed, RunningOrFailed, Running, Started, Succeeded}
+	order := []lastruns.State{lastruns.Failed, lastruns.RunningOrFailed, lastruns.Running, lastruns.Started, lastruns.Succeeded}
 	slices.SortFunc(jobs, func(a, b Job) int {
 		return cmp.Or(slices.Index(order, a.State)-slices.Index(order, b.State), cmp.Compare(a.Lease, b.Lease), cmp.Compare(a.Name, b.Name))
 	})

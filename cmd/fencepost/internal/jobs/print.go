@@ -1,13 +1,14 @@
 package jobs
 
 import (
-	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
 	"time"
 
 	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/lastruns"
 )
 
 // PrintTable writes a row for each job, with times in the zone of now. Without jobs, it writes nothing.
@@ -15,13 +16,16 @@ func PrintTable(to io.Writer, jobs []Job, now time.Time) error {
 	if len(jobs) == 0 {
 		return nil
 	}
-	rows := [][]string{{"JOB", "STATE", "HOLDER", "TOKEN", "LAST START", "LAST SUCCESS"}}
+	rows := [][]string{{"JOB", "STATE", "HOLDER", "TOKEN", "LAST START", "LAST SUCCESS", "DURATION", "RESULT"}}
 	for _, j := range jobs {
-		success := withAge(j.Success, now)
+		success := withAge(j.Counted, now)
 		if j.Last.State == "started" {
 			success = "unknown (at most once)"
 		}
-		rows = append(rows, []string{j.Title(), string(j.State), display.InCell(j.Last.Holder), fmt.Sprint(j.Last.Token), withAge(j.Last.Started, now), success})
+		rows = append(rows, []string{
+			j.Title(), string(j.State), display.InCell(j.Last.Holder), fmt.Sprint(j.Last.Token), withAge(j.Last.Started, now), success,
+			duration(&j, now), display.InCell(cmp.Or(j.Result, "-")),
+		})
 	}
 	return display.Table(to, rows...)
 }
@@ -50,19 +54,62 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
 }
 
+// duration words how long a job's command has taken, or has been running.
+func duration(j *Job, now time.Time) string {
+	d, known := j.Duration(now)
+	if !known {
+		return "-"
+	}
+	text := span(d)
+	if d < 10*time.Second {
+		text = fmt.Sprintf("%.1fs", d.Truncate(time.Second/10).Seconds())
+	}
+	if j.State == lastruns.Running {
+		return text + " so far"
+	}
+	return text
+}
+
+// PrintReruns says how to repeat the first few failed runs of a period, without using up the next period.
+func PrintReruns(to io.Writer, jobs []Job) {
+	const most = 10
+	var lines []string
+	for _, j := range jobs {
+		if j.State == lastruns.Failed && !j.Damaged && j.Last.Value == "" && len(lines) < most {
+			lines = append(lines, fmt.Sprintf("  %s: --once-for %s\n", display.InCell(j.Title()), j.For()))
+		}
+	}
+	if len(lines) > 0 {
+		fmt.Fprint(to, rerunAdvice, display.Printable(strings.Join(lines, "")))
+	}
+}
+
+const rerunAdvice = `To rerun a failed job after its period, replace --once-per and --once-zone as below, or its next
+run is skipped. See docs/guide/recipes.md#run-it-again-by-hand.
+`
+
 // A Document is a job in JSON. Its times are in UTC and whole seconds, which jq can read.
 type Document struct {
-	Lease       string `json:"lease"`
-	Job         string `json:"job"`
-	Key         string `json:"key"`
-	State       State  `json:"state"`
-	Holder      string `json:"holder"`
-	Token       uint64 `json:"token"`
-	AtMostOnce  bool   `json:"at_most_once"` // its start counts as its success
-	Started     string `json:"started"`
-	StartedAge  int64  `json:"started_age_seconds"`
-	LastSuccess string `json:"last_success,omitempty"`
-	SuccessAge  *int64 `json:"last_success_age_seconds,omitempty"`
+	Lease       string         `json:"lease"`
+	Job         string         `json:"job"`
+	Key         string         `json:"key"`
+	State       lastruns.State `json:"state"`
+	Holder      string         `json:"holder"`
+	Token       uint64         `json:"token"`
+	AtMostOnce  bool           `json:"at_most_once"` // its start counts as its success
+	Started     string         `json:"started"`
+	StartedAge  int64          `json:"started_age_seconds"`
+	LastSuccess string         `json:"last_success,omitempty"`
+	SuccessAge  *int64         `json:"last_success_age_seconds,omitempty"`
+
+	For        string   `json:"for,omitempty"` // as in FENCEPOST_PERIOD, so not always in UTC
+	Began      string   `json:"began,omitempty"`
+	Ended      string   `json:"ended,omitempty"`
+	Duration   *float64 `json:"duration_seconds,omitempty"` // so far, if it is running
+	ExitCode   *int     `json:"exit_code,omitempty"`
+	Signal     int      `json:"signal,omitempty"`
+	NotStarted string   `json:"not_started,omitempty"` // the reason
+	Damaged    bool     `json:"damaged,omitempty"`
 }
 
 // Documents returns the jobs for JSON. The result is not nil.
@@ -71,30 +118,28 @@ func Documents(jobs []Job, now time.Time) []Document {
 	for _, j := range jobs {
 		d := Document{
 			Lease: j.Lease, Job: j.Name, Key: j.Key, State: j.State, Holder: j.Last.Holder, Token: j.Last.Token, AtMostOnce: j.Last.State == "started",
-			Started: j.Last.Started.UTC().Format(time.RFC3339), StartedAge: now.Unix() - j.Last.Started.Unix(),
+			Started: stamp(j.Last.Started), StartedAge: now.Unix() - j.Last.Started.Unix(), LastSuccess: stamp(j.Counted),
+			For: j.For(), Began: stamp(j.Details.Began), Ended: stamp(j.Details.Ended),
+			ExitCode: j.Details.ExitCode, Signal: j.Details.Signal, NotStarted: j.Details.NotStarted, Damaged: j.Damaged,
 		}
-		if !j.Success.IsZero() {
-			d.LastSuccess = j.Success.UTC().Format(time.RFC3339)
-			d.SuccessAge = new(now.Unix() - j.Success.Unix())
+		if !j.Counted.IsZero() {
+			d.SuccessAge = new(now.Unix() - j.Counted.Unix())
+		}
+		if took, known := j.Duration(now); known {
+			d.Duration = new(inSeconds(took))
 		}
 		documents = append(documents, d)
 	}
 	return documents
 }
 
-// PrintMetrics writes Prometheus' text format. A job's label is "name", because Prometheus sets "job" itself.
-func PrintMetrics(to io.Writer, jobs []Job) error {
-	w := bufio.NewWriter(to)
-	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
-	gauge := func(metric, help string, value func(Job) time.Time) {
-		fmt.Fprintf(w, "# HELP %s %s\n# TYPE %[1]s gauge\n", metric, help)
-		for _, j := range jobs {
-			fmt.Fprintf(w, "%s{lease=\"%s\",name=\"%s\"} %d\n", metric, escape.Replace(j.Lease), j.Name, max(0, value(j).Unix()))
-		}
+// stamp returns "" for the zero time.
+func stamp(t time.Time) string {
+	if t.IsZero() {
+		return ""
 	}
-	gauge("fencepost_job_last_start_timestamp_seconds", "When the job's last run started, before any wait for its lease.",
-		func(j Job) time.Time { return j.Last.Started })
-	gauge("fencepost_job_last_success_timestamp_seconds", "When the job's last successful or at-most-once run started; 0 if there is none.",
-		func(j Job) time.Time { return j.Success })
-	return w.Flush()
+	return t.UTC().Format(time.RFC3339)
 }
+
+// inSeconds keeps three decimals.
+func inSeconds(d time.Duration) float64 { return float64(d.Milliseconds()) / 1000 }

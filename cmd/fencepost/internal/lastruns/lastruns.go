@@ -1,4 +1,4 @@
-// Package lastruns reads the last run of each once-job under a lease, from the keys NAME/once and NAME/once/JOB.
+// Package lastruns judges the records of once-jobs, which are the keys NAME/once and NAME/once/JOB, and reads those of one lease.
 package lastruns
 
 import (
@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"fencepost/client"
@@ -40,7 +39,7 @@ func Read(ctx context.Context, c *client.Client, lease *wire.Lease, readable []s
 			if !ok || owner != lease.Name {
 				return
 			}
-			if run, ok := lastIn(key, lease.Holders); ok {
+			if run, ok := lastIn(key, lease); ok {
 				run.Job = job
 				runs = append(runs, run)
 			}
@@ -68,21 +67,22 @@ func eachKey(ctx context.Context, c *client.Client, prefix string, see func(*cli
 }
 
 // lastIn returns false if the key is no record of runs.
-func lastIn(key *client.Key, holders []wire.Holder) (last Run, ok bool) {
-	runs := Parse(key.Value)
-	states := map[string]string{"done": "succeeded", "started": "started", "trying": "unfinished"}
-	for _, r := range runs {
-		last = Run{
-			Key: key.Key, State: states[r.State], Started: stamp(r.Started), For: cmp.Or(r.Value, stamp(r.Period)),
-			Holder: r.Holder, Token: r.Token, LastSuccess: last.LastSuccess,
-		}
-		if r.State == "done" {
-			last.LastSuccess = last.Started
-		} else if slices.ContainsFunc(holders, func(h wire.Holder) bool { return h.Token == r.Token }) {
-			last.State = "running"
-		}
+func lastIn(key *client.Key, lease *wire.Lease) (Run, bool) {
+	v, ok := Judge(key.Value, lease)
+	if !ok {
+		return Run{}, false
 	}
-	return last, len(runs) > 0
+	last := Run{
+		Key: key.Key, State: string(v.State), Started: stamp(v.Last.Started), For: cmp.Or(v.Last.Value, stamp(v.Last.Period)),
+		Holder: v.Last.Holder, Token: v.Last.Token,
+	}
+	if v.State == Failed { // the caller may not have read the lease, or has read it before the run began
+		last.State = "unfinished"
+	}
+	if !v.Success.IsZero() {
+		last.LastSuccess = stamp(v.Success)
+	}
+	return last, true
 }
 
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

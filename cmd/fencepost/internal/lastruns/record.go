@@ -2,7 +2,6 @@ package lastruns
 
 import (
 	"cmp"
-	"encoding/json"
 	"slices"
 	"strings"
 
@@ -27,18 +26,6 @@ func JobOf(key *client.Key) (lease, job string, ok bool) {
 
 func isJobName(name string) bool {
 	return len(name) <= maxJobNameBytes && strings.IndexAny(name, alphanumerics) == 0 && strings.Trim(name, alphanumerics+"._-") == ""
-}
-
-// Parse returns the runs in a value, oldest first, or none if it is no record.
-func Parse(value []byte) []client.OnceRun {
-	var record struct{ Runs []client.OnceRun }
-	invalid := func(r client.OnceRun) bool {
-		return r.Started.IsZero() || !slices.Contains([]string{"done", "started", "trying"}, r.State)
-	}
-	if json.Unmarshal(value, &record) != nil || slices.ContainsFunc(record.Runs, invalid) {
-		return nil
-	}
-	return record.Runs
 }
 
 // Within narrows prefixes to the keys that begin with base. The results are sorted, and don't overlap.

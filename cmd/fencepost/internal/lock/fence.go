@@ -17,14 +17,14 @@ func (k *lock) acquireFenced(ctx context.Context, c *client.Client) (*client.Lea
 		return k.acquire(ctx, c)
 	}
 	// A standby should fail now, and not when its turn comes.
-	if err := k.beforeStart(ctx, k.Fence.Check); err != nil {
+	if err := k.beforeStart(ctx, nil, k.Fence.Check); err != nil {
 		return nil, err
 	}
 	l, err := k.acquire(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	err = k.beforeStart(l.Context(), func(ctx context.Context) error { return k.Fence.Raise(ctx, l.Token()) })
+	err = k.beforeStart(l.Context(), l, func(ctx context.Context) error { return k.Fence.Raise(ctx, l.Token()) })
 	if err != nil {
 		k.release(l, releaseBound)
 		return nil, err
@@ -32,14 +32,16 @@ func (k *lock) acquireFenced(ctx context.Context, c *client.Client) (*client.Lea
 	return l, nil
 }
 
-// beforeStart runs a step without which the command must not start.
-func (k *lock) beforeStart(ctx context.Context, step func(context.Context) error) (err error) {
+// beforeStart runs a step without which the command must not start. l is nil if we don't hold the lease yet.
+func (k *lock) beforeStart(ctx context.Context, l *client.Lease, step func(context.Context) error) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if ended := k.untilSignal(cancel, func() { err = step(ctx) }); ended != nil {
 		err = fmt.Errorf("%s while waiting for the database", ended)
 	} else if ctx.Err() != nil {
 		err = context.Cause(ctx)
+	} else if err != nil {
+		k.recordFailedStart(ctx, l, reasonFence)
 	}
 	return NotStarted("the command was not started", err)
 }

@@ -13,6 +13,7 @@ import (
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/internal/rundetails"
 )
 
 const (
@@ -23,6 +24,11 @@ const (
 // runOnce runs the command unless another run counts.
 func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 	turn, err := c.NewOnceTurn(k.Name, k.Once)
+	if err != nil {
+		return exit.UsageError(err)
+	}
+	k.turn = turn
+	k.failedStart, err = k.newFailedStart(c)
 	if err != nil {
 		return exit.UsageError(err)
 	}
@@ -39,6 +45,7 @@ func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 	}
 	bounded, cancel := context.WithTimeout(ctx, k.Timeout)
 	defer cancel()
+	k.describe(rundetails.Details{Began: recordTime(time.Now())})
 	run, due, err := turn.Begin(bounded, l)
 	if err != nil || !due {
 		k.release(l, releaseBound)
@@ -110,7 +117,12 @@ func (k *lock) tellFailure(status syscall.WaitStatus) {
 // record is for a command that has exited with 0. ctx has ended if we got TERM or INT: the
 // command got it too, and many exit with 0 then, with their work half done.
 func (k *lock) record(ctx context.Context, turn *client.OnceTurn, l *client.Lease) error {
-	if ctx.Err() != nil && !k.Once.AtMostOnce {
+	if k.Once.AtMostOnce {
+		k.noteEnd()
+		return nil
+	}
+	if ctx.Err() != nil {
+		k.noteEnd()
 		return exit.With(ExitNotRecorded, errors.New("the command was asked to end, so its run is not recorded, and may be repeated"))
 	}
 	extension, endExtension := context.WithCancel(l.Context())

@@ -18,6 +18,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/internal/rundetails"
 )
 
 const (
@@ -32,7 +33,11 @@ type lock struct {
 	Config
 	path    string // of the program
 	signals chan os.Signal
-	period  string // that the command runs once for
+
+	// These are only for a command that runs once.
+	period      string           // that it runs for
+	turn        *client.OnceTurn // of its run
+	failedStart *failedStart
 }
 
 // Run acquires the lease, runs the command and releases the lease. Its error has the exit code
@@ -41,7 +46,11 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	k := &lock{Config: cfg}
 	// A "." in PATH counts, as it does for the shell.
 	if k.path, err = exec.LookPath(k.Argv[0]); err != nil && !errors.Is(err, exec.ErrDot) {
-		return cannotRun(err) // before a lease is taken for nothing
+		err = cannotRun(err) // before we wait for the lease in vain
+		if k.RunsOnce() {
+			k.recordFailedLookup(ctx, reasonOf(err))
+		}
+		return err
 	}
 	// A standby may start before its cluster does.
 	c, err := k.Connect(client.WithConnectTimeout(client.Forever), client.WithLogger(newClientLog(k.Stderr)))
@@ -125,14 +134,19 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	if err := l.Err(); err != nil { // we were stopped for a while
 		return exit.With(ExitNotAcquired, fmt.Errorf("the command was not started: %w", err))
 	}
+	began := time.Now()
 	g, err := startGroup(k.path, k.Argv, k.environ(l))
 	if err != nil {
+		err = cannotRun(err)
+		k.describe(rundetails.Details{NotStarted: reasonOf(err)})
+		k.noteEnd()
 		k.release(l, releaseBound)
-		return cannotRun(err)
+		return err
 	}
 	h := &holding{lease: l, group: g, send: g.signal, signals: k.signals, killAfter: k.KillAfter, ask: min(k.KillAfter, k.TTL/LossParts)}
 	h.messages = k.Stderr
 	status, lost := h.run()
+	k.describe(ending(began, status))
 	left := h.finish(status.Exited() && lost == nil)
 	g.terminal.takeBack(status)
 	result := exitOf(status)
@@ -142,6 +156,8 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	}
 	if recording {
 		result = record()
+	} else if lost == nil {
+		k.noteEnd()
 	}
 	switch {
 	case left != nil:

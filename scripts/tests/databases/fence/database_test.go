@@ -188,7 +188,7 @@ func (d database) expire() {
 	d.cluster.API.Release(d.name, lease.Number("token"))
 }
 
-// wantNoStart checks that lock neither starts nor records a run, and returns its error.
+// wantNoStart checks that lock records a failed start, which uses up no period, and returns its error.
 func (d database) wantNoStart(text string) string {
 	d.t.Helper()
 	l := d.start("--fence-login --once-for tonight --at-most-once --conflict-exit-code 0", "echo started")
@@ -196,7 +196,7 @@ func (d database) wantNoStart(text string) string {
 	if len(l.Written()) > 0 || !strings.Contains(l.Stderr.String(), text) {
 		d.t.Fatalf("the job printed %q, and lock %q; want nothing, and %q", l.Written(), l.Stderr, text)
 	}
-	d.fails("fencepost kv get @@/once", "not_found")
+	d.contains(d.run("fencepost kv get @@/once"), `"state":"trying","not_started":"fence failed"`)
 	return l.Stderr.String()
 }
 

@@ -92,7 +92,7 @@ func TestLock(t *testing.T) {
 		"an upgrade beside a writer":             upgradeBesideAWriter,
 		"a holder paused on several tables":      pausedOnSeveralTables,
 		"a login that needs no token":            unsafeLogin,
-		"a refused start records no run":         noRunRecorded,
+		"a refused start uses up no period":      noPeriodUsedUp,
 		"a URL, whose password is not printed":   byURL,
 		"a pooler":                               pooler,
 		"nested locks":                           nested,
@@ -232,13 +232,18 @@ func unsafeLogin(s site) {
 	s.with("PGUSER=preset").wantRefusal("--fence @", cli.ExitNotAcquired, "RESET fencepost.token")
 }
 
-func noRunRecorded(s site) {
+func noPeriodUsedUp(s site) {
 	s.Protect("@", "")
 	const flags = "--fence @ --once-per 8760h --at-most-once --wait 0s --conflict-exit-code 0"
 	s.with(fmt.Sprint("PGPORT=", testtools.Ports(s.T, 1)[0])).wantRefusal(flags, cli.ExitNotAcquired, "connection refused")
 	s.with("PGUSER=reader").wantRefusal(flags, cli.ExitNotAcquired, "Run: GRANT")
 	s.Want(s.Do("@", 1), "")
-	s.wantRefusal(flags, cli.ExitNotAcquired, "wrong_lease") // this one has had the lease
+	s.wantRefusal(flags+" --holder raising", cli.ExitNotAcquired, "wrong_lease") // this one has had the lease
+	l := s.lock("", "sh", "-c", `"$0" jobs "$FENCEPOST_LEASE/once"`, s.cluster.Program)
+	if row := l.Lines(2)[1]; !strings.Contains(row, "raising") || !strings.HasSuffix(row, "can't start: fence failed") {
+		s.T.Errorf("the job is listed as %q", row)
+	}
+	l.WantExit(0)
 	s.Own("DELETE FROM fencepost.watermarks WHERE resource = '@'")
 	s.pay(flags).WantExit(0)
 	s.wantRefusal(flags, 0, "already")
