@@ -1,16 +1,16 @@
 // Finds all once-per jobs that the viewer may read. The store's keys won't do: they are of one prefix, and may be cut short.
 
-import { path, read, readValue } from './api.js'
-import { jobOf, runsIn } from './runs.js'
+import { read, readValue } from './api.js'
+import { judge, mayBeRunning } from './judge.js'
+import { jobOf, readHolders } from './runs.js'
 import { may, store } from './store.js'
 
 const mostJobs = 20_000
 const pageKeys = 1000
 const readers = 4 // records that are read at once: a browser has six connections to a node
 const ratePauseMS = 200 // after a node has refused a read for the viewer's rate
-const states = { done: 'succeeded', started: 'started', trying: 'running or failed' }
 
-/** @typedef {{key: string, version: number, lease: string, name: string, state: string, last: object, success?: string}} Job */
+/** @typedef {import('./judge.js').Verdict & {key: string, version: number, lease: string, name: string}} Job */
 
 /**
  * ask makes a read, at a rate that the node allows. The result is null if there is no such thing.
@@ -33,30 +33,29 @@ async function ask(request, signal) {
 }
 
 /**
- * readRecord returns null if the key is gone or is no record.
+ * readJob returns null if the key is gone or is no record.
+ *
+ * A run may succeed and release its lease between two reads. So it has failed only if
+ * its record is still of the same run after the lease was seen without its token.
  * @param {{key: string, lease: string, version: number}} key
  * @param {AbortSignal} signal
  * @returns {Promise<Job | null>}
  */
-async function readRecord(key, signal) {
-	const value = await ask(() => readValue(key.key), signal)
-	const runs = value ? runsIn(value) : []
-	const last = runs.at(-1)
-	if (!last) return null
-	return { ...jobOf(key), key: key.key, version: key.version, state: states[last.state], last, success: runs.findLast(r => r.state !== 'trying')?.started }
-}
-
-/**
- * readJob is readRecord, and asks the lease whether an unfinished run goes on.
- * @type {typeof readRecord}
- */
 async function readJob(key, signal) {
-	const job = await readRecord(key, signal)
-	if (!job || job.state === 'succeeded' || !may('read', job.lease)) return job
-	const lease = await ask(() => read('/v1/leases/' + path(job.lease)), signal)
-	if (lease?.body.holders.some(h => h.token === job.last.token)) return { ...job, state: 'running' }
-	const again = await readRecord(key, signal) // it may have succeeded between the two reads
-	return again?.last.state === 'trying' && again.last.token === job.last.token ? { ...again, state: 'failed' } : again
+	const names = jobOf(key)
+	const readRecord = () => ask(() => readValue(key.key), signal)
+	const judged = (value, holders) => {
+		const verdict = value && judge(value, holders)
+		return verdict && { ...verdict, ...names, key: key.key, version: key.version }
+	}
+	const value = await readRecord()
+	const first = judged(value, null)
+	if (!first || !mayBeRunning(first) || !may('read', names.lease)) return first
+	const holders = await ask(() => readHolders(names.lease), signal)
+	const job = judged(value, holders)
+	if (job.state === 'running') return job
+	const again = await readRecord()
+	return judged(again, judged(again, null)?.last.token === first.last.token ? holders : null)
 }
 
 /**

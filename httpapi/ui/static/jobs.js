@@ -1,15 +1,15 @@
-// The list of once-per jobs.
+// The list of once-per jobs, and one of them.
 
 import { html, useEffect, useState } from './preact/htm-preact.js'
 import { clusterNow } from './api.js'
 import { findJobs } from './findjobs.js'
-import { Rows, Search, Time, link, span, whyEmpty } from './parts.js'
+import { Detail, Facts, Rows, Search, Time, link, span, whyEmpty } from './parts.js'
+import { Run, State, duration } from './runs.js'
 import { restart, store } from './store.js'
 
 const leastPauseMS = 3000 // between two searches
 const pauseFactor = 5 // a search lists all keys, so a long one is followed by a pause so many times as long
 const order = ['failed', 'running or failed', 'running', 'started', 'succeeded']
-const looks = { failed: 'bad', 'running or failed': 'bad', succeeded: 'good' }
 
 /** @typedef {import('./findjobs.js').Job} Job */
 
@@ -45,12 +45,13 @@ function useJobs() {
 	return found
 }
 
-export function Jobs() {
+/** @param {{name?: string}} props the key of the job that is open */
+export function Jobs({ name }) {
 	const [text, setText] = useState('')
 	const found = useJobs()
 	const wanted = text.toLowerCase()
 	const shown = (found?.jobs ?? []).filter(job => [titleOf(job), job.last.holder].some(s => s.toLowerCase().includes(wanted)))
-	const head = [['Job'], ['State'], ['Holder', 'wide'], ['Last start', 'wide'], ['Last success', 'wide']]
+	const head = [['Job'], ['State'], ['Holder', 'wide'], ['Last start', 'wide'], ['Last success', 'wide'], ['Duration', 'wide'], ['Result', 'wide']]
 	return html`
 		<section class="list jobs" aria-label="Jobs">
 			<div class="tools">
@@ -59,11 +60,12 @@ export function Jobs() {
 			</div>
 			${found?.problem && html`<p class="failed" role="alert">This list is cut short: ${found.problem}</p>`}
 			${shown.length > 0 && html`<p class="note">Ages count from a run's start, and include any wait for the lease.</p>`}
-			<${Rows} key=${text} label="Jobs" items=${shown} head=${head} row=${job => html`<${Row} key=${job.key} job=${job} />`}>
+			<${Rows} key=${text} label="Jobs" items=${shown} head=${head} row=${job => html`<${Row} key=${job.key} job=${job} open=${job.key === name} />`}>
 				<p>${whyEmpty() || (found ? 'No job was found.' : 'Loading…')}</p>
 				${found && html`<p class="muted">A job is listed once it has started with <code>fencepost lock --once-per</code></p>`}
 			<//>
-		</section>`
+		</section>
+		${name !== undefined && html`<${JobDetail} key=${name} record=${name} found=${found} />`}`
 }
 
 /**
@@ -77,23 +79,53 @@ function follow(job) {
 	restart()
 }
 
-/** @param {{job: Job}} props */
-function Row({ job }) {
+/** @param {{job: Job, open: boolean}} props */
+function Row({ job, open }) {
 	const start = () => html`<${When} at=${job.last.started} />`
-	const success = () => (job.last.state === 'started' ? 'unknown (at most once)' : html`<${When} at=${job.success} />`)
+	const success = () => (job.last.state === 'started' ? 'unknown (at most once)' : html`<${When} at=${job.counted} />`)
+	const took = duration(job)
 	return html`
-		<tr>
+		<tr aria-current=${open ? 'true' : null}>
 			<td class="name">
-				<a class="row" href=${link('leases', job.lease)} onClick=${() => follow(job)}>${titleOf(job)}</a>
+				<a class="row" href=${link('jobs', job.key)}>${titleOf(job)}</a>
+				${(job.result || took) && html`<span class="narrow result">${[job.result, took].filter(Boolean).join(' · ')}</span>`}
 				<span class="narrow"><bdi>${job.last.holder}</bdi></span>
 				<span class="narrow">Start: ${start()}</span>
 				${job.state !== 'succeeded' && html`<span class="narrow">Success: ${success()}</span>`}
 			</td>
-			<td><span class=${'state ' + (looks[job.state] ?? '')}>${job.state}</span></td>
+			<td><${State} job=${job} /></td>
 			<td class="wide"><bdi>${job.last.holder}</bdi></td>
 			<td class="wide">${start()}</td>
 			<td class="wide">${success()}</td>
+			<td class="wide age">${took}</td>
+			<td class="wide">${job.result}</td>
 		</tr>`
+}
+
+/** @param {{record: string, found: {jobs: Job[]} | null}} props */
+function JobDetail({ record, found }) {
+	const job = found?.jobs.find(j => j.key === record)
+	return html`
+		<${Detail} view="jobs" kind="Job" name=${record} title=${job && titleOf(job)}>
+			${!job && html`<p class="muted">${found ? 'This job is not in the list.' : 'Loading…'}</p>`}
+			${job && html`
+				<${Run} title="Last run" job=${job} />
+				<${Facts} of=${[
+					['Lease', html`<a href=${link('leases', job.lease)} onClick=${() => follow(job)}>${job.lease}</a>`],
+					['Record', html`<a href=${link('keys', job.key)} onClick=${() => follow(job)}>${job.key}</a>`],
+				]} />
+				<${Advice} job=${job} />`}
+		<//>`
+}
+
+/** @param {{job: Job}} props */
+function Advice({ job }) {
+	if (job.damaged) return html`<p>No machine runs this job until you repair or delete its record.</p>`
+	if (job.state !== 'failed' || !job.last.period) return null
+	return html`
+		<h2>Run it again by hand</h2>
+		<p class="advice">Once its period is over, the job's usual command counts for the next period, and that run is then skipped. So replace <code>--once-per</code> and <code>--once-zone</code> with this, and keep the other flags:</p>
+		<pre>--once-for ${job.last.period.replace(/\.\d+/, '')}</pre>`
 }
 
 /** @param {{at?: string}} props */

@@ -49,7 +49,7 @@ export function Lease({ name }) {
 		<${Detail} view="leases" kind="Lease" name=${name}>
 			${l.holders.map(h => html`<${Holder} key=${h.token} l=${l} h=${h} since=${history.tenures.find(t => t.token === h.token)?.since} />`)}
 			${!l.held && may('read', name) && html`<${Free} l=${l} />`}
-			<${LastRuns} ...${runs} holders=${l.holders} />
+			<${LastRuns} lease=${name} ...${runs} holders=${l.holders} />
 			<h2>Waiting ${l.queue_length > 0 && html`<span class="pill">${count(l.queue_length)}</span>`}</h2>
 			${l.queue_length === 0 ? html`<p class="muted">${may('read', name) ? 'Nobody waits.' : 'You may not see who waits.'}</p>` : html`<ol class="queue">${waiters.map(w => html`<${Waiter} key=${w.ticket} name=${name} w=${w} />`)}</ol>`}
 			${waiters.length > 0 && l.queue_length > waiters.length && html`<p class="muted">…and ${count(l.queue_length - waiters.length)} more.</p>`}

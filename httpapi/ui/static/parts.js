@@ -117,7 +117,7 @@ export function Rows({ label, head, items, row, children }) {
 }
 
 // Detail is what is said of one item, beside the list or in its place.
-export function Detail({ view, name, kind, children }) {
+export function Detail({ view, name, title = name, kind, children }) {
 	const heading = useRef()
 	useEffect(() => {
 		heading.current.focus({ preventScroll: true })
@@ -125,11 +125,11 @@ export function Detail({ view, name, kind, children }) {
 	}, [name])
 	const close = e => { if (e.key === 'Escape' && !document.querySelector('dialog[open]')) location.hash = link(view) }
 	return html`
-		<article class="detail" aria-label=${kind + ' ' + name} onKeyDown=${close}>
+		<article class="detail" aria-label=${kind + ' ' + title} onKeyDown=${close}>
 			<header>
 				<a class="back" href=${link(view)} aria-label="Close"><span aria-hidden="true">×</span></a>
 				<p class="kind">${kind}</p>
-				<h1 tabindex="-1" ref=${heading}>${name}</h1>
+				<h1 tabindex="-1" ref=${heading}>${title}</h1>
 			</header>
 			${children}
 		</article>`

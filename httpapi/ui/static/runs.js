@@ -1,13 +1,13 @@
 // The last runs of the once-jobs under a lease, from their records in the keys NAME/once and NAME/once/JOB.
 
 import { html } from './preact/htm-preact.js'
-import { read } from './api.js'
-import { Facts, Time, link } from './parts.js'
+import { clusterNow, path, read } from './api.js'
+import { durationMS, judge } from './judge.js'
+import { Facts, Time, elapsed, link } from './parts.js'
 import { may, store } from './store.js'
 
 const mostKeys = 100 // that are read for one prefix
 const recordKey = /^(.+)\/once(?:\/([A-Za-z0-9][\w.-]{0,63}))?$/s
-const states = new Map([['done', ['good', 'succeeded']], ['started', ['', 'started, at most once']], ['trying', ['bad', 'unfinished']]])
 
 /**
  * jobOf returns whose record a key is, judged by its name and owner.
@@ -20,63 +20,98 @@ export function jobOf(key) {
 }
 
 /**
- * runsIn returns the runs in a value, oldest first, or none if it is no record.
- * @param {BufferSource} value
- * @returns {object[]}
- */
-export function runsIn(value) {
-	try {
-		const { runs } = JSON.parse(new TextDecoder().decode(value))
-		const valid = r => states.has(r.state) && Date.parse(r.started) && Number.isInteger(r.token) && [r.started, r.holder, r.value ?? r.period].every(s => typeof s === 'string')
-		return runs.every(valid) ? runs : []
-	} catch {
-		return []
-	}
-}
-
-/**
  * readJobs reads the records that the viewer may see.
+ *
+ * It reads the lease first, and returns its holders. Else a run that has just succeeded would look
+ * failed, from when the page hears of its release until it has read the record again.
  * @param {string} lease
- * @returns {Promise<{jobs: object[], more: boolean}>}
+ * @returns {Promise<{records: {key: string, name: string, value: Uint8Array}[], heldBefore: {token: number}[], more: boolean}>}
  */
 export async function readJobs(lease) {
 	const base = lease + '/once'
 	const prefixes = may('read', base) ? [base] : (store.me?.read ?? []).filter(p => p.startsWith(base + '/')).sort()
-	const jobs = new Map()
+	const heldBefore = may('read', lease) ? await readHolders(lease, '?consistency=stale') : []
+	const records = new Map()
 	let more = false
 	for (const prefix of prefixes) {
 		const { body } = await read('/v1/kv?' + new URLSearchParams({ prefix, values: true, limit: mostKeys, consistency: 'stale' }))
 		more ||= Boolean(body.next)
 		for (const key of body.keys) {
 			const job = jobOf(key)
-			const runs = job?.lease === lease ? runsIn(Uint8Array.from(atob(key.value_base64), c => c.charCodeAt(0))) : []
-			if (runs.length > 0) jobs.set(key.key, { key: key.key, name: job.name || lease, runs })
+			if (job?.lease !== lease) continue
+			const value = Uint8Array.from(atob(key.value_base64), c => c.charCodeAt(0))
+			if (judge(value, null)) records.set(key.key, { key: key.key, name: job.name || lease, value })
 		}
 	}
-	return { jobs: [...jobs.values()], more }
+	return { records: [...records.values()], heldBefore, more }
 }
 
-/** @param {{jobs?: object[], more?: boolean, holders: {token: number}[]}} props */
-export function LastRuns({ jobs = [], more, holders }) {
-	if (jobs.length === 0) return null
+/**
+ * readHolders returns none for a lease that the cluster has forgotten.
+ * @param {string} lease
+ * @param {string} [query]
+ * @returns {Promise<{token: number}[]>}
+ */
+export async function readHolders(lease, query = '') {
+	try {
+		return (await read('/v1/leases/' + path(lease) + query)).body.holders
+	} catch (e) {
+		if (e.code === 'not_found') return []
+		throw e
+	}
+}
+
+/** @param {{lease: string, records?: object[], heldBefore?: {token: number}[], more?: boolean, holders: {token: number}[]}} props */
+export function LastRuns({ lease, records = [], heldBefore, more, holders }) {
+	if (records.length === 0) return null
+	const known = may('read', lease) ? [...heldBefore, ...holders] : null
 	return html`
 		<h2>Last runs</h2>
-		${jobs.map(job => html`<${Job} key=${job.key} job=${job} holders=${holders} />`)}
+		${records.map(r => html`<${Run} key=${r.key} title=${html`<a href=${link('keys', r.key)}>${r.name}</a>`} job=${judge(r.value, known)} />`)}
 		${more && html`<p class="muted">There may be more jobs than are shown.</p>`}`
 }
 
-/** @param {{job: object, holders: {token: number}[]}} props */
-function Job({ job, holders }) {
-	const last = job.runs.at(-1)
-	const success = job.runs.findLast(r => r.state === 'done')
-	const running = last.state !== 'done' && holders.some(h => h.token === last.token)
-	const [look, state] = running ? ['', 'running'] : states.get(last.state)
+/** @typedef {import('./judge.js').Verdict} Verdict */
+
+/**
+ * hasFailed also covers a run that was made at most once, whose state doesn't tell.
+ * @param {Verdict} job
+ */
+const hasFailed = ({ state, details }) => state.includes('failed') || (state === 'started' && Boolean(details.exit_code || details.signal || details.not_started))
+
+/** @param {{job: Verdict}} props */
+export function State({ job }) {
+	const look = hasFailed(job) ? 'bad' : job.state === 'succeeded' ? 'good' : ''
+	return html`<span class=${'state ' + look}>${job.state}</span>`
+}
+
+/**
+ * duration words how long the last run's command has taken, or has been running; '' if that is unknown.
+ * @param {Verdict} job
+ */
+export function duration(job) {
+	const ms = durationMS(job, clusterNow())
+	if (ms === null) return ''
+	return elapsed(Math.floor(ms)) + (job.state === 'running' ? ' so far' : '')
+}
+
+/**
+ * Run shows the last run of a job.
+ * @param {{title: unknown, job: Verdict}} props
+ */
+export function Run({ title, job }) {
+	const { last, details } = job
+	const time = at => at && html`<${Time} at=${at} />`
 	return html`
 		<div class="run"><${Facts} of=${[
-			[html`<a href=${link('keys', job.key)}>${job.name}</a>`, html`<span class=${'state ' + look}>${state}</span>`],
-			['Started', html`<${Time} at=${last.started} />`],
-			['For', last.value ?? html`the period from <${Time} at=${last.period} />`],
+			[title, html`<${State} job=${job} />${job.state === 'started' && ', at most once'}`],
+			['Result', job.result],
+			['Duration', duration(job)],
+			['Started', time(last.started)],
+			['Command began', time(details.began)],
+			['Command ended', time(details.ended)],
+			['For', last.value || (last.period && html`the period from ${time(last.period)}`)],
 			['By', html`<bdi>${last.holder}</bdi>, token ${last.token}`],
-			['Last success', last.state === 'trying' ? (success ? html`<${Time} at=${success.started} />` : 'none on record') : null],
+			['Last success', last.state === 'trying' ? time(job.counted) ?? 'none on record' : null],
 		]} /></div>`
 }

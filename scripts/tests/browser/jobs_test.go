@@ -3,12 +3,15 @@ package browser_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"regexp"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
 
 	"fencepost/client"
+	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/tests/browser"
 )
@@ -64,6 +67,8 @@ func TestWebPageListsJobs(t *testing.T) {
 		keepPicture(t, p, "jobs-narrow.png")
 
 		p.Must(`document.querySelectorAll('.jobs a.row')[2].click()`, nil)
+		p.Await("the job is open", `document.querySelector('.detail .run')`)
+		p.Must(`document.querySelector('.detail a[href^="#/leases"]').click()`, nil)
 		p.Await("the lease has its holder", `document.querySelector('.holder button')`)
 		p.Must(`document.querySelector('.holder button').click()`, nil)
 		p.Await("the dialog warns", `document.querySelector('dialog[open]')?.innerText.includes('newer token')`)
@@ -75,4 +80,45 @@ func TestWebPageListsJobs(t *testing.T) {
 
 	c.Kill(c.Nodes...)
 	p.Await("the list says that it is cut short", `document.querySelector('.jobs [role=alert]')`)
+}
+
+func TestWebPageSaysWhyAJobFailed(t *testing.T) {
+	b := browser.Start(t)
+	c := start(t, nodes.Config{Count: 1})
+	lock := func(lease string, command ...string) *cli.Lock {
+		flags := []string{lease, "--once-per=24h", "--once-zone=Asia/Kathmandu", "--ttl=10m", "--timeout=2m", "--"}
+		return cli.LockAt(t, c.TestCluster, append(flags, command...)...)
+	}
+	lock("a", "/no/such/job").WantExit(127)
+	crashed := lock("b", "sh", "-c", "echo $FENCEPOST_PERIOD; kill -KILL $$")
+	crashed.WantExit(137)
+	lock("d", "sh", "-c", "echo began; exec sleep 600").Lines(1)
+	c.API.Put("c/once", c.API.Acquire("c", time.Hour), `{"runs":[{"value":"v","started":"2026-01-05T03:00:00Z","state":"trying","not_started":"<b>x</b>"}]}`)
+
+	p := b.Open(c.Nodes[0].URL()+"/#/jobs", 1280, 800)
+	shows := func(selector, pattern string) {
+		t.Helper()
+		p.Await(selector+" matches "+pattern, fmt.Sprintf(`new RegExp(%q, 's').test(document.querySelector(%q)?.innerText)`, pattern, selector))
+		for _, barrier := range p.Barriers() {
+			t.Error(barrier)
+		}
+		var outside []string
+		p.Must(overflowing, &outside)
+		if len(outside) > 0 {
+			t.Errorf("these don't fit: %q", outside)
+		}
+	}
+	for _, width := range []int{1280, 320} {
+		p.Resize(width, 800)
+		p.Must(`location.hash = '#/jobs'`, nil)
+		shows(".jobs tbody", `^a\s.*can't start: not found.*\nb\s.*killed by signal 9.*\nc\s.*<b>x</b>.*\nd\s.*so far`)
+		p.Must(`document.querySelectorAll('.jobs a.row')[1].click()`, nil)
+		shows(".detail", `failed.*killed by signal 9.*--once-for `+regexp.QuoteMeta(crashed.Lines(1)[0]))
+		shows("nav [aria-current]", `^Jobs$`)
+		p.Must(`document.querySelector('.detail a[href^="#/leases"]').click()`, nil)
+		shows(".run", `^b.failed.*killed by signal 9`)
+	}
+	for _, l := range b.Logs() {
+		t.Errorf("the browser complains: %s", l)
+	}
 }

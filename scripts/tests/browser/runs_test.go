@@ -72,10 +72,10 @@ func TestWebPageShowsLastRunsAndFitsLongNames(t *testing.T) {
 	run(client.Once{Name: "archive", For: "<b>März</b>"}, "b", func() error { return failed })
 	openAs(all)
 	run(client.Once{For: long}, long, fits)
-	shows(`^orders.succeeded.*archive.unfinished.*<b>März<.b>.*Last success.*\d:\d`)
+	shows(`^orders.succeeded.*archive.failed.*<b>März<.b>.*Last success.*\d:\d`)
 	run(client.Once{Per: time.Hour}, "nonroot@nightly-report-production-29970900-x7k2p/1", fits)
 
 	p.Must(`document.querySelector('.me button').click()`, nil)
 	openAs(auditor)
-	shows("^archive.unfinished")
+	shows("^archive.running or failed")
 }
