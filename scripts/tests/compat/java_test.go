@@ -45,6 +45,15 @@ func TestJava(t *testing.T) {
 		})
 	})
 
+	t.Run("ClientsOfAReleaseShareAJobWithLock", func(t *testing.T) {
+		forEach(t, since(v070), func(t *testing.T, v *version) {
+			classes := t.TempDir()
+			mustPass(t, command(t.Context(), "", "javac", "-J"+briefJVM, "-proc:none", "-cp", builds[v].classPath(), "-d", classes, testdata("JavaOnce.java")))
+			c := startCluster(t, current)
+			c.shareJobWithProgram("Java", func() *exec.Cmd { return c.client("java", briefJVM, "-cp", builds[v].classPath(classes), "JavaOnce") })
+		})
+	})
+
 	// The programs stay as the release has compiled them. The second client reads the first one's record of the run.
 	t.Run("ProgramsOfAReleaseWork", func(t *testing.T) {
 		forEach(t, released, func(t *testing.T, v *version) {

@@ -82,6 +82,19 @@ func TestClientPackages(t *testing.T) {
 		})
 	})
 
+	t.Run("ClientsOfAReleaseShareAJobWithLock", func(t *testing.T) {
+		tsSource, err := os.ReadFile(testdata("tsonce.mts"))
+		must(t, err)
+		forEach(t, since(v070), func(t *testing.T, v *version) {
+			goProgram := buildGoProgram(t, v, "goonce")
+			tsProgram := buildTypeScriptProgram(t, packages[v], tsSource)
+			c := startCluster(t, current)
+			c.shareJobWithProgram("Go", func() *exec.Cmd { return c.client(goProgram) })
+			c.shareJobWithProgram("Python", func() *exec.Cmd { return withPython(c.client("python3", testdata("pyonce.py")), v) })
+			c.shareJobWithProgram("TypeScript", func() *exec.Cmd { return c.client("node", tsProgram) })
+		})
+	})
+
 	t.Run("ProgramsOfAReleaseWork", func(t *testing.T) {
 		tsSource, err := os.ReadFile(testdata("tsclient020.mts"))
 		must(t, err)

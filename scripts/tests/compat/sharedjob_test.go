@@ -1,0 +1,105 @@
+//go:build suite
+
+package compat
+
+import (
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// shareJob has a released program take turns with the current lock, which adds details to the record.
+// run starts the job "shared" for a value, and reports whether it has run it.
+func (c *cluster) shareJob(name string, run func(value string) bool) {
+	c.t.Helper()
+	for _, step := range []struct {
+		value, args string
+		code        int
+		said        string
+		due         bool // afterwards
+	}{
+		{"success", "-- true", 0, "", false},
+		{"failure", "-- false", 1, "exited with 1", true},
+		{"no start", "--at-most-once -- /no/such/job", 127, "/no/such/job", true},
+		{"at most once", "--at-most-once -- false", 1, "exited with 1", false},
+	} {
+		value := name + ": " + step.value
+		lock := []string{"lock", "shared", "--ttl=1h", "--once-for=" + value}
+		cmd := c.client(current.program, slices.Concat(lock, strings.Fields(step.args))...)
+		if step.code == 0 {
+			mustOutput(c.t, cmd)
+		} else {
+			mustFail(c.t, cmd, step.code, step.said)
+		}
+		c.wantJob(current, `(exit code \d|can't start: not found)$`)
+		if ran := run(value); ran != step.due {
+			c.t.Errorf("%s: ran %t, want %t", value, ran, step.due)
+		}
+		if step.due {
+			c.wantJob(current, `shared +succeeded`)
+		}
+		if out := c.cli(current, append(lock, "--", "echo", "ran")...); out != "" {
+			c.t.Errorf("%s: the current lock has repeated the job", value)
+		}
+	}
+}
+
+// shareJobWithProgram is shareJob for a program that takes the value as its last argument, and prints true or false.
+func (c *cluster) shareJobWithProgram(name string, program func() *exec.Cmd) {
+	c.t.Helper()
+	c.shareJob(name, func(value string) bool {
+		cmd := program()
+		cmd.Args = append(cmd.Args, value)
+		return mustOutput(c.t, cmd) == "true"
+	})
+}
+
+func (c *cluster) wantJob(v *version, pattern string) {
+	c.t.Helper()
+	if got := c.cli(v, "jobs", "shared"); !regexp.MustCompile(pattern).MatchString(got) {
+		c.t.Errorf("jobs of %s printed %q, want %s", v.name, got, pattern)
+	}
+}
+
+func TestLocksOfTwoVersionsShareAJob(t *testing.T) {
+	forEach(t, since(v040), func(t *testing.T, v *version) {
+		c := startCluster(t, v)
+		c.shareJob("lock", func(value string) bool {
+			return c.cli(v, "lock", "shared", "--ttl=1h", "--once-for="+value, "--", "echo", "ran") == "ran"
+		})
+
+		mustFail(t, c.client(v.program, "lock", "shared", "--ttl=1h", "--once-per=8760h", "--", "false"), 1, "")
+		c.wantJob(current, `shared +failed .* - +-$`)
+		mustFail(t, c.client(current.program, "lock", "shared", "--ttl=1h", "--once-for=last", "--", "/no/such/job"), 127, "")
+		if v.has(v070) {
+			c.wantJob(v, `shared +failed`)
+		}
+	})
+}
+
+// The healthy machine skips its run if it finds the lease held.
+func TestAFailedStartCostsAReleaseNoRun(t *testing.T) {
+	forEach(t, since(v070), func(t *testing.T, v *version) {
+		c := startCluster(t, current)
+		var machines sync.WaitGroup
+		for _, job := range []string{"shared/a", "shared/b", "shared/c", "shared/d"} {
+			lock := []string{"lock", job, "--ttl=1h", "--wait=0s", "--once-per=8760h", "--at-most-once", "--"}
+			machines.Go(func() {
+				broken := c.client(current.program, append(slices.Clone(lock), "/no/such/job")...)
+				if err := broken.Run(); broken.ProcessState.ExitCode() != 127 {
+					t.Errorf("%s: got %v, want exit code 127", broken, err)
+				}
+			})
+			machines.Go(func() {
+				if out, err := output(c.client(v.program, append(slices.Clone(lock), "echo", "ran")...)); out != "ran\n" {
+					t.Errorf("%s printed %q: %v", job, out, err)
+				}
+			})
+		}
+		machines.Wait()
+		c.wantJob(current, `RESULT(\nshared/. +started .* - +-){4}$`)
+	})
+}
