@@ -1,0 +1,96 @@
+package manual
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"fencepost/scripts/testkit/testdocs"
+	"fencepost/scripts/testkit/testtools"
+)
+
+// putRecord is a command that gives a job a record of these runs.
+func putRecord(lease, key string, runs ...string) string {
+	return fmt.Sprintf(`fencepost lock %s -- fencepost kv put %s '{"runs":[%s]}' >/dev/null`+"\n", lease, key, strings.Join(runs, ","))
+}
+
+func recordedRun(state string, period, started time.Time) string {
+	return fmt.Sprintf(`{"period":%q,"started":%q,"holder":"a","token":1,"state":%q}`, period.Format(time.RFC3339), started.Format(time.RFC3339), state)
+}
+
+func TestRecipeRerunsAJobAndKeepsItsNextRun(t *testing.T) {
+	t.Parallel()
+	u := newRecipeUser(t, "shop")
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	day := time.Date(2026, 1, 5, 0, 0, 0, 0, berlin)
+	evening := day.Add(22 * time.Hour)
+	u.want(putRecord("shop/orders", "shop/orders/once/archive",
+		recordedRun("done", day.AddDate(0, 0, -1), evening.AddDate(0, 0, -1)), recordedRun("trying", day, evening)), 0, "")
+	command := func(block testdocs.Block) string {
+		line := regexp.MustCompile(`(fencepost lock .* --) `).FindStringSubmatch(block.Text)[1]
+		return line + " printenv FENCEPOST_PERIOD"
+	}
+	scheduled := command(testdocs.Blocks(t, recipesPage, "Run it again by hand", "crontab")[0])
+	rerun := command(testdocs.Blocks(t, recipesPage, "Run it again by hand", "console")[0])
+
+	period := day.Format(time.RFC3339) + "\n"
+	u.want("fencepost jobs --max-age 26h", 1, "shop/orders (archive): --once-for "+period)
+	u.want(rerun, 0, period)
+	u.want("fencepost jobs --max-age 26h", 0, "")
+	if out := u.want(scheduled, 0, "T00:00:00+0"); strings.Contains(out, "already") {
+		t.Errorf("the next run is skipped: %s", out)
+	}
+}
+
+func TestRecipeChecksJobsOnTheirOwnSchedules(t *testing.T) {
+	t.Parallel()
+	u := newRecipeUser(t, "shop")
+	table := testdocs.Blocks(t, recipesPage, "Working days only", "crontab")[0].Text
+	for group, hours := range map[string]struct{ onTime, missed time.Duration }{
+		"nightly": {24, 27}, "weekly": {7 * 24, 7*24 + 3}, "workdays": {6, 24 + 6},
+	} {
+		check := regexp.MustCompile(`fencepost jobs shop/` + group + `/ .*`).FindString(table)
+		for code, age := range []time.Duration{hours.onTime, hours.missed} {
+			started := time.Now().Add(-age * time.Hour)
+			lease := "shop/" + group + "/job"
+			u.want(putRecord(lease, lease+"/once", recordedRun("done", started, started))+check, code, "")
+		}
+	}
+}
+
+// workdayAlertTest is for promtool, whose clock begins on a Thursday. The job succeeds at three on
+// Thursday, Friday and Monday, and misses Tuesday.
+const workdayAlertTest = `
+rule_files: [rules.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'fencepost_job_last_success_timestamp_seconds{lease="shop/workdays/a"}', values: '10800x1619 97200x4319 356400x2000'}
+    alert_rule_test:
+      - {eval_time: 33h30m, alertname: WorkdayJobHasNotSucceeded}
+      - {eval_time: 57h30m, alertname: WorkdayJobHasNotSucceeded}
+      - {eval_time: 81h30m, alertname: WorkdayJobHasNotSucceeded}
+      - {eval_time: 98h, alertname: WorkdayJobHasNotSucceeded}
+      - {eval_time: 105h30m, alertname: WorkdayJobHasNotSucceeded}
+      - {eval_time: 129h30m, alertname: WorkdayJobHasNotSucceeded, exp_alerts: [{exp_labels: {lease: shop/workdays/a}}]}
+`
+
+func TestRecipeAlertsOnlyOnWorkingDays(t *testing.T) {
+	t.Parallel()
+	testtools.Need(t, "promtool")
+	u := recipeUser{t: t, dir: t.TempDir()}
+	rules := testdocs.Blocks(t, recipesPage, "Working days only", "yaml")[0].Text
+	for name, text := range map[string]string{"rules.yaml": rules, "test.yaml": workdayAlertTest} {
+		if err := os.WriteFile(filepath.Join(u.dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	u.want("promtool test rules test.yaml", 0, "SUCCESS")
+}
