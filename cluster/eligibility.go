@@ -42,6 +42,7 @@ type eligibility struct {
 	appendError atomic.Pointer[error]   // of the last append; nil: none
 	appliedTerm atomic.Uint64           // of the last command
 	ownTerm     atomic.Uint64           // the last one that this node has begun
+	deposedIn   atomic.Uint64           // the last term in which a follower has answered with a later one
 	unreached   atomic.Bool             // at its last failure, and by any candidate since
 	failed      atomic.Pointer[failure] // set before Raft starts
 	slowerSince time.Time               // only the loop that hands over uses it
@@ -63,9 +64,11 @@ func (e *eligibility) abstain(term uint64, why string) {
 }
 
 // noteStepDown spares a proven leader without a known fault, which may just have been cut off for a moment.
+// It also spares one that a rival's later term has deposed, or a sick rival would get every turn.
 func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
+	spared := led >= provenElections*e.cfg.Election || e.deposedIn.Load() == term
 	why := e.appendProblem()
-	if why != "" || e.failed.Load().term != term && led < provenElections*e.cfg.Election {
+	if why != "" || e.failed.Load().term != term && !spared {
 		e.abstain(term, cmp.Or(why, "it lost leadership soon after it had won"))
 	}
 }

@@ -11,6 +11,7 @@ import (
 )
 
 // ruledTransport asks for no pre-vote while the node must not stand. Raft logs the reason.
+// It also tells the rule which terms the node has begun, and in which a later term has deposed it.
 type ruledTransport struct {
 	*transport.Transport
 	rule *eligibility
@@ -26,6 +27,14 @@ func (t ruledTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, 
 func (t ruledTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	t.rule.ownTerm.Store(args.Term)
 	return t.Transport.RequestVote(id, to, args, resp)
+}
+
+func (t ruledTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	err := t.Transport.AppendEntries(id, to, args, resp)
+	if err == nil && resp.Term > args.Term {
+		t.rule.deposedIn.Store(args.Term)
+	}
+	return err
 }
 
 // ruledLog tells the rule how each append has ended.

@@ -90,12 +90,12 @@ func median(sorted []time.Duration) time.Duration {
 	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
-// bound is what P7 and P8 promise for each run.
+// bound is what P7 and P8 promise for each run. Each sick host may cost one election.
 func (c cell) bound() time.Duration {
 	if c.fault.stays {
 		return time.Second
 	}
-	return c.fault.delay + c.fault.secondTurn + c.disks.election
+	return c.fault.delay + c.fault.secondTurn + time.Duration(c.layout.sick)*c.disks.election
 }
 
 // outages returns the sorted outages of so many runs. Each must be within the bound.

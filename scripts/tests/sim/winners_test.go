@@ -144,6 +144,23 @@ func TestAProvenLeaderDoesNotAbstain(t *testing.T) {
 	}
 }
 
+// One follower has begun a later term just before the leader won. That is no fault of the leader.
+func TestALeaderThatALaterTermDeposesDoesNotAbstain(t *testing.T) {
+	inCalmWorld(t, Options{Seed: 1}, func(t *testing.T, w *world, leader *host) {
+		term, _ := leader.leads()
+		rival := w.others(leader)[0]
+		rival.crash()
+		w.must(rival.disk.logs.SetUint64([]byte("CurrentTerm"), term+1))
+		w.must(rival.start())
+		w.expect(5*time.Second, "it is deposed", func() bool { return w.leader() == nil })
+		kill(t, w, w.others(leader))
+		time.Sleep(2 * w.config.Heartbeat) // it is a candidate, and the others don't seem idle yet
+		if got := leader.up.Load().node.PeerStatus().Problem; got != "" {
+			t.Errorf("it reports %q", got)
+		}
+	})
+}
+
 // Both others answer it, but they don't reach each other.
 func TestP8_AnAbstentionEndsIfNobodyElseBeginsATerm(t *testing.T) {
 	outages(t, Options{}, 5*time.Second, func(t *testing.T, w *world, leader *host) ([]*host, func()) {
