@@ -10,6 +10,7 @@ import (
 
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/options"
 )
 
 // A reading makes the reads of a command that has --stale, and keeps their greatest lag.
@@ -24,7 +25,9 @@ type lagDocument struct {
 }
 
 func (r *reading) flags(c *cobra.Command) {
-	c.Flags().BoolVar(&r.stale, "stale", false, "let a node answer that may be behind, or has no leader; stderr says how far behind")
+	c.Flags().BoolVar(&r.stale, "stale", false, "let a node answer that may be behind, or has no leader; stderr says how far behind; not from the environment")
+	// A script that sets FENCEPOST_STALE for 'history' still needs linearizable reads here.
+	options.Declare(c.Flags(), "stale", options.NoVariable)
 }
 
 func (r *reading) key(ctx context.Context, c *client.Client, key string) (*client.Key, error) {

@@ -45,3 +45,17 @@ func TestP9_StaleReadsWithoutAMajority(t *testing.T) {
 		expect(command+" --timeout 500ms", exitUnavailable, "", "unavailable")
 	}
 }
+
+func TestP9_TheVariableOfHistoryMakesNoOtherReadStale(t *testing.T) {
+	c := testtools.StartNodes(t, 1)
+	nodes.Expect(t, "put", c.API.Put("k", c.API.Acquire("db", time.Hour), "value"), 200, "", "")
+	t.Setenv("FENCEPOST_STALE", "true")
+	for _, command := range []string{"kv get k", "kv list", "leases"} {
+		var out, errs bytes.Buffer
+		args := append(strings.Fields(command), "-o", "json", "--endpoints", c.Endpoints())
+		code := run(t.Context(), args, strings.NewReader(""), &out, &errs)
+		if code != 0 || strings.Contains(out.String(), "lag_ms") {
+			t.Errorf("%s: got exit %d, %q and %q; want a linearizable read", command, code, &out, &errs)
+		}
+	}
+}

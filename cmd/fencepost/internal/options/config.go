@@ -90,7 +90,7 @@ func (s Sources) fromEnvironment(flags *pflag.FlagSet) error {
 	ignored["lease"], ignored["token"] = flags.Changed("token"), flags.Changed("force")
 	flags.VisitAll(func(f *pflag.Flag) {
 		value := os.Getenv(Variable(f.Name))
-		if f.Changed || value == "" || !settable(f) || ignored[f.Name] {
+		if f.Changed || value == "" || !settable(f) || ignored[f.Name] || Has(f, NoVariable) {
 			return
 		}
 		if f.Value.Type() == "bool" {

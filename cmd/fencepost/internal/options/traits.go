@@ -22,6 +22,7 @@ const (
 
 	Check        Trait = "check"         // a condition or guard: without it, more is let through
 	HandlesEmpty Trait = "handles-empty" // the command refuses an empty value, or gives it a meaning
+	NoVariable   Trait = "no-variable"   // its variable belongs to another command, and must not change this one
 
 	SpacesInItems   Trait = "spaces-in-items"   // a list that only commas and line breaks split
 	SkipsEmptyItems Trait = "skips-empty-items" // a list in which any one item will do
