@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"fencepost/cluster/internal/await"
 	"fencepost/cluster/internal/election"
+	"fencepost/cluster/storage"
 	"fencepost/internal/noroom"
 	"fencepost/internal/peers"
 )
@@ -73,16 +73,13 @@ func (e *eligibility) noteStepDown(term uint64, led time.Duration) {
 	}
 }
 
-// markWhenProven spares a proven leader after a restart, too. ctx ends with the term.
-func (e *eligibility) markWhenProven(ctx context.Context, mb *member, term uint64) {
-	if !await.Sleep(ctx, provenElections*e.cfg.Election) || !mb.leads(term) {
-		return
+// noteRestart has this node abstain if it was a candidate or an unproven leader, since it may be in a crash loop.
+func (e *eligibility) noteRestart(store *storage.Store, address []byte) {
+	term := election.LastCandidacy(store, address)
+	if election.Lasted(store, term, provenElections*e.cfg.Election) {
+		term = 0
 	}
-	if err := election.MarkProven(mb.store, term); err != nil {
-		e.cfg.Logger.Debug("marking the term as proven failed", "error", err)
-		return
-	}
-	e.cfg.Logger.Debug("marked the term as proven", "term", term)
+	e.abstain(term, "it was a candidate, or had led only briefly, before its restart")
 }
 
 // verdict applies the rule to this node now. For giveWay, it lacks some facts: use whyGiveWay.

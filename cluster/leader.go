@@ -50,8 +50,6 @@ type leaderWork struct {
 // followLeadership starts and ends the leader's work. Raft's channel is always
 // drained: it blocks Raft otherwise.
 func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
-	var marking sync.WaitGroup // the end of a term does not wait for that write
-	defer marking.Wait()
 	stop := func() {}
 	defer func() { stop() }()
 	for {
@@ -70,8 +68,6 @@ func (w *leaderWork) followLeadership(ctx context.Context, mb *member) {
 				continue
 			}
 			term, cancel := context.WithCancel(ctx)
-			won := mb.raft.CurrentTerm()
-			marking.Go(func() { w.rule.markWhenProven(term, mb, won) })
 			var serving sync.WaitGroup
 			serving.Go(func() { w.serve(term, mb) })
 			stop = func() { cancel(); serving.Wait() }

@@ -278,8 +278,7 @@ func (n *Node) run(p *parts) error {
 	if p.inspector != nil {
 		state = p.inspector.WrapFSM(state)
 	}
-	unproven := election.UnprovenCandidacy(p.store, peers.EncodePeer(conf.LocalID, peers.LocalAddr()))
-	n.rule.abstain(unproven, "it was a candidate, or had led only briefly, before its restart")
+	n.rule.noteRestart(p.store, peers.EncodePeer(conf.LocalID, peers.LocalAddr()))
 	snapshots := stoppableSnapshots{p.store.Snapshots, n.life.closed}
 	r, err := raft.NewRaft(conf, state, ruledLog{p.store, n.rule}, election.CrashSafeVotes(p.store), snapshots, ruledTransport{peers, n.rule})
 	if err != nil {

@@ -46,3 +46,11 @@ func (s *voteStore) Set(key, value []byte) error {
 	}
 	return s.StableStore.SetUint64([]byte(voteTermKey), term)
 }
+
+// LastCandidacy returns the term of the last stored vote, if that was for the candidate with this address; else 0.
+func LastCandidacy(store raft.StableStore, address []byte) (term uint64) {
+	if candidate, _ := store.Get([]byte(voteCandidateKey)); string(candidate) == string(address) {
+		term, _ = store.GetUint64([]byte(voteTermKey))
+	}
+	return term
+}

@@ -31,16 +31,3 @@ func TestP9_EachCandidateNeedsATermOfItsOwn(t *testing.T) {
 		t.Errorf("got %v and a vote for %s, want an error and the vote for a", err, got)
 	}
 }
-
-func TestOnlyTheMarkedTermIsProven(t *testing.T) {
-	store := raft.NewInmemStore()
-	for _, step := range []struct {
-		candidate          string
-		term, marked, want uint64
-	}{{"a", 5, 4, 5}, {"a", 5, 5, 0}, {"a", 6, 5, 6}, {"b", 7, 5, 0}} {
-		err := errors.Join(store.SetUint64([]byte(voteTermKey), step.term), store.Set([]byte(voteCandidateKey), []byte(step.candidate)), MarkProven(store, step.marked))
-		if got := UnprovenCandidacy(store, []byte("a")); err != nil || got != step.want {
-			t.Errorf("%+v: got %d, %v", step, got, err)
-		}
-	}
-}

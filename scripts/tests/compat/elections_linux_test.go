@@ -23,7 +23,7 @@ import (
 type electorate struct{ *nodes.TestCluster }
 
 func startElectorate(t testing.TB, v *version) electorate {
-	config := nodes.Config{Program: v.program, TLS: true, Flags: []string{"--log-level=debug", "--disk-bound=1h"}}
+	config := nodes.Config{Program: v.program, TLS: true, Flags: []string{"--disk-bound=1h"}}
 	return electorate{nodes.Start(t, config)}
 }
 
@@ -78,25 +78,29 @@ func TestP8_AProvenLeaderRestartsBesideASlowFollower(t *testing.T) {
 		heal := c.slowDown(c.Nodes[1])
 		defer heal()
 		var term uint64
-		poll.Within(t, patience, "n1 has proven itself as leader", func() bool {
-			var now *nodes.Node
-			now, term = c.awaitLeader(0)
+		var firstGrant time.Time // of that term
+		poll.Within(t, patience, "n1 has granted leases for ten seconds of one term", func() bool {
+			asked := time.Now()
+			now, nowTerm := c.awaitLeader(0)
 			if now != leader {
 				now.Do("POST", "/v1/cluster/transfer", `{"to":"n1"}`)
 			}
-			return now == leader && strings.Contains(leader.Logs(), fmt.Sprintf("marked the term as proven: term=%d\n", term))
+			if nowTerm != term {
+				term = nowTerm
+				firstGrant = time.Now()
+			}
+			return now == leader && asked.Sub(firstGrant) > 10*time.Second
 		})
 
 		c.Kill(leader)
 		before := len(leader.Logs())
 		c.Launch(leader)
 		c.awaitLeader(term)
-		// If it loses an election of its own, it does not abstain either.
 		if logs := leader.Logs()[before:]; strings.Contains(logs, "before its restart") {
 			t.Errorf("the restarted leader has abstained:\n%s", logs)
 		}
 
-		leader.Program = followers.program // a release opens the directory with the mark
+		leader.Program = followers.program // what a proven leader has stored still opens
 		c.Restart(leader)
 	})
 }

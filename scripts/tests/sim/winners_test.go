@@ -124,13 +124,13 @@ func TestARestartedLeaderAbstainsUntilASuccessorHasCommitted(t *testing.T) {
 	})
 }
 
-// The leader is idle, so its log does not tell for how long it has led.
+// The leader is idle, so its log has few entries.
 func TestAProvenLeaderDoesNotAbstain(t *testing.T) {
 	for _, restarted := range []bool{false, true} {
 		inQuietWorld(t, Options{Seed: 1}, nil, func(t *testing.T, w *world) {
 			w.calm()
 			leader := w.awaitCalm()
-			time.Sleep(25 * w.config.Election)
+			time.Sleep(25*w.config.Election + 10*time.Second)
 			kill(t, w, w.others(leader))
 			if restarted {
 				restarts(leader)
