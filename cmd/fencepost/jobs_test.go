@@ -49,7 +49,7 @@ func TestJobsShowsWhatTheCallerMayRead(t *testing.T) {
 	onceLock(t, c, "a/fine --once-for mon"+as["team"], lookalikes).WantExit(0)
 	onceLock(t, c, "b --once-for mon"+as["team"], "true").WantExit(0)
 	onceLock(t, c, "b --once-for tue --holder web2"+as["team"], "false").WantExit(1)
-	onceLock(t, c, "b --once-name mail --once-for tue --at-most-once"+as["team"], "false").WantExit(1)
+	patientLock(t, c, "b --once-name mail --once-for tue --at-most-once"+as["team"], "false").WantExit(1)
 	onceLock(t, c, "b"+as["team"], "echo not the failed run; exec sleep 600").Lines(1)
 	onceLock(t, c, "a/hung --once-for tue"+as["team"], "echo began; exec sleep 600").Lines(1)
 

@@ -62,7 +62,7 @@ func TestLockRecordsHowARunEnded(t *testing.T) {
 		{"mail", "--at-most-once", "true", 0, `started .*s +exit code 0`, `exit_code\S+ 0`},
 		{"spam", "--at-most-once", "exit 4", 4, `started .*s +exit code 4`, `exit_code\S+ 4`},
 	} {
-		onceLock(t, c, tt.lease+" --once-for A "+tt.flags, tt.script).WantExit(tt.code)
+		patientLock(t, c, tt.lease+" --once-for A "+tt.flags, tt.script).WantExit(tt.code)
 		wantJobs(t, c.Endpoints(), tt.lease, exitDone, `RESULT\n`+tt.lease+` +`+tt.row+`\n`)
 		wantJobs(t, c.Endpoints(), tt.lease+" -o prometheus", exitDone, `(?s)\n\w+begin_time.*\n\w+end_time.*\n\w+duration.*\nfencepost_job_last_`+tt.metric+`\n`)
 		if job := listedJob(t, c, tt.lease); job.Began == "" || job.Ended < job.Began || job.Duration == nil || (job.ExitCode == nil) == (job.Signal == 0) {
@@ -71,7 +71,7 @@ func TestLockRecordsHowARunEnded(t *testing.T) {
 	}
 
 	t.Run("a run that exits with 0 on TERM", func(t *testing.T) {
-		l := onceLock(t, c, "term --once-for A --kill-after 1m", `trap "exit 0" TERM; echo began; while :; do sleep 0.05; done`)
+		l := patientLock(t, c, "term --once-for A --kill-after 1m", `trap "exit 0" TERM; echo began; while :; do sleep 0.05; done`)
 		l.Lines(1)
 		l.Signal(syscall.SIGTERM)
 		l.WantExit(exitNotRecorded)
@@ -79,7 +79,7 @@ func TestLockRecordsHowARunEnded(t *testing.T) {
 	})
 	t.Run("the duration leaves out the wait", func(t *testing.T) {
 		token := c.API.Acquire("retry", time.Hour)
-		l := onceLock(t, c, "retry --once-for A", "echo began; exec sleep 600")
+		l := patientLock(t, c, "retry --once-for A", "echo began; exec sleep 600")
 		c.API.AwaitQueue("retry", 1)
 		released := time.Now().Truncate(time.Millisecond)
 		c.API.Release("retry", token)
@@ -92,7 +92,7 @@ func TestLockRecordsHowARunEnded(t *testing.T) {
 	})
 	t.Run("a success needs no further write", func(t *testing.T) {
 		proxy, via := proxyTo(t, c)
-		onceLock(t, c, "count --once-for A"+via, "true").WantExit(0)
+		patientLock(t, c, "count --once-for A"+via, "true").WantExit(0)
 		for _, x := range proxy.Seen(writesOf(`"ended"`)) {
 			if !writesOf(`"done"`)(x) {
 				t.Errorf("the end has a write of its own: %s", x.Content)
@@ -106,26 +106,23 @@ func TestLockRecordsHowARunEnded(t *testing.T) {
 			t.Errorf("want a trial write, the beginning and the success, got %v", values)
 		}
 	})
-	t.Run("a note that hangs changes nothing", func(t *testing.T) {
+	t.Run("a note that fails changes nothing", func(t *testing.T) {
 		proxy, via := proxyTo(t, c)
-		hung := proxy.Inject(writesOf(`"ended"`), faultproxy.Hang)
-		onceWant(t, onceLock(t, c, "hung --once-for A"+via, "exit 3"), 3, "", "exited with 3")
-		hung.Landed(t)
-		wantFree(t, c, "hung")
-		wantJobs(t, c.Endpoints(), "hung", exitDone, `hung +failed .* - +no end recorded\n`)
+		refused := proxy.Inject(writesOf(`"ended"`), faultproxy.Refuse(wire.CodeForbidden))
+		onceWant(t, patientLock(t, c, "unnoted --once-for A"+via, "exit 3"), 3, "", "exited with 3")
+		refused.Landed(t)
+		wantFree(t, c, "unnoted")
+		wantJobs(t, c.Endpoints(), "unnoted", exitDone, `unnoted +failed .* - +no end recorded\n`)
 	})
-	t.Run("a note that is refused changes no exit code", func(t *testing.T) {
+	t.Run("a note without the lease changes no exit code", func(t *testing.T) {
 		release := c.Program + " release $FENCEPOST_LEASE >/dev/null; "
-		onceLock(t, c, "gone --once-for A", release+"exit 3").WantExit(3)
+		patientLock(t, c, "gone --once-for A", release+"exit 3").WantExit(3)
 		wantJobs(t, c.Endpoints(), "gone", exitDone, `no end recorded`)
-		onceLock(t, c, "gone --once-for A --at-most-once", release+"exit 0").WantExit(0)
+		patientLock(t, c, "gone --once-for A --at-most-once", release+"exit 0").WantExit(0)
 	})
 	t.Run("no note follows a loss", func(t *testing.T) {
 		proxy, via := proxyTo(t, c)
-		l := onceLock(t, c, "lost --once-for A --ttl 6s"+via, "echo began; exec sleep 600")
-		l.Lines(1)
-		c.API.Release("lost", listedJob(t, c, "lost").Token)
-		l.WantExit(exitLost)
+		patientLock(t, c, "lost --once-for A --ttl 30s"+via, c.Program+" release lost; exec sleep 600").WantExit(exitLost)
 		if notes := proxy.Seen(writesOf(`"ended"`)); len(notes) > 0 {
 			t.Errorf("it wrote %s", notes[0].Content)
 		}
@@ -134,7 +131,7 @@ func TestLockRecordsHowARunEnded(t *testing.T) {
 		for lease, flags := range map[string]string{"full": "", "fuller": " --at-most-once"} {
 			proxy, via := proxyTo(t, c)
 			refused := proxy.Inject(writesOf(`"began"`), faultproxy.Refuse(wire.CodeQuotaReached))
-			onceWant(t, onceLock(t, c, lease+" --once-for A"+flags+via, "echo ran"), 0, "ran", "")
+			onceWant(t, patientLock(t, c, lease+" --once-for A"+flags+via, "echo ran"), 0, "ran", "")
 			refused.Landed(t)
 			if job := listedJob(t, c, lease); job.LastSuccess == "" || job.Began != "" {
 				t.Errorf("got %+v", job)

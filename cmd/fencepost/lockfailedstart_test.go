@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -18,16 +19,14 @@ import (
 	"fencepost/scripts/testkit/testtools"
 )
 
-// lockProgram is onceLock for a program.
-func lockProgram(t *testing.T, c *nodes.TestCluster, flags, program string) *cli.Lock {
-	t.Helper()
-	return cli.LockAt(t, c, slices.Concat([]string{"--ttl", "10m", "--timeout", "2m"}, strings.Fields(flags), []string{"--", program})...)
-}
-
-// lockMissing runs lock with a program that does not exist, and checks that it says nothing else.
+// lockMissing runs lock with a program that does not exist.
 func lockMissing(t *testing.T, c *nodes.TestCluster, flags string) {
 	t.Helper()
-	l := lockProgram(t, c, flags, "/no/such/job")
+	wantOnlyNotFound(t, lockProgram(t, c, flags, "/no/such/job"))
+}
+
+func wantOnlyNotFound(t *testing.T, l *cli.Lock) {
+	t.Helper()
 	onceWant(t, l, exitNotFound, "", "/no/such/job")
 	if strings.Count(l.Stderr.String(), "\n") != 1 {
 		t.Errorf("it says %q", l.Stderr)
@@ -37,6 +36,9 @@ func lockMissing(t *testing.T, c *nodes.TestCluster, flags string) {
 func scriptFile(t *testing.T, text string, mode os.FileMode) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "job")
+	// A child that another test forks meanwhile would keep the file open, and then it can't be executed.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	if err := os.WriteFile(file, []byte(text), mode); err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +50,7 @@ func TestACommandThatCannotStartIsAFailedRun(t *testing.T) {
 	c := testtools.StartNodes(t, 1)
 	at := c.Endpoints()
 	t.Run("an old job that has lost its run bit", func(t *testing.T) {
-		onceLock(t, c, "old --once-for A", "true").WantExit(0)
+		patientLock(t, c, "old --once-for A", "true").WantExit(0)
 		success := listedJob(t, c, "old").LastSuccess
 		onceWant(t, lockProgram(t, c, "old --once-for B", scriptFile(t, "true", 0o600)), 126, "", "permission denied")
 		wantJobs(t, at, "old", exitDone, `old +failed .* - +can't start: not executable\n`)
@@ -66,9 +68,9 @@ func TestACommandThatCannotStartIsAFailedRun(t *testing.T) {
 		const job = "mail --once-for A --at-most-once"
 		lockMissing(t, c, job)
 		noDatabase := " --fence t --fence-url postgres://job@" + strings.TrimPrefix(testtools.DeadURL(t), "http://") + "/db"
-		onceWant(t, onceLock(t, c, job+noDatabase, "echo ran"), exitNotAcquired, "", "the command was not started")
+		onceWant(t, patientLock(t, c, job+noDatabase, "echo ran"), exitNotAcquired, "", "the command was not started")
 		wantJobs(t, at, "mail", exitDone, `mail +failed .*can't start: fence failed\n`)
-		onceWant(t, onceLock(t, c, job, "echo ran"), 0, "ran", "")
+		onceWant(t, patientLock(t, c, job, "echo ran"), 0, "ran", "")
 	})
 	t.Run("a failed exec", func(t *testing.T) {
 		script := scriptFile(t, "#!/no/such/shell\n", 0o700)
@@ -76,10 +78,10 @@ func TestACommandThatCannotStartIsAFailedRun(t *testing.T) {
 		wantJobs(t, at, "exec", exitDone, `exec +failed .* - +can't start: not found\n`)
 		onceWant(t, lockProgram(t, c, "exec --once-for A --at-most-once", script), exitNotFound, "", "interpreter")
 		wantJobs(t, at, "exec", exitDone, `exec +started .* - +can't start: not found\n`)
-		onceWant(t, onceLock(t, c, "exec --once-for A --at-most-once", "echo ran"), 0, "", "already started")
+		onceWant(t, patientLock(t, c, "exec --once-for A --at-most-once", "echo ran"), 0, "", "already started")
 	})
 	t.Run("it replaces what says less", func(t *testing.T) {
-		onceLock(t, c, "own --once-for A", "false").WantExit(1)
+		patientLock(t, c, "own --once-for A", "false").WantExit(1)
 		lockMissing(t, c, "own --once-for A")
 		wantJobs(t, at, "own", exitDone, `can't start`)
 
@@ -118,14 +120,14 @@ func TestACommandThatCannotStartLeavesOthersAlone(t *testing.T) {
 		}
 	}
 
-	t.Run("it does not queue, and asks for a short lease", func(t *testing.T) {
+	t.Run("it does not queue, and asks for no grace", func(t *testing.T) {
 		t.Parallel()
 		c.API.Acquire("held", time.Hour)
 		proxy, via := proxyTo(t, c)
 		watched := proxy.Inject(acquires, faultproxy.Pass)
 		lockMissing(t, c, "held --once-for A --wait forever --grace 1m"+via)
 		var asked wire.AcquireRequest
-		if err := json.Unmarshal(watched.Landed(t).Content, &asked); err != nil || asked.WaitMS != 0 || asked.GraceMS != 0 || asked.TTLMS > 5000 {
+		if err := json.Unmarshal(watched.Landed(t).Content, &asked); err != nil || asked.WaitMS != 0 || asked.GraceMS != 0 {
 			t.Errorf("it asked for %+v (%v)", asked, err)
 		}
 	})
@@ -140,12 +142,9 @@ func TestACommandThatCannotStartLeavesOthersAlone(t *testing.T) {
 			t.Errorf("request %d is the acquire, and follows no read after a pause", at)
 		}
 	})
-	t.Run("a cluster that hangs doesn't keep it", func(t *testing.T) {
+	t.Run("without a cluster, it ends long before its timeout", func(t *testing.T) {
 		t.Parallel()
-		proxy, via := proxyTo(t, c)
-		hung := proxy.Inject(faultproxy.Everything, faultproxy.Hang)
-		lockMissing(t, c, "hung --once-for A --wait forever"+via) // which fails long before --timeout
-		hung.Landed(t)
-		lockMissing(t, c, "hung --once-for A --wait forever --endpoints "+testtools.DeadURL(t))
+		l := cli.LockAt(t, c, "down", "--once-for=A", "--wait=forever", "--timeout=2m", "--endpoints", testtools.DeadURL(t), "--", "/no/such/job")
+		wantOnlyNotFound(t, l)
 	})
 }

@@ -10,9 +10,6 @@ import (
 	"fencepost/internal/rundetails"
 )
 
-// noteBound is how long a note may delay the release, for which another machine may be waiting.
-const noteBound = time.Second
-
 // recordTime keeps the times in a record short.
 func recordTime(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
 
@@ -39,7 +36,7 @@ func (k *lock) noteEnd() {
 	if k.turn == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), noteBound)
+	ctx, cancel := context.WithTimeout(context.Background(), k.limits.end)
 	defer cancel()
 	_ = rundetails.Of(k.turn).Rewrite(ctx)
 }

@@ -15,10 +15,6 @@ import (
 )
 
 const (
-	// failedStartBound limits each step of recording a failed start.
-	failedStartBound = 2 * time.Second
-	// failedStartTTL is how long other machines wait if we die while we record one.
-	failedStartTTL = 3 * time.Second
 	// The other machines probably have our --wait. If that is below shortWait, they might skip
 	// the job because we hold its lease. So they get a headStart.
 	shortWait = 10 * time.Second
@@ -47,6 +43,7 @@ type failedStart struct {
 	lease  string
 	claim  Claim
 	turn   *client.OnceTurn
+	limits noteLimits
 }
 
 // newFailedStart reads the clock, which decides the period.
@@ -57,7 +54,7 @@ func (k *lock) newFailedStart(c *client.Client) (*failedStart, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &failedStart{client: c, lease: k.Name, claim: k.Claim, turn: turn}
+	f := &failedStart{client: c, lease: k.Name, claim: k.Claim, turn: turn, limits: k.limits}
 	if !k.WaitGiven {
 		f.claim.Wait = turn.Patience()
 	}
@@ -110,21 +107,21 @@ func (f *failedStart) acquireAndRecord(ctx context.Context, reason string) {
 			return
 		}
 	}
-	brief := Claim{Holder: f.claim.Holder, TTL: failedStartTTL, Slots: f.claim.Slots, Take: f.claim.Take}
-	acquiring, cancel := context.WithTimeout(ctx, failedStartBound)
+	brief := Claim{Holder: f.claim.Holder, TTL: f.limits.ttl, Slots: f.claim.Slots, Take: f.claim.Take}
+	acquiring, cancel := context.WithTimeout(ctx, f.limits.step)
 	defer cancel()
 	l, err := f.client.Acquire(acquiring, f.lease, brief.Options()...)
 	if err != nil {
 		return
 	}
 	f.record(ctx, l, reason)
-	releasing, cancel := context.WithTimeout(context.Background(), lostReleaseBound)
+	releasing, cancel := context.WithTimeout(context.Background(), f.limits.release)
 	defer cancel()
 	_ = l.Release(releasing) // or it expires
 }
 
 func (f *failedStart) record(ctx context.Context, l *client.Lease, reason string) {
-	ctx, cancel := context.WithTimeout(ctx, failedStartBound)
+	ctx, cancel := context.WithTimeout(ctx, f.limits.step)
 	defer cancel()
 	if !f.isNews(ctx) {
 		return
@@ -135,7 +132,7 @@ func (f *failedStart) record(ctx context.Context, l *client.Lease, reason string
 
 // isNews reports whether the job is due, and our attempt would hide no run that says more.
 func (f *failedStart) isNews(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, failedStartBound)
+	ctx, cancel := context.WithTimeout(ctx, f.limits.step)
 	defer cancel()
 	ours, due, err := f.turn.Check(ctx)
 	if err != nil || !due {

@@ -38,12 +38,13 @@ type lock struct {
 	period      string           // that it runs for
 	turn        *client.OnceTurn // of its run
 	failedStart *failedStart
+	limits      noteLimits
 }
 
 // Run acquires the lease, runs the command and releases the lease. Its error has the exit code
 // (see package exit). It may be used once in a process: all children are reaped.
 func Run(ctx context.Context, cfg Config) (err error) {
-	k := &lock{Config: cfg}
+	k := &lock{Config: cfg, limits: noteLimitsOf(ctx)}
 	// A "." in PATH counts, as it does for the shell.
 	if k.path, err = exec.LookPath(k.Argv[0]); err != nil && !errors.Is(err, exec.ErrDot) {
 		err = cannotRun(err) // before we wait for the lease in vain
