@@ -123,19 +123,19 @@ func TestAFrozenMemberReturnsAndAKilledOneDoesNot(t *testing.T) {
 
 func TestAFailoverChangesNoList(t *testing.T) {
 	longTest(t)
-	cluster := nodes.Start(t, nodes.Config{Program: testtools.Program(t)})
+	cluster := nodes.Start(t, nodes.Config{Program: testtools.Program(t), Flags: []string{"--disk-bound", "1h"}})
 	leader := cluster.Leader()
 	c := connect(t, cluster.URLs())
-	join(t, c, "a", client.TTL(time.Minute))
+	join(t, c, "a", client.TTL(time.Hour))
+	began := time.Now() // not at the kill: a stall may break the watch before that
 	seen := observe(t, connect(t, append([]string{leader.URL()}, cluster.URLs()...)))
 	seen.await(t, "[a]")
 	seen.take()
 
-	killed := time.Now()
 	cluster.Kill(leader)
-	join(t, c, "b", client.TTL(time.Minute))
+	join(t, c, "b", client.TTL(time.Hour))
 	seen.await(t, "[a b]")
-	took := time.Since(killed)
+	took := time.Since(began)
 	seen.wantAlways(t, "a")
 	// On a busy machine, a failover may take longer than an ordinary one.
 	if got := seen.take(); took < reconnectTime && got != "[a] [a b]" {
@@ -150,7 +150,7 @@ func TestAnOutageBeyondTheTTLEmptiesNoList(t *testing.T) {
 	for _, how := range []string{"all killed", "majority frozen"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			cluster := nodes.Start(t, nodes.Config{Program: testtools.Program(t)})
+			cluster := testtools.StartStable(t)
 			c := connect(t, cluster.URLs())
 			for _, value := range []string{"a", "b", "c"} {
 				join(t, connect(t, cluster.URLs()), value, client.TTL(ttl))
@@ -252,7 +252,7 @@ func fill(t testing.TB, cluster *nodes.TestCluster, count int, ttl time.Duration
 func TestTheLargestGroupJoinsAgainAtOnce(t *testing.T) {
 	longTest(t)
 	cluster := testtools.StartNodes(t, 1, nodes.StableFlags()...)
-	// The margin has the clients give up after ten seconds, and leaves them minutes to return.
+	// The margin has the clients give up each lease after ten seconds, even without an outage, and leaves them minutes to return.
 	seen := fill(t, cluster, MaxMembers, 5*time.Minute, client.WithMargin(290*time.Second))
 	before := seen.last()
 

@@ -71,6 +71,34 @@ func TestAMemberThatJoinsAgainIsListedOnceAndNeverMissing(t *testing.T) {
 	})
 }
 
+func TestTheLargestGroupIsBackWithinTwoSeconds(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		members := w.connect(client.WithMargin(30 * time.Second))
+		for i := range MaxMembers {
+			join(t, members.Client, strconv.Itoa(i), client.TTL(time.Minute))
+			sleep(0)
+		}
+		seen := observe(t, w.connect().Client)
+		sleep(time.Second)
+		before := seen.last()
+
+		members.set(broken)
+		sleep(40 * time.Second)
+		members.set(healthy)
+		sleep(2 * time.Second)
+		seen.wantAlways(t, values(before)...)
+		rejoined := 0
+		for i, m := range seen.last().Members {
+			if m.Token > before.Members[i].Token {
+				rejoined++
+			}
+		}
+		if rejoined != MaxMembers {
+			t.Errorf("%d of %d members have joined again", rejoined, MaxMembers)
+		}
+	})
+}
+
 func TestAMemberReturnsAfterAnyLoss(t *testing.T) {
 	for name, opts := range map[string][]client.Option{
 		"default": nil, "without retries": {client.WithoutRetry()}, "connect timeout": {client.WithConnectTimeout(time.Second)},
