@@ -149,7 +149,7 @@ even if the lease has long ended. You see up to 1,000 jobs whose keys you may re
   succeeded
   running
   unfinished  no success is recorded: it has failed, unless you may not see that it is running
-  started     with --at-most-once, which records no result
+  started     with --at-most-once, however it has ended
 
 'fencepost jobs' lists all such jobs. With --stale, the runs are left out.`,
 		RunE: env.connected(func(ctx context.Context, c *client.Client, args []string) error {

@@ -84,8 +84,9 @@ func PrintReruns(to io.Writer, jobs []Job) {
 	}
 }
 
-const rerunAdvice = `To rerun a failed job after its period, replace --once-per and --once-zone as below, or its next
-run is skipped. See docs/guide/recipes.md#run-it-again-by-hand.
+const rerunAdvice = `To rerun a failed job by hand, give --once-for as below, in place of --once-per and --once-zone.
+A plain rerun can count for the next period, whose run is then skipped.
+See docs/guide/recipes.md#run-it-again-by-hand.
 `
 
 // A Document is a job in JSON. Its times are in UTC and whole seconds, which jq can read.
