@@ -259,6 +259,7 @@ func TestJournalFilesAreUsedAgain(t *testing.T) {
 			if err := b.j.DeleteRange(1, i-trailing); err != nil {
 				t.Fatal(err)
 			}
+			b.j.making.Wait() // a goroutine that is so late that its file is in use again makes one file too many
 		}
 	}
 	close(done)
