@@ -9,6 +9,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"fencepost/cluster/internal/filelock"
 )
 
 // Identity says which node a data directory belongs to. It is made once, with the directory: a
@@ -83,7 +85,7 @@ func Open(path string) (*Dir, error) {
 func (d *Dir) File(name string) string { return filepath.Join(d.Path, name) }
 
 // Close unlocks the directory.
-func (d *Dir) Close() error { return d.lock.Close() }
+func (d *Dir) Close() error { return filelock.Close(d.lock) }
 
 // Identity reads node.json. A new directory is given one, for a node with this name.
 func (d *Dir) Identity(name string) (Identity, error) {

@@ -15,6 +15,7 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 
 	"fencepost/cluster/datadir"
+	"fencepost/cluster/internal/filelock"
 )
 
 // storedFiles are the files of a stopped node, open for reading only.
@@ -129,7 +130,7 @@ func (f *storedFiles) close() error {
 		errs = append(errs, f.bolt.Close())
 	}
 	if f.lock != nil {
-		errs = append(errs, f.lock.Close())
+		errs = append(errs, filelock.Close(f.lock))
 	}
 	return errors.Join(errs...)
 }

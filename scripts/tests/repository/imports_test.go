@@ -22,14 +22,15 @@ var layers = map[string][]string{
 	"fsm": {},
 
 	"cluster/internal/await":    {},
+	"cluster/internal/filelock": {},
 	"cluster/internal/latency":  {},
 	"cluster/internal/logcheck": {},
 	"cluster/internal/pipeline": {"cluster/internal/await"},
 
-	"cluster/datadir":   {},
+	"cluster/datadir":   {"cluster/internal/filelock"},
 	"cluster/certs":     {"internal/hangup"},
 	"cluster/transport": {"cluster/internal/await", "cluster/internal/latency", "cluster/internal/pipeline", "cluster/certs"},
-	"cluster/storage":   {"cluster/internal/await", "cluster/internal/latency", "cluster/internal/logcheck", "cluster/datadir", "fsm", "internal/noroom"},
+	"cluster/storage":   {"cluster/internal/await", "cluster/internal/filelock", "cluster/internal/latency", "cluster/internal/logcheck", "cluster/datadir", "fsm", "internal/noroom"},
 	"cluster/backup":    {"fsm", "internal/noroom"},
 	"cluster/recovery":  {"cluster/storage", "cluster/datadir", "fsm"},
 	"cluster/feed":      {"cluster/internal/await", "fsm"},

@@ -1,0 +1,6 @@
+package filelock
+
+import "os"
+
+// Only clients run on Windows, so no data directory is ever locked.
+func unlock(*os.File) {}
