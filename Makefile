@@ -97,7 +97,7 @@ clean: ## remove what the targets above made
 test-long: ## what -short skips or shrinks
 	GO=$(GO) scripts/test.sh long $(TESTFLAGS)
 
-test-repeat: ## repeat the tests of 'make test' under load, and list those that fail by chance (about 20 minutes; ROUNDS=3 CHEAP_ROUNDS=500)
+test-repeat: ## repeat the tests of 'make test' under load, and list those that fail by chance (about 15 minutes; ROUNDS=3 CHEAP_ROUNDS=500)
 	GO=$(GO) scripts/repeat.sh
 
 test-rest: ## what 'make test' leaves out: most tests with real processes, the simulator, the manual's commands, deployment, and tools
