@@ -68,6 +68,20 @@ func (c electorate) slowDown(n *nodes.Node) (heal func()) {
 	}
 }
 
+// restartAhead restarts the leader at once, and returns when it was killed. The quick follower then lacks
+// an entry, so only the leader and the slow follower can win.
+func (c electorate) restartAhead(leader, quick *nodes.Node) (killed time.Time) {
+	c.Pause(quick)
+	for i := range 2 { // the first may wait in the follower's socket
+		leader.Do("POST", fmt.Sprintf("/v1/leases/ahead%d-%d/acquire", i, time.Now().UnixNano()), `{"holder":"h","ttl_ms":3600000}`)
+	}
+	killed = time.Now()
+	c.Kill(leader)
+	c.Resume(quick)
+	c.Launch(leader)
+	return killed
+}
+
 // The followers are of the newest release, and then of this version.
 func TestP8_AProvenLeaderRestartsBesideASlowFollower(t *testing.T) {
 	forEach(t, []*version{releases[len(releases)-1], current}, func(t *testing.T, followers *version) {
@@ -92,9 +106,8 @@ func TestP8_AProvenLeaderRestartsBesideASlowFollower(t *testing.T) {
 			return now == leader && asked.Sub(firstGrant) > 10*time.Second
 		})
 
-		c.Kill(leader)
 		before := len(leader.Logs())
-		c.Launch(leader)
+		c.restartAhead(leader, c.Nodes[2])
 		c.awaitLeader(term)
 		if logs := leader.Logs()[before:]; strings.Contains(logs, "before its restart") {
 			t.Errorf("the restarted leader has abstained:\n%s", logs)
@@ -146,11 +159,10 @@ func (c electorate) killLeader() time.Duration {
 
 func (c electorate) restartBesideSlowFollower() time.Duration {
 	time.Sleep(11 * time.Second) // the leader proves itself
-	heal := c.slowDown(c.Follower())
+	followers := c.Followers()
+	heal := c.slowDown(followers[0])
 	leader, term := c.awaitLeader(0)
-	began := time.Now()
-	c.Kill(leader)
-	c.Launch(leader)
+	began := c.restartAhead(leader, followers[1])
 	c.awaitLeader(term)
 	outage := time.Since(began)
 	heal()
