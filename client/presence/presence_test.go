@@ -243,7 +243,10 @@ func TestAnEventFromBeforeTheReadBringsNobodyBack(t *testing.T) {
 
 func TestAnIdleGroupSendsNoMoreThanAWatchAndAHolder(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		observer, member, watcher, holder := w.connect(), w.connect(), w.connect(), w.connect()
+		observer := w.connect()
+		member := w.connect()
+		watcher := w.connect()
+		holder := w.connect()
 		observe(t, observer.Client)
 		join(t, member.Client, "a")
 		background(t, func(ctx context.Context) error {
