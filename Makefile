@@ -24,16 +24,11 @@ UNOPTIMIZED := k8s.io sigs.k8s.io go.etcd.io/etcd google.golang.org/grpc go.open
 	github.com/chromedp github.com/grafana github.com/go-git github.com/ProtonMail github.com/cloudflare/circl
 GOFLAGS += $(foreach library,$(UNOPTIMIZED),'-gcflags=$(library)/...=-dwarf=false -c=1 -N -l')
 
-# The profile is not named default.pgo: Go would then use it for tests too, and compile every package twice.
-PGO_PROFILE := cmd/fencepost/cpu.pgo
-# A first trial should not wait for the optimizer.
-run cluster kill-leaders docs: PGO_PROFILE := off
-
 # $(call suite,DIR) runs the Go tests of a suite. They fail, and don't skip, if a tool is missing.
 suite = FENCEPOST_TEST_TOOLS=all $(GO) test -C $(1) -tags suite -count 1 -timeout 60m $(TESTFLAGS)
 DATABASES := scripts/tests/databases
 
-THREE_NODES := $(filter bench bench-peers overload soak fleet pgo,$(MAKECMDGOALS))
+THREE_NODES := $(filter bench bench-peers overload soak fleet,$(MAKECMDGOALS))
 ifneq ($(and $(THREE_NODES),$(filter-out 3,$(NODES))),)
 $(warning NODES=$(NODES) does not apply to: $(THREE_NODES))
 endif
@@ -70,7 +65,7 @@ ci: ## what CI runs: samples of all suites but overload, fleet, soak and kubelet
 
 # -buildvcs=false makes a clone and a source archive of one commit give the same bytes.
 build: ## build bin/fencepost
-	$(GO) build -trimpath -buildvcs=false -pgo=$(PGO_PROFILE) -ldflags='-s -X main.sourceCommit=$(SOURCE_COMMIT)' -o $(BIN) ./cmd/fencepost
+	$(GO) build -trimpath -buildvcs=false -ldflags='-s -X main.sourceCommit=$(SOURCE_COMMIT)' -o $(BIN) ./cmd/fencepost
 
 source-commit: # for scripts/version.sh
 	@echo '$(SOURCE_COMMIT)'
@@ -231,9 +226,6 @@ bench-peers: build ## all four clients beside ZooKeeper and etcd, as Markdown ta
 	exec env -u GOFLAGS GO=$(GO) bin/peers/peers $(BENCHFLAGS)
 
 ### Release
-
-pgo: build ## record a new CPU profile, by which the compiler optimizes 'make build' (two minutes)
-	scripts/pgo.sh
 
 deb: build ## a Debian package of bin/fencepost, in dist/
 	scripts/deb.sh $(BIN)

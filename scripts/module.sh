@@ -37,7 +37,7 @@ rename() {
       s{(require[ =])\Q$ENV{OLD}\E((?:/integrations)?[@ ]v0)}{$1$ENV{NEW}$2}g;
       s{(replace[ =])\Q$ENV{OLD}\E((?:/integrations)?(?: =>|=))}{$1$ENV{NEW}$2}g'
   grep -rlFZ --include='*.go' --exclude='*.pb.go' "\"$new/" . | xargs -0 gofmt -w
-  echo "The module is $new now. Look at 'git diff', run 'make pgo test', and commit with integrations/go.work."
+  echo "The module is $new now. Look at 'git diff', run 'make test', and commit with integrations/go.work."
 }
 
 release() {
