@@ -28,16 +28,23 @@ final class FakeNode implements AutoCloseable {
     private final SSLContext tls;
     private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"));
     private final Queue<Socket> sockets = new ConcurrentLinkedQueue<>();
+    private final CompletableFuture<Void> acceptingEnded = new CompletableFuture<>();
 
     FakeNode(SSLContext tls) throws IOException {
         this.tls = tls;
-        start(() -> {
+        start(this::accept);
+    }
+
+    private void accept() throws IOException {
+        try {
             while (true) {
                 Socket socket = listener.accept();
                 sockets.add(socket);
                 start(() -> serve(socket));
             }
-        });
+        } finally {
+            acceptingEnded.complete(null);
+        }
     }
 
     BaseUrl url() {
@@ -88,6 +95,7 @@ final class FakeNode implements AutoCloseable {
     @Override
     public void close() throws IOException {
         listener.close();
+        acceptingEnded.join(); // until that thread wakes, the port takes connections, and one may be served
         gate.complete(null);
         closeConnections();
     }
