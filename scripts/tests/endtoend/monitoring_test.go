@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -71,4 +73,28 @@ func TestMetricsOfARealNode(t *testing.T) {
 	if t.Failed() {
 		t.Log(text)
 	}
+}
+
+// Raft updates these gauges only on a leader.
+func TestAFormerLeaderReportsNoStaleGauges(t *testing.T) {
+	t.Parallel()
+	c := testtools.StartStable(t)
+	former, next, removed := c.Leader(), c.Followers()[0], c.Followers()[1]
+	c.API.Acquire("db", time.Minute)
+	gauges := regexp.MustCompile(`(?m)^# TYPE fencepost_(raft_\w+|spare_voters) gauge$`)
+	gaugesOf := func(n *nodes.Node) []string { return gauges.FindAllString(string(n.Do("GET", "/metrics", "").Raw), -1) }
+	if got := gaugesOf(former); len(got) < 4 {
+		t.Fatalf("the leader has only %q", got)
+	}
+
+	for _, args := range [][]string{{"transfer", next.Name}, {"remove", removed.Name}} {
+		if code, _, stderr := cli.Run(t, "", append([]string{"cluster", "--endpoints", c.Endpoints()}, args...)...); code != cli.ExitDone {
+			t.Fatal(stderr)
+		}
+	}
+
+	if got := gaugesOf(former); len(got) > 0 {
+		t.Errorf("the former leader still has %q", got)
+	}
+	poll.Eventually(t, "the leader counts two", func() bool { return c.API.Metric(next, "fencepost_raft_peers") == 2 })
 }

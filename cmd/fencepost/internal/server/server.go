@@ -128,7 +128,7 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 	}
 	problems, stopWatching := watchProblems(node, cfg, opts.Access)
 	defer stopWatching()
-	opts.Gatherer = prometheus.Gatherers{node.Metrics(), raftMetrics, problems}
+	opts.Gatherer = prometheus.Gatherers{node.Metrics(), withoutStaleGauges(raftMetrics, node), problems}
 	server, handler, accepting := serverOf(l, node, wrap(node), cfg, opts)
 	defer handler.Close()
 	stopProbes, err := serveProbes(probeAddr, node, server)

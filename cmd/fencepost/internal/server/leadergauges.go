@@ -1,0 +1,30 @@
+package server
+
+import (
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+
+	"fencepost/cluster"
+)
+
+// leaderGauges are those that hashicorp/raft updates only while it leads.
+var leaderGauges = []string{
+	"fencepost_raft_peers",
+	"fencepost_raft_commitNumLogs",
+	"fencepost_raft_leader_dispatchNumLogs",
+	"fencepost_raft_leader_oldestLogAge",
+}
+
+// withoutStaleGauges leaves out leaderGauges while a node doesn't lead. They would keep their last values.
+func withoutStaleGauges(all prometheus.Gatherer, node *cluster.Node) prometheus.Gatherer {
+	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+		families, err := all.Gather()
+		if node.Status().IsLeader {
+			return families, err
+		}
+		isStale := func(family *dto.MetricFamily) bool { return slices.Contains(leaderGauges, family.GetName()) }
+		return slices.DeleteFunc(families, isStale), err
+	})
+}
