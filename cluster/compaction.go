@@ -25,11 +25,13 @@ type compactor struct {
 	cfg     *Config
 	machine *machine.Machine
 	metrics *metrics
+	propose proposeFunc
 }
 
 // compact takes a snapshot, after which Raft cuts the log. It does so after a number of entries, an
 // amount of log, or a time. Each snapshot writes the whole state, so the amount is at least three times
 // the last snapshot. On a full disk it does so at once, since that may make room.
+// It also replaces a deleted snapshot at once: without that, no follower that is far behind can catch up.
 //
 // Each snapshot comes at random after half to all of that. The nodes apply the same entries at the
 // same time, and would otherwise all be busy with a snapshot in the same second.
@@ -50,12 +52,17 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 		if !full && missed.count == 0 {
 			missed.next = time.Time{} // the pause after a snapshot on a full disk
 		}
-		if entries == 0 || !due && !old && !full || time.Now().Before(missed.next) {
+		deleted := mb.lacksOnlySnapshot()
+		wanted := deleted || entries > 0 && (due || old || full)
+		if !wanted || time.Now().Before(missed.next) {
 			continue
 		}
-		mean := bytes / entries
+		if deleted {
+			c.prepareReplacement(ctx)
+		}
+		mean := bytes / max(entries, 1)
 		if lastEntries == 0 { // bytes has all of the log that there was when the node started
-			mean = bytes / max(entries, kept)
+			mean = bytes / max(entries, kept, 1)
 		}
 		keep := trailing(c.cfg.TrailingEntries, max(c.cfg.TrailingBytes, state), mean)
 		if full {
@@ -83,6 +90,13 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 		last, lastEntries, lastBytes, early = began, nowEntries, nowBytes, 1+rand.Float64()
 		c.cfg.Logger.Debug("took a snapshot", "entries", entries, "bytes", bytes, "took", time.Since(began))
 	}
+}
+
+// prepareReplacement has a leader commit a command. Raft takes no snapshot unless one has followed the
+// node's start and the last change of the members, and an idle cluster may never have one.
+func (c *compactor) prepareReplacement(ctx context.Context) {
+	c.cfg.Logger.Warn("the newest snapshot was deleted: taking another")
+	_, _ = c.propose(ctx, time.Now(), c.machine.Tick()) // a follower can't, and its snapshot may not need it
 }
 
 // trailing is how many entries stay behind a snapshot, given their mean size.

@@ -30,6 +30,7 @@
 //	standins.go          what a simulation has in place of disk, network and clock
 //	compaction.go        snapshots, and how much of the log stays behind them
 //	slowdisk.go          reporting a slow disk, committing without it, and retrying a full one
+//	lostfiles.go         reporting files that were deleted under it
 //
 // Leading:
 //

@@ -88,7 +88,7 @@ func (rp *reporter) PeerStatus() PeerStatus {
 	}
 	f.Boot, f.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.monitor.LeaderCheck())
 	mb := rp.life.member.Load()
-	f.Problem = cmp.Or(verdict.problem, rp.copies.notices.get(id.ID), slowDiskProblem(mb), verdict.abstention)
+	f.Problem = cmp.Or(rp.files.problem(), verdict.problem, rp.copies.notices.get(id.ID), slowDiskProblem(mb), verdict.abstention)
 	for _, m := range id.Bootstrap {
 		f.Members = append(f.Members, m.ID)
 	}

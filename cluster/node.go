@@ -142,7 +142,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.copies = newCopyGuard(cfg, id, life, notices)
 	n.report = &reporter{
 		cfg: cfg, identity: id, life: life, machine: m, lead: lead, copies: n.copies, addresses: n.addresses,
-		condition: n.quotas.condition, started: time.Now(),
+		condition: n.quotas.condition, started: time.Now(), files: &lostFiles{life: life, log: cfg.Logger},
 	}
 	n.rule = &eligibility{cfg: cfg, identity: id, life: life, addresses: n.addresses, copies: n.copies}
 	n.report.rule = n.rule
@@ -323,10 +323,11 @@ func (n *Node) startMembershipLoops(mb *member) {
 	}
 }
 
-// startStorageLoops starts what compacts the log, reports a slow disk, and retries a full one.
+// startStorageLoops starts what compacts the log, reports lost files and a slow disk, and retries a full one.
 func (n *Node) startStorageLoops(mb *member) {
-	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics}
+	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics, propose: n.proposer.propose}
 	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
+	n.wg.Go(func() { n.report.files.watch(n.life.closed, mb) })
 	n.wg.Go(func() { logSlowDisk(n.life.closed, mb, n.cfg.Logger) })
 	n.wg.Go(func() { mb.retryFullDisk(n.life.closed) })
 }

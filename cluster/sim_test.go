@@ -362,6 +362,8 @@ func (s *sim) sameEverywhere() {
 type simSnapshots struct {
 	mu   sync.Mutex // guards last
 	last *raft.InmemSnapshotStore
+
+	hang atomic.Pointer[chan struct{}] // List waits for it; nil: it doesn't
 }
 
 func newSimSnapshots() *simSnapshots { return &simSnapshots{last: raft.NewInmemSnapshotStore()} }
@@ -372,7 +374,12 @@ func (s *simSnapshots) latest() *raft.InmemSnapshotStore {
 	return s.last
 }
 
-func (s *simSnapshots) List() ([]*raft.SnapshotMeta, error) { return s.latest().List() }
+func (s *simSnapshots) List() ([]*raft.SnapshotMeta, error) {
+	if hang := s.hang.Load(); hang != nil {
+		<-*hang
+	}
+	return s.latest().List()
+}
 
 func (s *simSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return s.latest().Open(id)

@@ -29,6 +29,7 @@ type reporter struct {
 	addresses *addresses
 	monitor   *peers.Monitor
 	rule      *eligibility
+	files     *lostFiles
 
 	replayed   atomic.Bool            // see caughtUp
 	unresolved atomic.Pointer[error]  // why it waits for a name of its own; nil: it doesn't

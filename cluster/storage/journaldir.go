@@ -76,6 +76,7 @@ const zeroBytes = 16 << 10
 // make writes all blocks of the file, so that no write to it has to wait for the file system's own
 // journal, or can find the disk full.
 func (d journalDir) make(id uint32) (blockFile, error) {
+	remakeDataDir(d.path)
 	f, err := os.OpenFile(d.file(id), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
@@ -93,7 +94,12 @@ func (d journalDir) make(id uint32) (blockFile, error) {
 	return diskFile{f}, nil
 }
 
-func (d journalDir) remove(id uint32) error { return os.Remove(d.file(id)) }
+func (d journalDir) remove(id uint32) error {
+	if err := os.Remove(d.file(id)); !leadsNowhere(err) {
+		return err
+	}
+	return nil
+}
 
 func (d journalDir) removeUnlisted(list []listed) error {
 	keep := make(map[string]bool)

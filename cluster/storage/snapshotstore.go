@@ -58,6 +58,7 @@ func tryNewFile(dir string) error {
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	remakeDataDir(filepath.Dir(s.dir)) // Raft would make it, too, but for all users to read
 	sink, err := s.SnapshotStore.Create(version, index, term, c, cIndex, trans)
 	if err != nil {
 		s.clear()

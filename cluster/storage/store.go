@@ -43,11 +43,14 @@ type Store struct {
 	watched *watchedStore
 	bolt    *raftboltdb.BoltStore // nil: on simulated disks
 	journal *journal              // the same
+
+	dir      string   // "": on simulated disks
+	boltFile *os.File // bolt's own
 }
 
 // Open opens the files of a data directory, and refuses those that have lost anything.
 func Open(o Options) (*Store, error) {
-	bolt, err := openLog(o)
+	bolt, boltFile, err := openLog(o)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +58,7 @@ func Open(o Options) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open snapshot store: %w", err), bolt.Close())
 	}
-	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit), bolt: bolt}
+	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit), bolt: bolt, dir: o.Dir.Path, boltFile: boltFile}
 	values := &checksumStore{bolt, s.disk}
 	files := &storedFiles{dir: o.Dir.Path, id: o.Identity, bolt: bolt}
 	if s.journal, err = readJournal(journalDir{o.Dir.Path, os.O_RDWR, files.value, values.Set}, journalBytes); err != nil {
@@ -156,26 +159,29 @@ func (s *Store) Close() error {
 }
 
 // openLog opens raft.db, and refuses one that is damaged or another node's.
-func openLog(o Options) (*raftboltdb.BoltStore, error) {
+func openLog(o Options) (bolt *raftboltdb.BoltStore, file *os.File, err error) {
 	path := o.Dir.File("raft.db")
 	if err := checkPages(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, adviseWipe(err)
+		return nil, nil, adviseWipe(err)
 	}
-	var bolt *raftboltdb.BoltStore
-	err := catchPanic(func() (err error) {
+	open := func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
+		file, err = os.OpenFile(name, flag, mode)
+		return file, err
+	}
+	err = catchPanic(func() (err error) {
 		bolt, err = raftboltdb.New(raftboltdb.Options{
 			Path:        path,
-			BoltOptions: &bbolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType},
+			BoltOptions: &bbolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, OpenFile: open},
 		})
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("open log store: %w", err)
+		return nil, nil, fmt.Errorf("open log store: %w", err)
 	}
 	if err := claimLog(bolt, o); err != nil {
-		return nil, errors.Join(err, bolt.Close())
+		return nil, nil, errors.Join(err, bolt.Close())
 	}
-	return bolt, nil
+	return bolt, file, nil
 }
 
 // logOwner is the key in the stable store that has the id of the node that made

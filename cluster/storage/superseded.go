@@ -37,10 +37,23 @@ func (s *Store) dropIfSuperseded(snapshot *raft.SnapshotMeta) error {
 type newestSnapshot struct {
 	raft.SnapshotStore
 	meta atomic.Pointer[raft.SnapshotMeta]
+
+	stored atomic.Pointer[raft.SnapshotMeta] // the newest that was opened or written; only ID and Index are set for sure
+}
+
+func (n *newestSnapshot) noteStored(meta *raft.SnapshotMeta) {
+	for {
+		if old := n.stored.Load(); old != nil && old.Index > meta.Index || n.stored.CompareAndSwap(old, meta) {
+			return
+		}
+	}
 }
 
 func (n *newestSnapshot) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, data, err := n.SnapshotStore.Open(id)
+	if err == nil {
+		n.noteStored(meta)
+	}
 	for err == nil {
 		if old := n.meta.Load(); old != nil && old.Index >= meta.Index || n.meta.CompareAndSwap(old, meta) {
 			break
@@ -69,6 +82,7 @@ func (k orderedSink) Close() error {
 	if err := k.SnapshotSink.Close(); err != nil {
 		return err
 	}
+	k.newest.noteStored(&raft.SnapshotMeta{ID: k.ID(), Index: k.index})
 	if newest := k.newest.meta.Load(); newest != nil && newest.Index > k.index {
 		return fmt.Errorf("snapshot %d has arrived meanwhile, and replaces it", newest.Index)
 	}

@@ -29,6 +29,7 @@ func (m *Monitor) Problems(own Settings) (problems []string) {
 	voters, reached := f.countVoters()
 	switch {
 	case reached <= voters/2 && voters > 0:
+		problems = f.emptiedProblems(voters)
 	case time.Since(f.since) < own.ElectionTime:
 		return nil
 	case voters == 0:
@@ -98,6 +99,33 @@ func (f *findings) countVoters() (voters, reached int) {
 		}
 	}
 	return voters, reached
+}
+
+// emptiedProblems points to recovery if so many voters run without their data that the others are no majority.
+func (f *findings) emptiedProblems(voters int) []string {
+	var names []string
+	for _, m := range f.others() {
+		if name, emptied := f.emptyNodeFor(m); emptied && m.Voter && f.locateError(m) != nil {
+			names = append(names, name)
+		}
+	}
+	if voters-len(names) > voters/2 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%d of %d voters run without their data (%s), so no leader can be elected. Keep this node's data. "+
+		"If their disks are only missing or not mounted, bring those back. If their data is lost for good, follow docs/operations/recovery.md: "+
+		"writes that the surviving node doesn't have are lost, and all leases end", len(names), voters, strings.Join(names, ", "))}
+}
+
+// emptyNodeFor finds a node without a cluster that has a member's name or Raft address.
+func (f *findings) emptyNodeFor(m Member) (name string, found bool) {
+	for c, r := range f.results {
+		isEmpty := c.kind == askStatus && r.ok() && r.status.ClusterID == ""
+		if isEmpty && (r.status.Name == m.Name || r.status.RaftAddr == m.RaftAddr) {
+			return r.status.Name, true
+		}
+	}
+	return "", false
 }
 
 // memberProblem explains a member that does not answer Raft.

@@ -336,8 +336,9 @@ func (d *disk) termAt(index uint64) uint64 {
 
 // snapshot is one that was written whole.
 type snapshot struct {
-	meta raft.SnapshotMeta
-	data []byte
+	meta    raft.SnapshotMeta
+	data    []byte
+	deleted bool
 }
 
 // Create begins a snapshot, which is there once it is closed.
@@ -351,8 +352,9 @@ func (m *mounted) List() (all []*raft.SnapshotMeta, err error) {
 	m.d.mu.Lock()
 	defer m.d.mu.Unlock()
 	for _, s := range slices.Backward(m.d.snapshots) {
-		meta := s.meta
-		all = append(all, &meta)
+		if meta := s.meta; !s.deleted {
+			all = append(all, &meta)
+		}
 	}
 	return all, nil
 }
@@ -361,7 +363,7 @@ func (m *mounted) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m.d.mu.Lock()
 	defer m.d.mu.Unlock()
 	for _, s := range m.d.snapshots {
-		if s.meta.ID == id {
+		if s.meta.ID == id && !s.deleted {
 			meta := s.meta
 			return &meta, io.NopCloser(bytes.NewReader(s.data)), nil
 		}

@@ -71,6 +71,7 @@ type inspector struct {
 	applying   atomic.Bool        // the state machine is at an entry
 	readStalls chan time.Duration // for the next reader of the log
 	compact    chan struct{}      // buffer of one: see compactSoon
+	snapshot   func()             // has Raft take one now
 }
 
 // find ignores what a process does after its crash.
@@ -102,12 +103,13 @@ func (in *inspector) Started(r *raft.Raft) {
 		return false
 	}))
 	go in.watch(r)
+	in.snapshot = func() { _ = r.Snapshot().Error() } // there may be nothing new
 	if in.w.shortLogs {
-		go in.compactOften(r)
+		go in.compactOften()
 	}
 }
 
-func (in *inspector) compactOften(r *raft.Raft) {
+func (in *inspector) compactOften() {
 	rng := in.w.newRand()
 	for in.life.Err() == nil {
 		select {
@@ -116,7 +118,7 @@ func (in *inspector) compactOften(r *raft.Raft) {
 		case <-in.life.Done():
 			return
 		}
-		_ = r.Snapshot().Error() // there may be nothing new
+		in.snapshot()
 	}
 }
 
@@ -195,10 +197,7 @@ func (in *inspector) checkRaft(r *raft.Raft, cache *storedMembers) error {
 	if applied, last := r.AppliedIndex(), r.LastIndex(); last < applied {
 		return fmt.Errorf("has applied entry %d, and believes that its log ends at %d", applied, last)
 	}
-	var snapshot raft.SnapshotMeta
-	if all, _ := in.List(); len(all) > 0 {
-		snapshot = *all[0]
-	}
+	snapshot := in.d.newestSnapshot().meta
 	have := r.GetConfiguration().Configuration().Servers
 	want := snapshot.Configuration.Servers
 	for _, index := range slices.Backward(in.w.written.memberChanges()) {

@@ -42,6 +42,7 @@ var loneFaults = []fault{
 	{"a leader behind a firewall gives way", 2, firewallLeader},
 	{"all restart, and DNS is late", 1, restartWithLateDNS},
 	{"two nodes swap their addresses", 2, swapAddresses},
+	{"the snapshots of all nodes are deleted", 2, deleteSnapshots},
 }
 
 func moveOne(w *world, r *rand.Rand) bool { return w.move(r, w.victims(r)[:1]) }

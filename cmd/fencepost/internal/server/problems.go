@@ -79,7 +79,7 @@ func (m *problemMetrics) Collect(ch chan<- prometheus.Metric) {
 		hasProblem[member.Name] = hasProblem[member.Name] || member.Problem != ""
 	}
 	for name, problem := range hasProblem {
-		send("fencepost_member_problem", "1 while this node knows that a member needs a repair, such as for a wrong address, a copy, another member list or a slow disk.",
+		send("fencepost_member_problem", "1 while this node knows that a member needs a repair, such as for deleted files, a wrong address, a copy, another member list or a slow disk.",
 			problem, prometheus.Labels{"member": name})
 	}
 

@@ -1,0 +1,209 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func missing(s *Store) string {
+	files, snapshot := s.Missing()
+	return fmt.Sprint(files, snapshot)
+}
+
+const nothingMissing = "[] false"
+
+func removeAll(pattern string) func(dir string) error {
+	return func(dir string) error {
+		paths, err := filepath.Glob(filepath.Join(dir, pattern))
+		if len(paths) == 0 {
+			return fmt.Errorf("nothing matches %s", pattern)
+		}
+		for _, path := range paths {
+			err = errors.Join(err, os.RemoveAll(path))
+		}
+		return err
+	}
+}
+
+func TestP9_AnOpenStoreFindsWhatIsMissing(t *testing.T) {
+	const everything = "[node.json raft.db raft.journal*] true"
+	for name, c := range map[string]struct {
+		change func(dir string) error
+		want   string
+	}{
+		"all files":           {removeAll("*"), everything},
+		"the directory":       {os.RemoveAll, everything},
+		"the identity":        {removeAll("node.json"), "[node.json] false"},
+		"the term and vote":   {removeAll("raft.db"), "[raft.db] false"},
+		"the journal":         {removeAll("raft.journal1"), "[raft.journal*] false"},
+		"its next, empty one": {removeAll("raft.journal2"), "[raft.journal*] false"},
+		"all snapshots":       {removeAll("snapshots"), "[] true"},
+		"a snapshot's state":  {removeAll("snapshots/*/state.bin"), "[] true"},
+		"its meta data":       {removeAll("snapshots/*/meta.json"), "[] true"},
+		"its checksum":        {removeAll("snapshots/*/meta.sum"), nothingMissing},
+		"moved":               {func(dir string) error { return os.Rename(dir, dir+".old") }, everything},
+		"moved, with a link": {func(dir string) error {
+			return errors.Join(os.Rename(dir, dir+".new"), os.Symlink(dir+".new", dir))
+		}, nothingMissing},
+		"replaced by a file": {func(dir string) error {
+			return errors.Join(os.RemoveAll(dir), os.WriteFile(dir, nil, 0o600))
+		}, everything},
+		"replaced by a copy": {func(dir string) error {
+			return errors.Join(os.Rename(dir, dir+".old"), os.CopyFS(dir, os.DirFS(dir+".old")))
+		}, "[raft.db raft.journal*] false"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := newDir(t, "n1")
+			s := mustOpen(t, dir)
+			defer s.Close()
+			compact(t, s, 1, 20)
+			if got := missing(s); got != nothingMissing {
+				t.Fatalf("before: %s", got)
+			}
+
+			if err := c.change(dir); err != nil {
+				t.Fatal(err)
+			}
+
+			if got := missing(s); got != c.want {
+				t.Errorf("got %s, want %s", got, c.want)
+			}
+		})
+	}
+}
+
+// compact appends entries, the last one to a further file, takes a snapshot, and frees the files before.
+func compact(t *testing.T, s *Store, first, last uint64) {
+	t.Helper()
+	appendWrites(t, s, first, last-1)
+	if err := s.journal.rotate(); err != nil {
+		t.Fatal(err)
+	}
+	s.journal.making.Wait()
+	appendWrites(t, s, last, last)
+	snapshot(t, s, last)
+	if err := s.DeleteRange(1, last-1); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestOnlyASnapshotThatIsNeededIsMissing(t *testing.T) {
+	dir := newDir(t, "n1")
+	s := mustOpen(t, dir)
+	defer s.Close()
+	deleteAndWant := func(pattern, want string) {
+		t.Helper()
+		if err := removeAll(pattern)(dir); err != nil {
+			t.Fatal(err)
+		}
+		if got := missing(s); got != want {
+			t.Errorf("without %s: got %s, want %s", pattern, got, want)
+		}
+	}
+	appendWrites(t, s, 1, 10)
+	snapshot(t, s, 5)
+	deleteAndWant("snapshots/2-5-*", nothingMissing) // the log is whole
+
+	snapshot(t, s, 15)
+	deleteAndWant("snapshots/2-15-*", "[] true") // it came from the leader, and the log ends before it
+
+	compact(t, s, 11, 20)
+	compact(t, s, 21, 30)
+	deleteAndWant("snapshots/2-20-*", nothingMissing)
+
+	compact(t, s, 31, 40)
+	deleteAndWant("snapshots/2-40-*", "[] true") // the one before doesn't reach the log
+
+	snapshot(t, s, 40)
+	deleteAndWant("snapshots/2-30-*", nothingMissing)
+}
+
+func TestASnapshotFromBeforeTheStartIsMissed(t *testing.T) {
+	dir := killedDir(t)
+	s := mustOpen(t, dir)
+	defer s.Close()
+	all, err := s.Snapshots.List()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, state, err := s.Snapshots.Open(all[0].ID) // as Raft does
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if err := errors.Join(state.Close(), removeAll("snapshots")(dir)); err != nil {
+		t.Fatal(err)
+	}
+
+	if got := missing(s); got != "[] true" {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestCompactionMissesNothing(t *testing.T) {
+	s := mustOpen(t, newDir(t, "n1"))
+	defer s.Close()
+	done, found := make(chan struct{}), make(chan string)
+	go func() {
+		got := nothingMissing
+		for ended := false; !ended && got == nothingMissing; got = missing(s) {
+			select {
+			case <-done:
+				ended = true
+			default:
+			}
+		}
+		found <- got
+	}()
+
+	for round := range uint64(4) {
+		compact(t, s, 10*round+1, 10*round+10)
+	}
+	close(done)
+
+	if got := <-found; got != nothingMissing {
+		t.Errorf("got %s", got)
+	}
+}
+
+// A journal file that is removed while a look is under way is closed first.
+func TestAClosedFileIsNotUnlinked(t *testing.T) {
+	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(f.Close(), os.Remove(f.Name())); err != nil {
+		t.Fatal(err)
+	}
+	if isUnlinked(f) {
+		t.Error("it counts as lost")
+	}
+}
+
+func TestAStoreGoesOnWithoutItsDirectory(t *testing.T) {
+	for name, write := range map[string]func(*testing.T, *Store){
+		"a snapshot":     func(t *testing.T, s *Store) { snapshot(t, s, 1) },
+		"a journal file": func(t *testing.T, s *Store) { compact(t, s, 1, 10) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := newDir(t, "n1")
+			s := mustOpen(t, dir)
+			defer s.Close()
+			if err := os.RemoveAll(dir); err != nil {
+				t.Fatal(err)
+			}
+
+			write(t, s)
+
+			if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
+				t.Errorf("the new directory: %v, %v", info, err)
+			}
+			if err := s.journal.files.remove(0); err != nil {
+				t.Errorf("removing a file that is gone: %v", err)
+			}
+		})
+	}
+}

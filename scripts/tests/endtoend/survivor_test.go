@@ -1,0 +1,47 @@
+package endtoend
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"fencepost/scripts/testkit/cli"
+	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testtools"
+)
+
+func TestTheSurvivorOfTwoEmptiedNodesPointsToRecovery(t *testing.T) {
+	t.Parallel()
+	for _, restarted := range []bool{false, true} { // after a restart, it doesn't know the members' names
+		t.Run(fmt.Sprint("restarted=", restarted), func(t *testing.T) {
+			t.Parallel()
+			c := testtools.StartNodes(t, 3)
+			survivor := c.Nodes[2]
+			awaitProblem := func(want string) (status string) {
+				poll.Eventually(t, want, func() bool {
+					_, status, _ = cli.Run(t, "", "cluster", "status", "--endpoints", survivor.URL())
+					return strings.Contains(status, want)
+				})
+				return status
+			}
+			c.Kill(c.Nodes[0], c.Nodes[1])
+			if restarted {
+				c.Kill(survivor)
+				c.Launch(survivor)
+			}
+
+			deleteFiles(t, c.Nodes[0].Dir)
+			c.Launch(c.Nodes[0])
+			if status := awaitProblem("is node n1 with an empty data directory"); strings.Contains(status, "recovery") {
+				t.Errorf("n2 is only down:\n%s", status)
+			}
+
+			deleteFiles(t, c.Nodes[1].Dir)
+			c.Launch(c.Nodes[1])
+			status := awaitProblem("2 of 3 voters run without their data (n1, n2)")
+			if !strings.Contains(status, "docs/operations/recovery.md: writes that the surviving node doesn't have are lost") {
+				t.Errorf("no page or no warning in:\n%s", status)
+			}
+		})
+	}
+}
