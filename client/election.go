@@ -50,7 +50,7 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Lease, error) {
 	if err := e.stand(); err != nil {
 		return nil, fmt.Errorf("campaign for %s: %w", e.name, err)
 	}
-	l, err := e.campaign(ctx, value)
+	l, err := e.campaign(ctx, value, func(err error) bool { return lostPlace(err, Forever) || e.outlasts(err) })
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.campaigning = false
@@ -74,12 +74,12 @@ func (e *Election) stand() error {
 	return nil
 }
 
-func (e *Election) campaign(ctx context.Context, value string) (l *Lease, err error) {
+func (e *Election) campaign(ctx context.Context, value string, again func(error) bool) (l *Lease, err error) {
 	opts := append(slices.Clone(e.opts), Wait(Forever), Metadata(map[string]string{valueKey: value}))
 	loop := retry.Loop{Backoff: retry.DefaultBackoff()}
 	loop.Until(ctx, func() bool {
 		l, err = e.c.Acquire(ctx, e.name, opts...)
-		return !lostPlace(err, Forever) && !e.outlasts(err)
+		return !again(err)
 	})
 	return l, endedBy(ctx, err)
 }

@@ -24,7 +24,7 @@ const termPause = time.Second
 //   - When ctx ends, the lease is renewed until lead has returned, so lead can still write under [Lease.Context].
 //     Then Run resigns. It returns nil, unless lead has returned another error than that of its context.
 //
-// Run also returns if the cluster refuses the campaign, or the client is closed.
+// Run also returns if the cluster refuses the campaign, the client is closed, or [WithMargin] leaves nothing of the TTL.
 // It fails if this Election already leads, or is already campaigning.
 func (e *Election) Run(ctx context.Context, value string, lead func(context.Context, *Lease) error) error {
 	if err := e.stand(); err != nil {
@@ -56,9 +56,14 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 
 // term campaigns, leads and resigns. again says that another term should follow.
 func (e *Election) term(ctx context.Context, value string, lead func(context.Context, *Lease) error) (again bool, err error) {
-	l, err := e.campaign(ctx, value)
+	l, err := e.campaign(ctx, value, func(err error) bool {
+		return !marginTooLong(err) && (lostPlace(err, Forever) || e.outlasts(err))
+	})
 	if err != nil && ctx.Err() != nil {
 		return false, nil
+	}
+	if marginTooLong(err) {
+		return false, fmt.Errorf("campaign for %s: the client's margin must be shorter than the TTL: %w", e.name, err)
 	}
 	if err != nil {
 		return false, err
@@ -76,6 +81,10 @@ func (e *Election) term(ctx context.Context, value string, lead func(context.Con
 	err = lead(leaseContext{work, l}, l)
 	return ctx.Err() == nil && isAny(err, ErrUnavailable, ErrUnknown, ErrStale, ErrLost), err
 }
+
+// marginTooLong judges the error of an endless Acquire whose context lasts. That queues again
+// after a grant that came too late, unless none can come in time.
+func marginTooLong(err error) bool { return errors.Is(err, ErrLost) && !errors.Is(err, ErrClosed) }
 
 // isAny reports whether err matches any of the targets.
 func isAny(err error, targets ...error) bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -130,6 +131,11 @@ func TestRunEndsWithItsContextARefusalOrItsClient(t *testing.T) {
 		err = NewElection(c, "a//b").Run(within(t, time.Hour), "v", closeClient)
 		if refusal, ok := errors.AsType[*Error](err); !ok || refusal.Code != CodeInvalidRequest {
 			t.Errorf("a bad name: got %v", err)
+		}
+		wary, _ := connect(t, nodes, WithMargin(ttl))
+		err = NewElection(wary, "e", TTL(ttl)).Run(within(t, time.Minute), "v", closeClient)
+		if err == nil || !strings.Contains(err.Error(), "margin must be shorter than the TTL") {
+			t.Errorf("a margin as long as the TTL: got %v", err)
 		}
 		if err := NewElection(c, "e").Run(within(t, time.Hour), "v", closeClient); !errors.Is(err, ErrClosed) {
 			t.Errorf("a closed client: got %v", err)

@@ -84,7 +84,11 @@ func (m *member) acquire(ctx context.Context) (l *client.Lease, err error) {
 			l, err = m.client.Acquire(ctx, m.name, append(slices.Clone(m.opts), client.Wait(client.Forever))...)
 		}
 		// An endless wait returns ErrLost only if the client's margin leaves nothing of the TTL.
-		if err == nil || permanent(err) || errors.Is(err, client.ErrClosed) || errors.Is(err, client.ErrLost) {
+		if errors.Is(err, client.ErrLost) && !errors.Is(err, client.ErrClosed) {
+			err = fmt.Errorf("the client's margin must be shorter than the TTL: %w", err)
+			return true
+		}
+		if err == nil || permanent(err) || errors.Is(err, client.ErrClosed) {
 			return true
 		}
 		m.failures.warn(ctx, "joining the group failed, trying again", m.name, err)

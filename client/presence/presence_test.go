@@ -300,7 +300,7 @@ func TestErrorsThatNoRetryCanCure(t *testing.T) {
 			"invalid_request":   Join(ctx, c, "api/", "a"),
 			"TTL":               Join(ctx, c, "api", "a", client.TTL(0)),
 			"too_large":         Join(ctx, c, "api", strings.Repeat("a", 4096)),
-			"is lost":           Join(ctx, w.connect(client.WithMargin(time.Hour)).Client, "api", "a"),
+			"margin must be":    Join(ctx, w.connect(client.WithMargin(time.Hour)).Client, "api", "a"),
 			"closed":            Join(ctx, closed, "api", strings.Repeat("a", 4000)),
 			"group api/:":       lastError(ctx, c, "api/"),
 			"name must not be":  lastError(ctx, c, ""),
