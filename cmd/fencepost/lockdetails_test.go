@@ -14,6 +14,7 @@ import (
 	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -90,6 +91,12 @@ func TestLockRecordsHowARunEnded(t *testing.T) {
 		}
 		wantJobs(t, c.Endpoints(), "retry", exitDone, `retry +running .*s so far +-\n`)
 	})
+	t.Run("a first run at most once has its beginning", func(t *testing.T) {
+		patientLock(t, c, "first --once-for A --at-most-once", "echo began; exec sleep 600").Lines(1)
+		if job := listedJob(t, c, "first"); job.Began == "" || job.Ended != "" {
+			t.Errorf("got %+v", job)
+		}
+	})
 	t.Run("a success needs no further write", func(t *testing.T) {
 		proxy, via := proxyTo(t, c)
 		patientLock(t, c, "count --once-for A"+via, "true").WantExit(0)
@@ -161,6 +168,25 @@ func TestLockNeedsNoRoomForDetails(t *testing.T) {
 	}
 	if detailed[0] {
 		t.Errorf("the quota was never reached: %v", detailed)
+	}
+}
+
+// The quota has room for two plain records, as each run after the first needs, but not for details beside them.
+func TestDetailsLeaveRoomForTheNextRunAtMostOnce(t *testing.T) {
+	t.Parallel()
+	const plain = len(`j/once` + `j` + `application/json` +
+		`{"runs":[{"period":"2026-01-05T03:00:00Z","started":"2026-01-05T03:00:00.123456789Z","holder":"h","token":100,"state":"started"}]}`)
+	const overhead = 64 // of a key
+	c := testtools.StartNodes(t, 1, "--max-data-bytes", strconv.Itoa(2*plain+overhead))
+	const job = "j --once-per 1s --at-most-once --holder h"
+	onceWant(t, patientLock(t, c, job, "echo ran"), 0, "ran", "")
+	poll.Eventually(t, "the job runs in a later period", func() bool {
+		l := patientLock(t, c, job, "echo ran")
+		l.WantExit(0)
+		return len(l.Written()) > 0
+	})
+	if job := listedJob(t, c, "j"); job.Began != "" {
+		t.Errorf("the quota was never reached: %+v", job)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"fencepost/client"
 	"fencepost/internal/rundetails"
 )
 
@@ -31,8 +32,27 @@ func (k *lock) describe(d rundetails.Details) {
 	}
 }
 
-// noteEnd stores the details of a run whose state doesn't change. They are only for people, so a failure is ignored.
-func (k *lock) noteEnd() {
+// begin is [client.OnceTurn.Begin], and notes the time.
+//
+// The quota counts a write on top of the value that it replaces. So details that fit on top of a record leave
+// room for the next run's write. The first run of an at-most-once job has no record below it, not even a trial
+// write, so it adds its details afterwards.
+func (k *lock) begin(ctx context.Context, l *client.Lease) (client.OnceRun, bool, error) {
+	details := rundetails.Details{Began: recordTime(time.Now())}
+	if !k.Once.AtMostOnce || rundetails.Of(k.turn).Stored != nil {
+		k.describe(details)
+		return k.turn.Begin(ctx, l)
+	}
+	run, due, err := k.turn.Begin(ctx, l)
+	if err == nil && due {
+		k.describe(details)
+		k.noteDetails()
+	}
+	return run, due, err
+}
+
+// noteDetails stores the details of a run whose state doesn't change. They are only for people, so a failure is ignored.
+func (k *lock) noteDetails() {
 	if k.turn == nil {
 		return
 	}

@@ -9,7 +9,7 @@ import (
 
 // noteLimits keep lock brief when it writes what is only for people: how a run has ended, or that it could not start.
 type noteLimits struct {
-	end     time.Duration // of noting a run's end, which delays the release
+	end     time.Duration // of noting a run's details, which delays its start or the release
 	step    time.Duration // of each step of recording a failed start
 	ttl     time.Duration // of a failed start's lease: other machines wait so long if we die with it
 	release time.Duration // of releasing that lease

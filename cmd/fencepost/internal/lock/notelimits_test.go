@@ -78,7 +78,7 @@ func TestANoteThatHangsDelaysTheReleaseByASecond(t *testing.T) {
 
 		ended := time.Now()
 		k.describe(ending(ended, 0))
-		k.noteEnd()
+		k.noteDetails()
 		k.release(l, releaseBound)
 		held, _ := node.cluster.Held()
 		if took := time.Since(ended); !node.hung.Load() || took != time.Second || held != 0 || stderr.text.Len() > 0 {

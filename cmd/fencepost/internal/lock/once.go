@@ -13,7 +13,6 @@ import (
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/cmd/fencepost/internal/exit"
-	"fencepost/internal/rundetails"
 )
 
 const (
@@ -45,8 +44,7 @@ func (k *lock) runOnce(ctx context.Context, c *client.Client) error {
 	}
 	bounded, cancel := context.WithTimeout(ctx, k.Timeout)
 	defer cancel()
-	k.describe(rundetails.Details{Began: recordTime(time.Now())})
-	run, due, err := turn.Begin(bounded, l)
+	run, due, err := k.begin(bounded, l)
 	if err != nil || !due {
 		k.release(l, releaseBound)
 		return k.notRun(run, err)
@@ -118,11 +116,11 @@ func (k *lock) tellFailure(status syscall.WaitStatus) {
 // command got it too, and many exit with 0 then, with their work half done.
 func (k *lock) record(ctx context.Context, turn *client.OnceTurn, l *client.Lease) error {
 	if k.Once.AtMostOnce {
-		k.noteEnd()
+		k.noteDetails()
 		return nil
 	}
 	if ctx.Err() != nil {
-		k.noteEnd()
+		k.noteDetails()
 		return exit.With(ExitNotRecorded, errors.New("the command was asked to end, so its run is not recorded, and may be repeated"))
 	}
 	extension, endExtension := context.WithCancel(l.Context())

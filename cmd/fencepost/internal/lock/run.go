@@ -140,7 +140,7 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	if err != nil {
 		err = cannotRun(err)
 		k.describe(rundetails.Details{NotStarted: reasonOf(err)})
-		k.noteEnd()
+		k.noteDetails()
 		k.release(l, releaseBound)
 		return err
 	}
@@ -158,7 +158,7 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	if recording {
 		result = record()
 	} else if lost == nil {
-		k.noteEnd()
+		k.noteDetails()
 	}
 	switch {
 	case left != nil:
