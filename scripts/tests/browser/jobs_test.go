@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"regexp"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"fencepost/client"
 	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/nodes"
+	"fencepost/scripts/testkit/testtools"
 	"fencepost/scripts/tests/browser"
 )
 
@@ -85,9 +87,10 @@ func TestWebPageListsJobs(t *testing.T) {
 func TestWebPageSaysWhyAJobFailed(t *testing.T) {
 	b := browser.Start(t)
 	c := start(t, nodes.Config{Count: 1})
+	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+c.Endpoints())
 	lock := func(lease string, command ...string) *cli.Lock {
 		flags := []string{lease, "--once-per=24h", "--once-zone=Asia/Kathmandu", "--ttl=10m", "--timeout=2m", "--"}
-		return cli.LockAt(t, c.TestCluster, append(flags, command...)...)
+		return cli.StartLock(t, testtools.PatientProgram(t), env, append(flags, command...)...)
 	}
 	lock("a", "/no/such/job").WantExit(127)
 	crashed := lock("b", "sh", "-c", "echo $FENCEPOST_PERIOD; kill -KILL $$")

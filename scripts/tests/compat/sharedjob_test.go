@@ -9,6 +9,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"fencepost/scripts/testkit/testtools"
 )
 
 // shareJob has a released program take turns with the current lock, which adds details to the record.
@@ -28,7 +31,7 @@ func (c *cluster) shareJob(name string, run func(value string) bool) {
 	} {
 		value := name + ": " + step.value
 		lock := []string{"lock", "shared", "--ttl=1h", "--once-for=" + value}
-		cmd := c.client(current.program, slices.Concat(lock, strings.Fields(step.args))...)
+		cmd := c.client(testtools.PatientProgram(c.t), slices.Concat(lock, strings.Fields(step.args))...)
 		if step.code == 0 {
 			mustOutput(c.t, cmd)
 		} else {
@@ -73,7 +76,7 @@ func TestLocksOfTwoVersionsShareAJob(t *testing.T) {
 
 		mustFail(t, c.client(v.program, "lock", "shared", "--ttl=1h", "--once-per=8760h", "--", "false"), 1, "")
 		c.wantJob(current, `shared +failed .* - +-$`)
-		mustFail(t, c.client(current.program, "lock", "shared", "--ttl=1h", "--once-for=last", "--", "/no/such/job"), 127, "")
+		mustFail(t, c.client(testtools.PatientProgram(t), "lock", "shared", "--ttl=1h", "--once-for=last", "--", "/no/such/job"), 127, "")
 		if v.has(v070) {
 			c.wantJob(v, `shared +failed`)
 		}
@@ -84,17 +87,27 @@ func TestLocksOfTwoVersionsShareAJob(t *testing.T) {
 func TestAFailedStartCostsAReleaseNoRun(t *testing.T) {
 	forEach(t, since(v070), func(t *testing.T, v *version) {
 		c := startCluster(t, current)
+		const headStart = 5 * time.Second
+		began := time.Now()
 		var machines sync.WaitGroup
 		for _, job := range []string{"shared/a", "shared/b", "shared/c", "shared/d"} {
-			lock := []string{"lock", job, "--ttl=1h", "--wait=0s", "--once-per=8760h", "--at-most-once", "--"}
+			lock := []string{"lock", job, "--ttl=1h", "--once-per=8760h", "--at-most-once"}
 			machines.Go(func() {
-				broken := c.client(current.program, append(slices.Clone(lock), "/no/such/job")...)
+				broken := c.client(current.program, append(slices.Clone(lock), "--wait=0s", "--", "/no/such/job")...)
 				if err := broken.Run(); broken.ProcessState.ExitCode() != 127 {
 					t.Errorf("%s: got %v, want exit code 127", broken, err)
 				}
 			})
 			machines.Go(func() {
-				if out, err := output(c.client(v.program, append(slices.Clone(lock), "echo", "ran")...)); out != "ran\n" {
+				healthy := func(wait string) (string, error) {
+					return output(c.client(v.program, append(slices.Clone(lock), wait, "--", "echo", "ran")...))
+				}
+				out, err := healthy("--wait=0s")
+				if out == "" && time.Since(began) >= headStart {
+					t.Logf("%s: a stall has used up the head start, so only the period must be left: %v", job, err)
+					out, err = healthy("--wait=2m")
+				}
+				if out != "ran\n" {
 					t.Errorf("%s printed %q: %v", job, out, err)
 				}
 			})

@@ -17,6 +17,7 @@ import (
 	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
+	"fencepost/scripts/testkit/testtools"
 	"fencepost/scripts/tests/databases/internal/dbserver"
 	"fencepost/scripts/tests/databases/internal/orms"
 )
@@ -191,7 +192,8 @@ func (d database) expire() {
 // wantNoStart checks that lock records a failed start, which uses up no period, and returns its error.
 func (d database) wantNoStart(text string) string {
 	d.t.Helper()
-	l := d.start("--fence-login --once-for tonight --at-most-once --conflict-exit-code 0", "echo started")
+	args := strings.Fields(d.name + " --fence-login --once-for tonight --at-most-once --conflict-exit-code 0 -- echo started")
+	l := cli.StartLock(d.t, testtools.PatientProgram(d.t), d.env, args...)
 	l.WantExit(cli.ExitNotAcquired)
 	if len(l.Written()) > 0 || !strings.Contains(l.Stderr.String(), text) {
 		d.t.Fatalf("the job printed %q, and lock %q; want nothing, and %q", l.Written(), l.Stderr, text)

@@ -25,6 +25,7 @@ import (
 type site struct {
 	*shop.Shop
 	cluster *nodes.TestCluster
+	program string // of lock
 	env     []string
 }
 
@@ -33,7 +34,7 @@ func startNode(t *testing.T) *nodes.TestCluster {
 }
 
 func newSite(p *shop.Shop, cluster *nodes.TestCluster) site {
-	return site{p, cluster, []string{
+	return site{p, cluster, cluster.Program, []string{
 		"PATH=" + filepath.Dir(cluster.Program) + ":" + os.Getenv("PATH"), "HOME=" + p.T.TempDir(), "FENCEPOST_ENDPOINTS=" + cluster.Endpoints(),
 		"PGHOST=127.0.0.1", fmt.Sprint("PGPORT=", p.Port), "PGUSER=" + p.Level, "PGDATABASE=" + p.Database,
 	}}
@@ -46,7 +47,7 @@ func (s site) with(variables ...string) site {
 
 func (s site) lock(flags string, command ...string) *cli.Lock {
 	args := strings.Fields(s.SQL("@ --ttl 10m " + flags + " --"))
-	return cli.StartLock(s.T, s.cluster.Program, s.env, append(args, command...)...)
+	return cli.StartLock(s.T, s.program, s.env, append(args, command...)...)
 }
 
 // pay starts a job that changes the first row.
@@ -233,6 +234,7 @@ func unsafeLogin(s site) {
 }
 
 func noPeriodUsedUp(s site) {
+	s.program = testtools.PatientProgram(s.T)
 	s.Protect("@", "")
 	const flags = "--fence @ --once-per 8760h --at-most-once --wait 0s --conflict-exit-code 0"
 	s.with(fmt.Sprint("PGPORT=", testtools.Ports(s.T, 1)[0])).wantRefusal(flags, cli.ExitNotAcquired, "connection refused")
