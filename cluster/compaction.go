@@ -33,6 +33,9 @@ type compactor struct {
 // the last snapshot. On a full disk it does so at once, since that may make room.
 // It also replaces a deleted snapshot at once: without that, no follower that is far behind can catch up.
 //
+// While the node's log or identity is gone, it takes one only to make room. A lone snapshot would keep the
+// node from starting empty, and would be missing in a directory that was only moved away.
+//
 // Each snapshot comes at random after half to all of that. The nodes apply the same entries at the
 // same time, and would otherwise all be busy with a snapshot in the same second.
 func (c *compactor) compact(ctx context.Context, mb *member) {
@@ -52,7 +55,10 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 		if !full && missed.count == 0 {
 			missed.next = time.Time{} // the pause after a snapshot on a full disk
 		}
-		deleted := mb.lacksOnlySnapshot()
+		lost, deleted := mb.store.Missing()
+		if len(lost) > 0 && !full {
+			continue
+		}
 		wanted := deleted || entries > 0 && (due || old || full)
 		if !wanted || time.Now().Before(missed.next) {
 			continue
@@ -76,7 +82,7 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 			c.cfg.Logger.Error("setting how much log is kept failed", "error", err)
 		}
 		began := time.Now()
-		if err := mb.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		if err := mb.raft.Snapshot().Error(); err != nil && (deleted || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
 			if ctx.Err() == nil && !errors.Is(err, raft.ErrRaftShutdown) { // it was removed
 				c.metrics.snapshotsMissed.Inc()
 				missed.note(time.Now(), c.cfg.Logger, err, entries)

@@ -175,7 +175,7 @@ func (rg *registrar) formOnce(ctx context.Context) (id datadir.Identity, why str
 			return id, ""
 		}
 		if err := rg.askOneToJoin(ctx, rg.cfg.url(f.HTTPAddr)); err != nil {
-			why = fmt.Sprintf("asked node %s to join cluster %s: %v", f.Name, f.ClusterID, err)
+			why = fmt.Sprintf("asked node %s to join cluster %s: %v. If this lasts, ask that node for the status, with --endpoints %s", f.Name, f.ClusterID, err, rg.cfg.url(f.HTTPAddr))
 			continue
 		}
 		id.ClusterID = f.ClusterID

@@ -61,10 +61,3 @@ func lostFilesProblem(files []string, snapshot bool) string {
 		"Don't restart any node, and save a backup now: 'fencepost snapshot save FILE'. " +
 		"Memory may have the only copy of the data. Then see docs/operations/runbook.md#files-are-gone"
 }
-
-// lacksOnlySnapshot reports whether a new snapshot would make the data directory whole again.
-// In a directory without identity or log, a snapshot would only keep the node from starting empty.
-func (m *member) lacksOnlySnapshot() bool {
-	files, snapshot := m.store.Missing()
-	return snapshot && len(files) == 0
-}

@@ -63,12 +63,12 @@ func (d *disk) noteWrite(err error) error {
 }
 
 // noteUnused takes the error of making a file. It has no entries yet, so a flush without room loses
-// nothing, nor does a process that has too many files open, or whose data directory is gone.
+// nothing, nor does a process that has too many files open.
 func (d *disk) noteUnused(err error) error {
 	switch {
 	case noRoom(err):
 		d.noteFull(err)
-	case !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE) && !leadsNowhere(err):
+	case !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE):
 		d.fail("the log cannot be written", err)
 	}
 	return err

@@ -7,7 +7,7 @@
 //	watchdog.go       ends the process if a write hangs; flushes.go tells whether the disk is slow
 //	journal.go        the log, in a row of files that cost one flush for each append: journallist.go
 //	                  says which files there are, journalfile.go what is in one, and journaldir.go
-//	                  keeps them in the data directory; journaltail.go tells damage from a torn write
+//	                  keeps them in the data directory (helddir.go); journaltail.go tells damage from a torn write
 //	checksumstore.go  the term, the vote, and the list of the journal's files: raft.db (raft-boltdb),
 //	                  with checksums
 //	snapshotstore.go  Raft's snapshots, flushed step by step, and removed if they fail

@@ -109,10 +109,14 @@ func TestP9_AJournalFileAsksTheKernelToFlush(t *testing.T) {
 }
 
 func TestP9_AJournalFileWhoseNameCannotBeFlushedIsNotUsed(t *testing.T) {
-	// The file's path is cleaned, so only the flush of the directory meets the missing part.
-	files := journalDir{path: t.TempDir() + "/missing/.."}
-	_, err := files.make(0)
-	wantError(t, err, "missing/..")
+	path := t.TempDir()
+	dir, err := holdDir(path)
+	must(t, err)
+	defer dir.close()
+	must(t, dir.entries.Close())
+	files := journalDir{path: path, dir: dir}
+	_, err = files.make(0)
+	wantError(t, err, "sync")
 	if _, err := os.Stat(files.file(0)); err == nil {
 		t.Error("the file was left behind")
 	}

@@ -7,8 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-
-	"fencepost/cluster/datadir"
 )
 
 // journalList is the key in raft.db that has the list of the journal's files. Without it there are
@@ -21,6 +19,7 @@ type journalDir struct {
 	flag int // to open them with
 	get  func(key []byte) ([]byte, error)
 	set  func(key, value []byte) error
+	dir  *heldDir // nil for a reader
 }
 
 // diskFile is a file of which only the data matters.
@@ -76,8 +75,7 @@ const zeroBytes = 16 << 10
 // make writes all blocks of the file, so that no write to it has to wait for the file system's own
 // journal, or can find the disk full.
 func (d journalDir) make(id uint32) (blockFile, error) {
-	remakeDataDir(d.path)
-	f, err := os.OpenFile(d.file(id), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := d.dir.create(journalName(id))
 	if err != nil {
 		return nil, err
 	}
@@ -86,20 +84,15 @@ func (d journalDir) make(id uint32) (blockFile, error) {
 		_, err = f.WriteAt(zeros, at)
 	}
 	if err == nil {
-		err = datadir.SyncPath(d.path) // the file's first record flushes the rest
+		err = d.dir.sync() // the file's first record flushes the rest
 	}
 	if err != nil {
-		return nil, errors.Join(err, f.Close(), os.Remove(f.Name())) // its room is needed
+		return nil, errors.Join(err, f.Close(), d.remove(id)) // its room is needed
 	}
 	return diskFile{f}, nil
 }
 
-func (d journalDir) remove(id uint32) error {
-	if err := os.Remove(d.file(id)); !leadsNowhere(err) {
-		return err
-	}
-	return nil
-}
+func (d journalDir) remove(id uint32) error { return d.dir.remove(journalName(id)) }
 
 func (d journalDir) removeUnlisted(list []listed) error {
 	keep := make(map[string]bool)

@@ -58,6 +58,9 @@ func (j *journal) fileAfter(f *journalFile) (*journalFile, error) {
 			err = errors.Join(err, j.removeFile(next))
 		}
 	}
+	if err != nil && !noRoom(err) && j.hasLostFiles() { // an exit could lose the only copy of the data
+		return nil, err
+	}
 	if err != nil {
 		return nil, j.disk.noteUnused(err)
 	}
@@ -72,10 +75,14 @@ func (j *journal) fileAfter(f *journalFile) (*journalFile, error) {
 
 // unlisted takes a spare file, or makes one.
 func (j *journal) unlisted() (*journalFile, error) {
-	if len(j.spare) > 0 {
+	for len(j.spare) > 0 {
 		f := j.spare[0]
 		j.spare = j.spare[1:]
-		return f, nil
+		// A deleted file is better than none only if the log is lost anyway.
+		if !f.isUnlinked() || j.hasLostFiles() {
+			return f, nil
+		}
+		_ = f.f.Close() // it has no entries
 	}
 	id := uint32(0)
 	for slices.ContainsFunc(j.list, func(f *journalFile) bool { return f.id == id }) {
@@ -84,6 +91,9 @@ func (j *journal) unlisted() (*journalFile, error) {
 	f, err := j.files.make(id)
 	return &journalFile{f: f, id: id, size: j.fileBytes}, err
 }
+
+// hasLostFiles reports whether a file of the list was deleted. The caller holds filesMu.
+func (j *journal) hasLostFiles() bool { return slices.ContainsFunc(j.list, (*journalFile).isUnlinked) }
 
 func (j *journal) removeFile(f *journalFile) error {
 	return errors.Join(f.f.Close(), j.files.remove(f.id))

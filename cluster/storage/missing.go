@@ -22,7 +22,7 @@ func (s *Store) missingFiles() (names []string) {
 	if s.journal == nil {
 		return nil
 	}
-	if isAbsent(filepath.Join(s.dir, "node.json")) {
+	if isAbsent(filepath.Join(s.path, "node.json")) {
 		names = append(names, "node.json")
 	}
 	if isUnlinked(s.boltFile) {
@@ -35,11 +35,17 @@ func (s *Store) missingFiles() (names []string) {
 }
 
 // hasUnlinkedFile leaves out the spare files, which the next start doesn't read.
+// It doesn't hold filesMu while it looks, or appends would wait for that.
 func (j *journal) hasUnlinkedFile() bool {
 	j.filesMu.Lock()
 	list := slices.Clone(j.list)
 	j.filesMu.Unlock()
-	return slices.ContainsFunc(list, func(f *journalFile) bool { return isUnlinked(f.f.(diskFile).File) })
+	return slices.ContainsFunc(list, (*journalFile).isUnlinked)
+}
+
+func (f *journalFile) isUnlinked() bool {
+	file, onDisk := f.f.(diskFile)
+	return onDisk && isUnlinked(file.File)
 }
 
 func (s *Store) snapshotIsMissing() bool {
@@ -61,7 +67,7 @@ func (s *Store) hasSnapshot(want *raft.SnapshotMeta) bool {
 		all, err := s.Snapshots.List()
 		return err != nil || len(all) > 0 && all[0].Index >= want.Index
 	}
-	dir := filepath.Join(s.dir, "snapshots", want.ID)
+	dir := filepath.Join(s.path, "snapshots", want.ID)
 	return !isAbsent(filepath.Join(dir, "meta.json")) && !isAbsent(filepath.Join(dir, "state.bin"))
 }
 
@@ -79,11 +85,6 @@ func isUnlinked(f *os.File) bool {
 		return leadsNowhere(nameErr)
 	}
 	return !os.SameFile(named, open)
-}
-
-// remakeDataDir lets a node go on whose whole directory was deleted.
-func remakeDataDir(path string) {
-	_ = os.MkdirAll(filepath.Clean(path), 0o700) // if it fails, so does the write that needs it
 }
 
 func isAbsent(path string) bool {

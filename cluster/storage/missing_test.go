@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/hashicorp/raft"
 )
 
 func missing(s *Store) string {
@@ -75,14 +77,20 @@ func TestP9_AnOpenStoreFindsWhatIsMissing(t *testing.T) {
 	}
 }
 
-// compact appends entries, the last one to a further file, takes a snapshot, and frees the files before.
-func compact(t *testing.T, s *Store, first, last uint64) {
+// useNextFile returns once the file after that is made, too.
+func useNextFile(t *testing.T, s *Store) {
 	t.Helper()
-	appendWrites(t, s, first, last-1)
 	if err := s.journal.rotate(); err != nil {
 		t.Fatal(err)
 	}
 	s.journal.making.Wait()
+}
+
+// compact appends entries, the last one to a further file, takes a snapshot, and frees the files before.
+func compact(t *testing.T, s *Store, first, last uint64) {
+	t.Helper()
+	appendWrites(t, s, first, last-1)
+	useNextFile(t, s)
 	appendWrites(t, s, last, last)
 	snapshot(t, s, last)
 	if err := s.DeleteRange(1, last-1); err != nil {
@@ -119,6 +127,9 @@ func TestOnlyASnapshotThatIsNeededIsMissing(t *testing.T) {
 
 	snapshot(t, s, 40)
 	deleteAndWant("snapshots/2-30-*", nothingMissing)
+
+	snapshot(t, s, 35) // it has arrived late
+	deleteAndWant("snapshots/2-35-*", nothingMissing)
 }
 
 func TestASnapshotFromBeforeTheStartIsMissed(t *testing.T) {
@@ -143,28 +154,25 @@ func TestASnapshotFromBeforeTheStartIsMissed(t *testing.T) {
 	}
 }
 
-func TestCompactionMissesNothing(t *testing.T) {
-	s := mustOpen(t, newDir(t, "n1"))
-	defer s.Close()
-	done, found := make(chan struct{}), make(chan string)
-	go func() {
-		got := nothingMissing
-		for ended := false; !ended && got == nothingMissing; got = missing(s) {
-			select {
-			case <-done:
-				ended = true
-			default:
-			}
-		}
-		found <- got
-	}()
+// displacing finds no snapshot, because later ones are stored while it looks.
+type displacing struct {
+	raft.SnapshotStore
+	meanwhile func()
+}
 
-	for round := range uint64(4) {
-		compact(t, s, 10*round+1, 10*round+10)
-	}
-	close(done)
+func (d displacing) List() ([]*raft.SnapshotMeta, error) {
+	d.meanwhile()
+	return nil, nil
+}
 
-	if got := <-found; got != nothingMissing {
+func TestASnapshotThatLaterOnesHaveDisplacedIsNotMissing(t *testing.T) {
+	logs := raft.NewInmemStore()
+	snapshots := &displacing{SnapshotStore: raft.NewInmemSnapshotStore()}
+	s := New(logs, logs, snapshots, nil, Options{})
+	snapshot(t, s, 10)
+	snapshots.meanwhile = func() { snapshot(t, s, 20) }
+
+	if got := missing(s); got != nothingMissing {
 		t.Errorf("got %s", got)
 	}
 }
@@ -186,7 +194,7 @@ func TestAClosedFileIsNotUnlinked(t *testing.T) {
 func TestAStoreGoesOnWithoutItsDirectory(t *testing.T) {
 	for name, write := range map[string]func(*testing.T, *Store){
 		"a snapshot":     func(t *testing.T, s *Store) { snapshot(t, s, 1) },
-		"a journal file": func(t *testing.T, s *Store) { compact(t, s, 1, 10) },
+		"a journal file": useNextFile,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := newDir(t, "n1")
@@ -205,5 +213,64 @@ func TestAStoreGoesOnWithoutItsDirectory(t *testing.T) {
 				t.Errorf("removing a file that is gone: %v", err)
 			}
 		})
+	}
+}
+
+func TestP9_ADeletedSpareFileTakesNoEntries(t *testing.T) {
+	dir := newDir(t, "n1")
+	s := mustOpen(t, dir)
+	defer s.Close()
+	compact(t, s, 1, 10)
+	if err := os.Remove(filepath.Join(dir, journalName(s.journal.spare[0].id))); err != nil {
+		t.Fatal(err)
+	}
+
+	for range 2 {
+		useNextFile(t, s)
+		if got := missing(s); got != nothingMissing {
+			t.Errorf("got %s", got)
+		}
+	}
+}
+
+func TestP9_AMovedDirectoryStaysWhole(t *testing.T) {
+	dir := stoppedDir(t)
+	s := mustOpen(t, dir)
+	if err := errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+
+	useNextFile(t, s)
+	useNextFile(t, s)
+	appendWrites(t, s, 21, 30)
+
+	if err := errors.Join(os.Remove(dir), os.Rename(dir+".old", dir)); err != nil {
+		t.Fatal(err)
+	}
+	if got := missing(s); got != nothingMissing {
+		t.Errorf("after it was moved back: %s", got)
+	}
+	s.Close()
+	s = mustOpen(t, dir)
+	defer s.Close()
+	if last, err := s.LastIndex(); last != 30 {
+		t.Errorf("the log ends at %d, %v", last, err)
+	}
+}
+
+func TestAStoreThatCanMakeNoFileUsesUpItsDeletedOnes(t *testing.T) {
+	dir := newDir(t, "n1")
+	s := mustOpen(t, dir) // the test fails if it ends the process
+	defer s.Close()
+	compact(t, s, 1, 10)
+	if err := errors.Join(os.RemoveAll(dir), os.WriteFile(dir, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+
+	useNextFile(t, s)
+	useNextFile(t, s) // the spare one
+
+	if err := s.journal.rotate(); err == nil {
+		t.Error("it has made a file")
 	}
 }

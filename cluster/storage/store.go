@@ -44,7 +44,9 @@ type Store struct {
 	bolt    *raftboltdb.BoltStore // nil: on simulated disks
 	journal *journal              // the same
 
-	dir      string   // "": on simulated disks
+	// These are not set on simulated disks, either.
+	path     string // of the data directory
+	dir      *heldDir
 	boltFile *os.File // bolt's own
 }
 
@@ -58,11 +60,15 @@ func Open(o Options) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open snapshot store: %w", err), bolt.Close())
 	}
-	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit), bolt: bolt, dir: o.Dir.Path, boltFile: boltFile}
+	dir, err := holdDir(o.Dir.Path)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("open the data directory: %w", err), bolt.Close())
+	}
+	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit), bolt: bolt, path: o.Dir.Path, dir: dir, boltFile: boltFile}
 	values := &checksumStore{bolt, s.disk}
 	files := &storedFiles{dir: o.Dir.Path, id: o.Identity, bolt: bolt}
-	if s.journal, err = readJournal(journalDir{o.Dir.Path, os.O_RDWR, files.value, values.Set}, journalBytes); err != nil {
-		return nil, errors.Join(adviseWipe(err), bolt.Close())
+	if s.journal, err = readJournal(journalDir{o.Dir.Path, os.O_RDWR, files.value, values.Set, dir}, journalBytes); err != nil {
+		return nil, errors.Join(adviseWipe(err), bolt.Close(), dir.close())
 	}
 	files.journal = s.journal
 	if err = checkStored(files); err == nil {
@@ -70,7 +76,7 @@ func Open(o Options) (*Store, error) {
 		err = s.journal.begin(s.disk)
 	}
 	if err != nil {
-		return nil, errors.Join(err, s.journal.close(), bolt.Close())
+		return nil, errors.Join(err, s.journal.close(), bolt.Close(), dir.close())
 	}
 	s.stack(s.journal, values, s.journal.hasRoom)
 	s.journal.progress = s.watched.noteProgress
@@ -155,7 +161,7 @@ func (s *Store) Close() error {
 	if s.bolt == nil {
 		return err
 	}
-	return errors.Join(err, s.journal.close(), s.bolt.Close())
+	return errors.Join(err, s.journal.close(), s.bolt.Close(), s.dir.close())
 }
 
 // openLog opens raft.db, and refuses one that is damaged or another node's.

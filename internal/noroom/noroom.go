@@ -23,7 +23,7 @@ func Describe(err error) (state, remedy string) {
 // can't tell why: some file systems have none, and others make inodes out of free space.
 func refusedNewFile(err error) bool {
 	p, ok := errors.AsType[*fs.PathError](err)
-	return ok && (p.Op == "open" || p.Op == "mkdir") && errors.Is(p, syscall.ENOSPC)
+	return ok && (p.Op == "open" || p.Op == "openat" || p.Op == "mkdir") && errors.Is(p, syscall.ENOSPC)
 }
 
 // Explain adds to an error that inodes may be lacking, if that is so, and only once. It returns other errors as they are.

@@ -29,7 +29,9 @@ func (m *Monitor) Problems(own Settings) (problems []string) {
 	voters, reached := f.countVoters()
 	switch {
 	case reached <= voters/2 && voters > 0:
-		problems = f.emptiedProblems(voters)
+		if problems = f.emptiedProblems(voters); problems != nil {
+			return problems // the other advice would be to start or move nodes that run
+		}
 	case time.Since(f.since) < own.ElectionTime:
 		return nil
 	case voters == 0:
@@ -113,7 +115,7 @@ func (f *findings) emptiedProblems(voters int) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("%d of %d voters run without their data (%s), so no leader can be elected. Keep this node's data. "+
-		"If their disks are only missing or not mounted, bring those back. If their data is lost for good, follow docs/operations/recovery.md: "+
+		"If those nodes have moved, or their disks are not mounted, give them their data back. If it is lost for good, follow docs/operations/recovery.md: "+
 		"writes that the surviving node doesn't have are lost, and all leases end", len(names), voters, strings.Join(names, ", "))}
 }
 

@@ -25,8 +25,10 @@ func startCompacting(t *testing.T) *nodes.TestCluster {
 }
 
 // cutLogs writes so much that a node which is down needs a snapshot, and waits until the others have one.
+// It then restarts those with a higher threshold, so that no ordinary snapshot follows.
 func cutLogs(c *nodes.TestCluster, token uint64, running ...*nodes.Node) {
 	c.T.Helper()
+	fillJournalFiles(c, token, 1) // entries in a file that is still in use are back after a restart
 	for range 800 {
 		nodes.Expect(c.T, "write", c.API.Put("counter", token, "v"), 200, "", "")
 	}
@@ -38,6 +40,12 @@ func cutLogs(c *nodes.TestCluster, token uint64, running ...*nodes.Node) {
 	for _, n := range running {
 		poll.Eventually(c.T, n.Name+" has a late snapshot", func() bool { return slices.ContainsFunc(snapshotsOf(n), isLate) })
 	}
+	c.Terminate(running...)
+	for _, n := range running {
+		n.Flags = append(n.Flags, "--snapshot-entries", "100000")
+	}
+	c.Launch(running...)
+	c.AwaitReady(running...)
 }
 
 func snapshotsOf(n *nodes.Node) []string {
@@ -56,15 +64,16 @@ func deleteFiles(t *testing.T, pattern string) {
 	}
 }
 
-// fillJournal writes more than the journal's present files take. It stops at the first failure.
-func fillJournal(n *nodes.Node, token uint64) (acknowledged int) {
-	value := strings.Repeat("v", 400<<10)
-	for ; acknowledged < 60; acknowledged++ {
-		if n.Do("PUT", "/v1/kv/large", value, "Fencing-Token", fmt.Sprint(token)).Status != 200 {
-			break
-		}
+// writesPerFile of largeValue are more than a file of the journal takes.
+const writesPerFile = 21
+
+var largeValue = strings.Repeat("v", 400<<10)
+
+func fillJournalFiles(c *nodes.TestCluster, token uint64, files int) {
+	c.T.Helper()
+	for range files * writesPerFile {
+		nodes.Expect(c.T, "write", c.API.Put("large", token, largeValue), 200, "", "")
 	}
-	return acknowledged
 }
 
 func wantRestores(t *testing.T, backup, key, value string) {
@@ -79,21 +88,21 @@ func wantRestores(t *testing.T, backup, key, value string) {
 func TestNodesReplaceTheirDeletedSnapshots(t *testing.T) {
 	t.Parallel()
 	c := startCompacting(t)
-	leader, behind, third := c.Leader(), c.Followers()[0], c.Followers()[1]
+	first, second, behind := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	token := c.API.Acquire("job", time.Hour)
 	c.Kill(behind)
-	cutLogs(c, token, leader, third)
+	cutLogs(c, token, first, second)
 
-	deleteFiles(t, filepath.Join(leader.Dir, "snapshots"))
-	deleteFiles(t, filepath.Join(third.Dir, "snapshots", "*", "state.bin"))
+	deleteFiles(t, filepath.Join(first.Dir, "snapshots"))
+	deleteFiles(t, filepath.Join(second.Dir, "snapshots", "*", "state.bin"))
 	c.Launch(behind)
 
 	c.AwaitReady(behind)
-	poll.Eventually(t, "the follower has a snapshot, too", func() bool { return len(snapshotsOf(third)) > 0 })
+	poll.Eventually(t, "both have a snapshot", func() bool { return len(snapshotsOf(first)) > 0 && len(snapshotsOf(second)) > 0 })
 	awaitStatus(c, "", "OK: 3 of 3")
-	c.Kill(third)
+	c.Kill(second)
 	nodes.Expect(t, "write", c.API.Put("k", token, "by two nodes"), 200, "", "")
-	c.Kill(leader, behind)
+	c.Kill(first, behind)
 	c.StartAll()
 	wantHeld(c, "job", token)
 }
@@ -110,20 +119,22 @@ func TestNodesWhoseFilesAreGoneSaySoAndGiveABackup(t *testing.T) {
 	deleteFiles(t, c.Leader().Dir)
 
 	for _, n := range c.Nodes {
-		problem := "PROBLEM: " + n.Name + ": " + filesAreGone + " (node.json, raft.db, raft.journal*"
-		awaitStatus(c, "", "ATTENTION: 3 of 3", problem, "). Don't restart any node, and save a backup now")
+		problem := "PROBLEM: " + n.Name + ": " + filesAreGone + " (node.json, raft.db, raft.journal*, the newest snapshot)"
+		awaitStatus(c, "", "ATTENTION: 3 of 3", problem+". Don't restart any node, and save a backup now")
 		poll.Eventually(t, "the log and the metric of "+n.Name+" say so", func() bool {
 			scrape := string(n.Do("GET", "/metrics", "").Raw)
 			return strings.Contains(n.Logs(), filesAreGone) && strings.Contains(scrape, `fencepost_member_problem{member="`+n.Name+`"} 1`)
 		})
-		if strings.Contains(n.Logs(), "taking another") {
-			t.Errorf("%s has put a snapshot into a directory without a log", n.Name)
-		}
 	}
-	if got := fillJournal(c.Leader(), token); got < 60 {
-		t.Fatalf("only %d writes were acknowledged", got)
+	fillJournalFiles(c, token, 2)
+	for range 2 { // a node measures its log each time that it considers a snapshot
+		before := c.API.Metric(c.Nodes[0], "fencepost_log_entries")
+		poll.Eventually(t, "the node has looked again", func() bool { return c.API.Metric(c.Nodes[0], "fencepost_log_entries") != before })
 	}
 	for _, n := range c.Nodes {
+		if got := snapshotsOf(n); len(got) > 0 {
+			t.Errorf("a snapshot in a directory without a log: %q", got)
+		}
 		nodes.Expect(t, "liveness", n.Do("GET", "/livez", ""), 200, "", "")
 	}
 	c.AwaitReady(c.Nodes...)
@@ -146,8 +157,10 @@ func TestANodeThatCanMakeNoFileKeepsItsMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if got := fillJournal(n, token); got == 60 {
-		t.Fatal("the journal has found room")
+	for i := 0; n.Do("PUT", "/v1/kv/large", largeValue, "Fencing-Token", fmt.Sprint(token)).Status == 200; i++ {
+		if i > 2*writesPerFile {
+			t.Fatal("the journal has found room")
+		}
 	}
 
 	poll.Eventually(t, "the status says so", func() bool {

@@ -42,6 +42,13 @@ func TestTheSurvivorOfTwoEmptiedNodesPointsToRecovery(t *testing.T) {
 			if !strings.Contains(status, "docs/operations/recovery.md: writes that the surviving node doesn't have are lost") {
 				t.Errorf("no page or no warning in:\n%s", status)
 			}
+			if strings.Contains(status, "start it") {
+				t.Errorf("all nodes run:\n%s", status)
+			}
+			poll.Eventually(t, "an empty node points to the survivor", func() bool {
+				_, status, _ := cli.Run(t, "", "cluster", "status", "--endpoints", c.Nodes[0].URL())
+				return strings.Contains(status, "--endpoints "+survivor.URL())
+			})
 		})
 	}
 }
