@@ -120,10 +120,11 @@ func (f *findings) emptiedProblems(voters int) []string {
 }
 
 // emptyNodeFor finds a node without a cluster that has a member's name or Raft address.
+// One that also has its id has lost nothing: it has yet to enter a new cluster.
 func (f *findings) emptyNodeFor(m Member) (name string, found bool) {
 	for c, r := range f.results {
 		isEmpty := c.kind == askStatus && r.ok() && r.status.ClusterID == ""
-		if isEmpty && (r.status.Name == m.Name || r.status.RaftAddr == m.RaftAddr) {
+		if isEmpty && r.status.ID != m.ID && (r.status.Name == m.Name || r.status.RaftAddr == m.RaftAddr) {
 			return r.status.Name, true
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"fencepost/scripts/testkit/cli"
+	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -51,4 +52,25 @@ func TestTheSurvivorOfTwoEmptiedNodesPointsToRecovery(t *testing.T) {
 			})
 		})
 	}
+}
+
+// n1 forms the cluster, but the others have a wrong address for it, and so stay empty.
+func TestMembersThatHaveNotEnteredYetNeedNoRecovery(t *testing.T) {
+	t.Parallel()
+	c := nodes.Prepare(t, nodes.Config{Program: testtools.Program(t)})
+	wrong := c.URLs()
+	wrong[0] = fmt.Sprint("http://127.0.0.1:", testtools.Ports(t, 1)[0])
+	for _, n := range c.Nodes[1:] {
+		n.SetPeers(wrong)
+	}
+
+	c.Launch(c.Nodes...)
+
+	poll.Eventually(t, "n1 names both", func() bool {
+		_, status, _ := cli.Run(t, "", "cluster", "status", "--endpoints", c.Nodes[0].URL())
+		if strings.Contains(status, "recovery") {
+			t.Fatal(status)
+		}
+		return strings.Count(status, "recorded Raft address") == 2
+	})
 }
