@@ -39,8 +39,9 @@ var (
 	v050    = &version{name: "5f0cd7b", commit: "5f0cd7b25907c1621b39e4ad69fc972aa56d2d25", logFormat: 4}
 	v060    = &version{name: "e5a6907", commit: "e5a6907490c30c063ec27643da79f93b3e6d9219", logFormat: 4}
 	v070    = &version{name: "9af102d", commit: "9af102d0386c948348b97713369704b934c26e47", logFormat: 4}
+	v080    = &version{name: "97f872a", commit: "97f872ad0d80e3f96e81bca72f86ef737a83fda0", logFormat: 4}
 	// releases are upgraded node by node. The oldest comes first.
-	releases = []*version{v010, v020, v030, v040, v050, v060, v070}
+	releases = []*version{v010, v020, v030, v040, v050, v060, v070, v080}
 	older    = append([]*version{format1}, releases...)
 	current  = &version{name: "current"}
 )
