@@ -166,7 +166,8 @@ func (rg *registrar) formOnce(ctx context.Context) (id datadir.Identity, why str
 		if f.ID == id.ID {
 			continue
 		}
-		if others[f.ID] = f; f.ClusterID == "" {
+		others[f.ID] = f
+		if f.ClusterID == "" {
 			continue
 		}
 		formed = true

@@ -210,7 +210,8 @@ func (q *proposer) proposeShared(ctx context.Context, received time.Time, s *bat
 	reply, err := q.await(ctx, received, p.Done)
 	if err != nil && s.Withdraw(p) {
 		q.inFlight.Add(-size)
-		if err = gate.GivenUp(ctx); q.life.closing.Load() {
+		err = gate.GivenUp(ctx)
+		if q.life.closing.Load() {
 			err = ErrShuttingDown
 		}
 	}

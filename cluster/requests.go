@@ -268,7 +268,8 @@ func (c *renewCall) sift(s *fsm.State, rs []*fsmpb.Renewal, answer *Reply[[]*fsm
 		left := s.TimeLeftMS(r.GetName(), r.GetToken())
 		unknown := r.GetToken() > s.Index()
 		later = later || unknown
-		if answer.Outcome[i] = nil; left == 0 && (current || !unknown) {
+		answer.Outcome[i] = nil
+		if left == 0 && (current || !unknown) {
 			answer.Outcome[i] = s.Lost(r.GetName(), r.GetToken())
 			continue
 		}

@@ -56,7 +56,8 @@ func (a ownAddress) usableSoon(ctx context.Context) error {
 func (a ownAddress) await(ctx context.Context, log hclog.Logger, failed func(error)) bool {
 	var said time.Time
 	for err := a.usableSoon(ctx); err != nil && ctx.Err() == nil; err = a.usable(ctx) {
-		if failed(err); time.Since(said) >= resolveReminder {
+		failed(err)
+		if time.Since(said) >= resolveReminder {
 			said = time.Now()
 			log.Warn("waiting for a name to resolve: check its spelling and your DNS", "error", err)
 		}

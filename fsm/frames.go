@@ -153,11 +153,12 @@ func (r *frameReader) record() (*fsmpb.Record, error) {
 	if n > maxFrameBytes {
 		return nil, bad("a record of %d bytes", n)
 	}
-	if b, err := r.body(int(n)); err != nil {
+	body, err := r.body(int(n))
+	if err != nil {
 		return nil, err
-	} else if r.buf = b; true {
-		r.sum.Write(b)
 	}
+	r.buf = body
+	r.sum.Write(body)
 	rec := new(fsmpb.Record)
 	if err := proto.Unmarshal(r.buf, rec); err != nil {
 		return nil, bad("%v", err)

@@ -18,7 +18,8 @@ func (s *State) Remembered(principal string, id *fsmpb.Request) *fsmpb.Outcome {
 // like its key. It looks at no more than limit requests, whoever has sent them.
 func (s *State) RememberedByPrefix(principal string, id *fsmpb.Request, limit int) (outcomes []*fsmpb.Outcome) {
 	s.requests.Ascend(shorten(id.Key), func(key shortKey, r request) bool {
-		if limit--; limit < 0 || !strings.HasPrefix(key.long(), id.Key) {
+		limit--
+		if limit < 0 || !strings.HasPrefix(key.long(), id.Key) {
 			return false
 		}
 		if all := r.record(); all.Principal == principal && all.Request.GetPath() == id.Path {

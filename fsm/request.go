@@ -120,7 +120,8 @@ func remembered(r *fsmpb.Request) bool { return r != nil && r.Key != "" }
 // returns nil if the request is new, and key_reused if it is another request
 // under a key that was used. Otherwise the attempt is counted.
 func (s *State) repeated(principal string, id *fsmpb.Request) (o *fsmpb.Outcome, attempt uint64) {
-	switch o = s.Decided(principal, id); {
+	o = s.Decided(principal, id)
+	switch {
 	case o == nil && !s.usable(id):
 		return keyExpired(), 0
 	case o == nil, o.Code == fsmpb.Code_CODE_KEY_REUSED, o.Code == fsmpb.Code_CODE_KEY_EXPIRED:
@@ -267,10 +268,14 @@ func (s *State) setRequest(key shortKey, record *fsmpb.RequestRecord) {
 	s.sum += r.hash()
 	if old, ok := s.requests.Set(r.key(), r); !ok {
 		s.countRequest(key, 1)
-	} else if s.sum -= old.hash(); old.goneMS() == r.goneMS() {
-		return // leaving is ordered by time and key, so the old record can stand for the new one there
-	} else if old.goneMS() != 0 {
-		s.leaving.Delete(old)
+	} else {
+		s.sum -= old.hash()
+		if old.goneMS() == r.goneMS() {
+			return // leaving is ordered by time and key, so the old record can stand for the new one there
+		}
+		if old.goneMS() != 0 {
+			s.leaving.Delete(old)
+		}
 	}
 	if r.goneMS() != 0 {
 		s.leaving.Set(r)

@@ -159,7 +159,8 @@ func (s *State) use(principal string, leases, requests int) {
 	}
 	u.Leases += leases
 	u.Requests += requests
-	if s.uses[principal] = u; u == (Use{}) {
+	s.uses[principal] = u
+	if u == (Use{}) {
 		delete(s.uses, principal)
 		s.principals.Delete(principal)
 	}

@@ -33,7 +33,8 @@ func (o owners) replace(old, k *Key) {
 	}
 	if had {
 		h := ownerHash(old.Lease)
-		if o[h]--; o[h] == 0 {
+		o[h]--
+		if o[h] == 0 {
 			delete(o, h)
 		}
 	}

@@ -42,7 +42,8 @@ func (n fileNames) same(other fileNames) bool {
 
 // namesOf follows links one by one. The target need not exist.
 func namesOf(path string) (n fileNames, err error) {
-	if n.path = path; path == "" {
+	n.path = path
+	if path == "" {
 		return n, errors.New("the path is empty")
 	}
 	if !filepath.IsAbs(path) {

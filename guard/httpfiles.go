@@ -100,7 +100,8 @@ func receiveBody(r *http.Request, dir string) (discard func(), err error) {
 		if err != nil {
 			return discard, err
 		}
-		if body = io.MultiReader(body, io.NewSectionReader(f, 0, n)); n == bodyOnDisk {
+		body = io.MultiReader(body, io.NewSectionReader(f, 0, n))
+		if n == bodyOnDisk {
 			body = io.MultiReader(body, r.Body)
 		}
 	}

@@ -145,7 +145,8 @@ func acceptsJSON(r *http.Request) bool {
 // list ends a page early when its values get large, so that no answer takes up half a gigabyte.
 func (ks keys) list(x *exchange) error {
 	r, err := ks.service.ListKeys(x.r.Context(), &x.caller, x.query.list(x.attempt()))
-	if x.note(r.Meta); err != nil {
+	x.note(r.Meta)
+	if err != nil {
 		return err
 	}
 	page, more := r.Value.Items, r.Value.More
@@ -155,7 +156,8 @@ func (ks keys) list(x *exchange) error {
 			page, more = page[:i], true
 			break
 		}
-		if size += 192 + len(k.Key); x.query.values {
+		size += 192 + len(k.Key)
+		if x.query.values {
 			size += base64.StdEncoding.EncodedLen(len(k.Value))
 		}
 	}

@@ -63,7 +63,8 @@ func forwardWait(f *forward.Forwarder, x *exchange, q *forward.Request, name str
 	wait.Begin()
 	q.Request = x.r.WithContext(wait.Context)
 	err := f.Forward(&x.w, q)
-	if wait.End(); err != nil {
+	wait.End()
+	if err != nil {
 		if refusal := wait.Refusal(); refusal != nil && f.Withdraw(q) {
 			return refusal
 		}
@@ -113,7 +114,8 @@ func (l leases) renewMany(x *exchange) error {
 	q.Options = renewOptions(x)
 	x.setMembers(l.forwarder.MembersDigest())
 	r, err := l.service.RenewMany(x.r.Context(), &x.caller, q)
-	if x.note(r.Meta); err != nil {
+	x.note(r.Meta)
+	if err != nil {
 		return err
 	}
 	return x.ok(r.Value, 96*len(r.Value.Results))
@@ -135,7 +137,8 @@ func (l leases) get(x *exchange) error {
 
 func (l leases) list(x *exchange) error {
 	r, err := l.service.ListLeases(x.r.Context(), &x.caller, x.query.list(x.attempt()))
-	if x.note(r.Meta); err != nil {
+	x.note(r.Meta)
+	if err != nil {
 		return err
 	}
 	page := r.Value.Items

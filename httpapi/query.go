@@ -110,7 +110,8 @@ func (q *query) set(name, value string, l *service.Limits) error {
 	case "kind":
 		for part := range strings.SplitSeq(strings.ReplaceAll(value, ", ", ","), ",") {
 			kind := eventKindsOf(part)
-			if q.watch.kinds |= kind; kind == 0 {
+			q.watch.kinds |= kind
+			if kind == 0 {
 				return problem.Invalid(name, `must be "lease", "kv" or "refused"`)
 			}
 		}

@@ -77,7 +77,8 @@ func (p *place) allowed() string {
 			if !strings.HasPrefix(route, method) {
 				continue
 			}
-			if all = append(all, method); method == http.MethodGet {
+			all = append(all, method)
+			if method == http.MethodGet {
 				all = append(all, http.MethodHead)
 			}
 			break
@@ -119,7 +120,8 @@ func (rt *router) find(r *http.Request, answer http.Header, l *service.Limits) (
 	}
 	p := match.Handler.(*place)
 	path, _ := forward.RawTarget(r)
-	if name = path[len(p.prefix):]; p.prefix == terraformPath {
+	name = path[len(p.prefix):]
+	if p.prefix == terraformPath {
 		name = path[1:]
 		if err := checkTerraformMethod(r); err != nil {
 			answer["Allow"] = []string{p.allowed()}

@@ -56,7 +56,8 @@ func (bs backups) take(x *exchange) error {
 	h["Content-Type"] = []string{wire.ContentTypeBackup}
 	h["Content-Disposition"] = []string{fmt.Sprintf(`attachment; filename="fencepost-%d.backup"`, b.Index())}
 	x.w.WriteHeader(http.StatusOK)
-	if x.w.began = time.Now(); x.r.Method == http.MethodHead {
+	x.w.began = time.Now()
+	if x.r.Method == http.MethodHead {
 		return nil
 	}
 	if _, err := b.WriteTo(&x.w); err != nil {

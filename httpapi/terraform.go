@@ -35,7 +35,8 @@ func stateOf(x *exchange) terraform.Request {
 
 func (s states) get(x *exchange) error {
 	r, err := s.backend.Get(x.r.Context(), &x.caller, stateOf(x), x.query.back)
-	if x.note(r.Meta); err != nil {
+	x.note(r.Meta)
+	if err != nil {
 		return err
 	}
 	state, size, header := r.Value, r.Value.Size, x.w.Header()
@@ -147,7 +148,8 @@ func withStateUsage(limits []cluster.Usage, all terraform.Sizes) []cluster.Usage
 	}
 	limits = slices.Clone(limits)
 	for i, u := range limits {
-		if usual := u.Max / 5 * 4; u.Unit == "bytes" {
+		usual := u.Max / 5 * 4
+		if u.Unit == "bytes" {
 			limits[i].WarnFrom = max(1, usual-min(usual, 2*uint64(all.StoredBytes)))
 		}
 	}

@@ -61,7 +61,8 @@ func (ws watches) watch(x *exchange) error {
 	q := &x.query.watch
 	if given := x.r.Header["Last-Event-Id"]; len(given) > 0 { // it goes first: a browser that resumes repeats the URL that it had
 		n, ok := document.WholeNumber(given[0])
-		if q.from = n + 1; !ok || len(given) > 1 || n == fsm.MaxToken {
+		q.from = n + 1
+		if !ok || len(given) > 1 || n == fsm.MaxToken {
 			return problem.Invalid(wire.HeaderLastEventID, "must be one index")
 		}
 	}
@@ -93,7 +94,8 @@ func (ws watches) watch(x *exchange) error {
 	if q.from == 0 {
 		x.setIndex(w.Reached()) // what is read at this index misses nothing
 	}
-	if beginWatch(x); x.r.Method == http.MethodHead {
+	beginWatch(x)
+	if x.r.Method == http.MethodHead {
 		return nil
 	}
 	s := &stream{x: x, watcher: w}
@@ -122,7 +124,8 @@ func (ws watches) seek(x *exchange, renewals bool) (gap *wire.Event, err error) 
 		return nil, problem.Invalid("since", "is not supported by this node")
 	}
 	from, kept, complete := node.EventsSince(x.query.since, renewals)
-	if x.query.watch.from = from; complete {
+	x.query.watch.from = from
+	if complete {
 		return nil, nil
 	}
 	gap = &wire.Event{Kind: wire.EventGap, Index: from - 1}
@@ -327,7 +330,8 @@ func kindsOf(k fsm.EventKind) eventKinds {
 // the id, so that a resume repeats an entry whole or not at all.
 func (s *stream) appendEvent(e *fsm.Event, at string, last bool) {
 	s.event = eventDocument(e)
-	if s.event.Time = at; e.Kind == fsm.EventRefused {
+	s.event.Time = at
+	if e.Kind == fsm.EventRefused {
 		s.x.caller.Redact(&s.event)
 	}
 	s.appendMessage(string(e.Kind), &s.event)

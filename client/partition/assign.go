@@ -23,7 +23,8 @@ func assign(count int, members []uint64) []uint64 {
 		if rank < count%len(members) {
 			share++
 		}
-		if hash := mix(token); share > 0 {
+		hash := mix(token)
+		if share > 0 {
 			open, tokens[hash], room[hash] = append(open, hash), token, share
 		}
 	}
@@ -43,7 +44,8 @@ func assign(count int, members []uint64) []uint64 {
 		}
 		heap.Pop(&bids)
 		owners[b.partition] = tokens[b.member]
-		if room[b.member]--; room[b.member] == 0 {
+		room[b.member]--
+		if room[b.member] == 0 {
 			open = slices.DeleteFunc(open, func(m uint64) bool { return m == b.member })
 		}
 	}

@@ -97,7 +97,8 @@ func (w *worker) followMembers(m *membership, changed <-chan struct{}) error {
 	var known []uint64
 	for wait := quietTime; awaitChange(ctx, changed, wait); {
 		members, err := w.readMembers(ctx)
-		switch wait = rereadEvery; {
+		wait = rereadEvery
+		switch {
 		case permanent(err):
 			return err
 		case err != nil: // the share stays for as long as the membership does

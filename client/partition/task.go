@@ -98,7 +98,8 @@ func (t task) hold(wanted context.Context, l *client.Lease) {
 		if closedWithin(ctx.Done(), headStart) {
 			break
 		}
-		if close(p.finishing); !closedWithin(ctx.Done(), t.finishTimeout) {
+		close(p.finishing)
+		if !closedWithin(ctx.Done(), t.finishTimeout) {
 			t.log.Warn("a partition's function did not finish in time", "partition", t.index, "timeout", t.finishTimeout)
 			cancel(ErrFinishTimeout)
 		}

@@ -32,7 +32,8 @@ func RegularFile(path string) (string, error) {
 		if err != nil { // not a link
 			return path, nil
 		}
-		if path = target; !filepath.IsAbs(target) {
+		path = target
+		if !filepath.IsAbs(target) {
 			path = dir + "/" + target // Join would cancel a ".." against a link
 		}
 	}

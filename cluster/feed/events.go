@@ -234,7 +234,8 @@ func (f *Feed) Since(t time.Time, renewals bool) (from uint64, kept time.Time, c
 	shorter := &f.history
 	from = f.history.since(t, f.index+1)
 	if renewals {
-		if from = min(from, f.renewals.since(t, from)); f.renewals.oldest > f.history.oldest {
+		from = min(from, f.renewals.since(t, from))
+		if f.renewals.oldest > f.history.oldest {
 			shorter = &f.renewals
 		}
 	}

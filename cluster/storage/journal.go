@@ -212,7 +212,8 @@ func (j *journal) append(logs []*raft.Log) (err error) {
 	}
 	j.disk.written.Add(uint64(len(j.buf)))
 	j.room.Store(j.active.size - j.active.at)
-	if j.progress(); len(j.buf) > newestBytes {
+	j.progress()
+	if len(j.buf) > newestBytes {
 		j.buf = nil
 	}
 	j.mu.Lock()

@@ -76,7 +76,8 @@ func (c *renewedConn) SetDeadline(t time.Time) error {
 
 func (c *renewedConn) renew() error {
 	next, secret, err := c.connect()
-	if c.made = time.Now(); err != nil {
+	c.made = time.Now()
+	if err != nil {
 		return err
 	}
 	if c.Conn != nil {

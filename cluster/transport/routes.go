@@ -52,7 +52,8 @@ func newRouter(network Network, n Node) *router {
 func (t *Transport) SetRoute(id raft.ServerID, to raft.ServerAddress) {
 	t.router.mu.Lock()
 	defer t.router.mu.Unlock()
-	if t.router.routes[id] = to; to == "" {
+	t.router.routes[id] = to
+	if to == "" {
 		delete(t.router.routes, id)
 	}
 }

@@ -93,8 +93,11 @@ func permissionFlags(c *cobra.Command, p *access.Principal) {
 func (e *environment) printToken(token, happened, ifLost string, document any) (err error) {
 	if e.output == outputJSON {
 		err = e.printJSON(document)
-	} else if fmt.Fprintln(e.stderr, happened); token != "" {
-		_, err = fmt.Fprintln(e.stdout, token)
+	} else {
+		fmt.Fprintln(e.stderr, happened)
+		if token != "" {
+			_, err = fmt.Fprintln(e.stdout, token)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("print the token: %w; %s to get a new one", err, ifLost)

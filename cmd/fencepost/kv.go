@@ -168,7 +168,8 @@ func newDeletePrefixCommand(env *environment) *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete-prefix PREFIX", Short: "Delete all keys that begin with a prefix, as an admin", Long: deletePrefixHelp, Args: arguments(1, "PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			switch d.Prefix, d.Timeout = args[0], env.timeout; {
+			d.Prefix, d.Timeout = args[0], env.timeout
+			switch {
 			case d.Prefix == "":
 				return exit.UsageError(errors.New("the prefix is empty, which would delete all keys: is a variable not set?"))
 			case !dryRun && !yes && (env.output == outputJSON || env.config == stream.Stdio):
@@ -212,10 +213,12 @@ func (e *environment) deletePrefix(ctx context.Context, d prefix.Deletion, yes b
 		if err != nil {
 			return err
 		}
-		if fmt.Fprintln(e.stdout, r); r.Count == 0 {
+		fmt.Fprintln(e.stdout, r)
+		if r.Count == 0 {
 			return nil
 		}
-		if d.AsOf = r.AsOf; !confirmed(ctx, e) {
+		d.AsOf = r.AsOf
+		if !confirmed(ctx, e) {
 			return errors.New("nothing was deleted: the answer was not yes. In a script, add --yes")
 		}
 	}

@@ -247,7 +247,8 @@ func allPages[T any](what string, args []string, list func(client.Page) (items [
 	all := []T{} // not nil: JSON has a list, too, where there is none
 	for p := (client.Page{Prefix: strings.Join(args, ""), Limit: pageSize}); ; {
 		items, next, err := list(p)
-		if all = append(all, items...); err != nil || next == "" {
+		all = append(all, items...)
+		if err != nil || next == "" {
 			return all, err
 		}
 		if next <= p.After {

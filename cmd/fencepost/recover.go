@@ -156,7 +156,8 @@ It exits with 1 if NAME is not blocked. The leader writes what was freed to its 
 That log lists the first 1,000 names. Watchers see the event released, with the reason restored.`,
 		Args: arguments(0, "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			switch q.Name = strings.Join(args, ""); {
+			q.Name = strings.Join(args, "")
+			switch {
 			case q.All == (len(args) == 1), !q.All && q.Name == "":
 				return exit.UsageError(errors.New("give either the NAME of one lease, or --all"))
 			case env.output == outputJSON && !yes && !q.DryRun:
@@ -165,7 +166,8 @@ That log lists the first 1,000 names. Watchers see the event released, with the 
 				if found, err := unblock(cmd, env, client.UnblockRequest{Name: q.Name, All: q.All, DryRun: true}); err != nil || found == 0 {
 					return err
 				}
-				if fmt.Fprintln(env.stdout, "\n"+unblockRisk); !confirmed(cmd.Context(), env) {
+				fmt.Fprintln(env.stdout, "\n"+unblockRisk)
+				if !confirmed(cmd.Context(), env) {
 					return errors.New("nothing was changed: the answer was not yes")
 				}
 			}

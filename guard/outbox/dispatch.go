@@ -130,7 +130,8 @@ func (r *run) loop(ctx context.Context, poll time.Duration) error {
 			}
 			t.Reset(poll) // from now, or a slow query would leave no time to send
 		case o := <-r.ended:
-			if r.sending--; o.fatal {
+			r.sending--
+			if o.fatal {
 				return o.err
 			}
 			r.settle(ctx, o)

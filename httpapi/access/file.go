@@ -161,7 +161,8 @@ func (s *Source) reload() (settled bool) {
 	}
 	p, err := Load(s.path)
 	if err == nil {
-		if <-time.After(s.settle); versionOf(s.path) != version {
+		<-time.After(s.settle)
+		if versionOf(s.path) != version {
 			return false
 		}
 	}

@@ -74,8 +74,11 @@ func setPrincipal(text, name string, one *Principal) string {
 	depth := head.Column + 1
 	if len(all.Content) == 0 {
 		lines[head.Line-1] = regexp.MustCompile(`^([^#:]*:) *(\{ *\}|null|~)`).ReplaceAllString(lines[head.Line-1], "$1")
-	} else if depth = all.Content[0].Column - 1; all.Style&yaml.FlowStyle != 0 {
-		return text
+	} else {
+		depth = all.Content[0].Column - 1
+		if all.Style&yaml.FlowStyle != 0 {
+			return text
+		}
 	}
 	key, _ := field(all, name)
 	if key == nil {

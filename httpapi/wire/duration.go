@@ -25,7 +25,8 @@ func ParseDuration(text string) (time.Duration, error) {
 		if err != nil || times == 0 || d > (math.MaxInt64-sum)/times {
 			return 0, fmt.Errorf("%q is not a duration such as 10s, 1m30s or 1d", text)
 		}
-		if sum += d * times; rest == "" {
+		sum += d * times
+		if rest == "" {
 			return sum, nil
 		}
 	}

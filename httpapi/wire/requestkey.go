@@ -32,7 +32,8 @@ func (l *Lane) Sequence() uint64 { return l.sequence }
 // NextKey makes a key that can be used until untilMS: see [KeyUntilMark]. With 0 it has no such
 // end, and is remembered like a key of the caller's own. Nodes that know no lanes remember each key.
 func (l *Lane) NextKey(untilMS uint64) string {
-	if l.sequence++; l.sequence == 1 {
+	l.sequence++
+	if l.sequence == 1 {
 		rand.Read(l.id[:])
 	}
 	var nonce [8]byte // tells apart the requests of processes that were cloned with their memory

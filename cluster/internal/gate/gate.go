@@ -198,11 +198,13 @@ func (g *Gate) next() Class {
 	if highest == classes {
 		return classes
 	}
-	if g.handed++; g.handed%lowerTurn != 0 {
+	g.handed++
+	if g.handed%lowerTurn != 0 {
 		return highest
 	}
 	for range classes { // upwards from below the last one, and around
-		if g.lower--; g.lower <= highest {
+		g.lower--
+		if g.lower <= highest {
 			g.lower = classes - 1
 		}
 		if g.waiting[g.lower].Len() > 0 {

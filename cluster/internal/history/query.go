@@ -99,7 +99,8 @@ func (s *Store) Read(ctx context.Context, q Query) (a Answer, err error) {
 	}
 	a.Tenures.Records = slices.DeleteFunc(a.Tenures.Records, func(r Record) bool { return r.before(q.SinceMS) })
 	a.Refusals.Gaps = append(a.Refusals.Gaps, unknown.gaps...)
-	if a.Refusals.finish(q, missed); q.Name != "" {
+	a.Refusals.finish(q, missed)
+	if q.Name != "" {
 		a.Tenures.finish(q, missed)
 	}
 	return a, nil
@@ -181,7 +182,8 @@ func (s *Store) scan(ctx context.Context, file int, q Query, l *List, wanted fun
 	if extra := len(found) - q.Limit; extra > 0 {
 		cut := Gap{Why: Limited}
 		found = slices.DeleteFunc(found, func(r Record) bool {
-			if extra--; extra < 0 || r.open() {
+			extra--
+			if extra < 0 || r.open() {
 				return false
 			}
 			cut.Through, cut.UntilMS = r.Index, r.AtMS

@@ -180,7 +180,8 @@ type Fields string
 func (f *Fields) Number() (n uint64) {
 	for i, rest := 0, *f; ; i++ {
 		b := rest[i]
-		if n |= uint64(b&0x7f) << (7 * i); b < 0x80 {
+		n |= uint64(b&0x7f) << (7 * i)
+		if b < 0x80 {
 			*f = rest[i+1:]
 			return n
 		}

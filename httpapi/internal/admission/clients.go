@@ -85,7 +85,8 @@ func (t *Ticket) stay(most int, what string) error {
 func (c *clients) remove(client string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.open[client]--; c.open[client] == 0 {
+	c.open[client]--
+	if c.open[client] == 0 {
 		delete(c.open, client)
 	}
 }

@@ -91,7 +91,8 @@ func (t *transfers) take(f *transfer, bytes int) (ok bool, freed <-chan struct{}
 		if oldest == f || oldest.whole || spareSmall && !t.large(oldest.bytes) || t.taken[oldest.client] < most {
 			continue
 		}
-		if missing -= oldest.bytes; !oldest.isCut {
+		missing -= oldest.bytes
+		if !oldest.isCut {
 			oldest.cut() // its memory is free when its request has ended
 		}
 	}

@@ -60,7 +60,8 @@ func (c *Pool) Changed(conn net.Conn, state http.ConnState) {
 	case http.StateNew:
 		c.at[conn] = c.waiting.PushBack(conn)
 		c.of[host]++
-		if c.open++; c.open > c.limit {
+		c.open++
+		if c.open > c.limit {
 			dispensable = c.dispensable()
 		}
 	case http.StateHijacked:
@@ -78,7 +79,8 @@ func (c *Pool) Changed(conn net.Conn, state http.ConnState) {
 func (c *Pool) forget(conn net.Conn) {
 	host := certs.HostOf(conn.RemoteAddr().String())
 	c.open--
-	if c.of[host]--; c.of[host] == 0 {
+	c.of[host]--
+	if c.of[host] == 0 {
 		delete(c.of, host)
 	}
 	c.busy(conn)

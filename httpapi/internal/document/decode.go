@@ -52,7 +52,8 @@ func DecodeOptional(document []byte, into any) error {
 
 // DecodeTxn is Decode for a transaction, with its default, and with the options of BoundArrays.
 func DecodeTxn(document []byte, into *Txn, bounds json.Options) error {
-	if into.Guard = wire.GuardLatest; len(document) <= admission.SmallBytes { // it has no room for more operations than fit into memory
+	into.Guard = wire.GuardLatest
+	if len(document) <= admission.SmallBytes { // it has no room for more operations than fit into memory
 		return Decode(document, into)
 	}
 	return Decode(document, into, bounds)

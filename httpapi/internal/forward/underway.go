@@ -63,7 +63,8 @@ func (u *underway) done(leader string, c *call) {
 	if _, ok := u.calls[leader][c]; !ok {
 		return // ended
 	}
-	if delete(u.calls[leader], c); len(u.calls[leader]) == 0 {
+	delete(u.calls[leader], c)
+	if len(u.calls[leader]) == 0 {
 		delete(u.calls, leader)
 	}
 	if len(u.calls) == 0 {

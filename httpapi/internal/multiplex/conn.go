@@ -164,7 +164,8 @@ func (c *conn) answer(line []byte, units int64) {
 		c.count(-units)
 		c.freed.Signal()
 	}
-	if c.writing = false; c.units == 0 && cap(c.out)+cap(c.spare) > idleBytes {
+	c.writing = false
+	if c.units == 0 && cap(c.out)+cap(c.spare) > idleBytes {
 		c.out, c.spare = nil, nil
 	}
 }

@@ -136,7 +136,8 @@ func (s *Server) worker(j job) {
 	for {
 		<-s.starting
 		b = j.conn.run(j.run, b[:0])
-		if j.conn.answer(b, j.units); cap(b) > UnitBytes {
+		j.conn.answer(b, j.units)
+		if cap(b) > UnitBytes {
 			b = nil
 		}
 		if s.idle.Add(1) > idleWorkers {

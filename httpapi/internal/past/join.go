@@ -63,7 +63,8 @@ func finish(h *wire.History, limit int) {
 	slices.SortFunc(h.Holders, func(a, b wire.Tenure) int { return cmp.Compare(last(a), last(b)) })
 	cut, extra := wire.Gap{Missing: wire.MissingHolders, Reason: wire.GapLimit}, len(h.Holders)-limit
 	h.Holders = slices.DeleteFunc(h.Holders, func(t wire.Tenure) bool {
-		if extra--; extra < 0 || t.State == wire.TenureHeld {
+		extra--
+		if extra < 0 || t.State == wire.TenureHeld {
 			return false
 		}
 		cut.ThroughIndex, cut.Until = last(t), cmp.Or(t.Ended, t.Granted)

@@ -74,7 +74,8 @@ func (s *Service) acquireWhileAllowed(ctx context.Context, c *Caller, received t
 	}
 	watched.Disconnected = func() bool { return wait.over() || o.Disconnected != nil && o.Disconnected() }
 	reply, err := s.leaseNode().AcquireWith(wait.Context, received, a, watched)
-	if wait.End(); err != nil {
+	wait.End()
+	if err != nil {
 		if refusal := wait.Refusal(); refusal != nil && s.withdraw(ctx, a) {
 			return reply, refusal
 		}

@@ -91,7 +91,8 @@ func (s *Service) renew(ctx context.Context, c *Caller, a Attempt, name string, 
 		}
 		r.Principal = c.Principal
 	}
-	switch reply, err = s.leaseNode().RenewWith(ctx, rs, options); {
+	reply, err = s.leaseNode().RenewWith(ctx, rs, options)
+	switch {
 	case errors.Is(err, cluster.ErrNoLeader) && !a.AtLeader:
 		return reply, &NotLeaderError{}
 	case err == nil && len(reply.Outcome) != len(rs):

@@ -34,7 +34,8 @@ func (s *Service) Txn(ctx context.Context, c *Caller, q Txn) (r Result[*wire.Txn
 		return r, err
 	}
 	done, err := s.Write(ctx, c, Write{Attempt: q.Attempt, Command: command, Digest: q.Headers.addTo(NewDigest("POST /v1/txn")).Body(q.Body)})
-	if r.Meta = done.Meta; err != nil {
+	r.Meta = done.Meta
+	if err != nil {
 		return r, err
 	}
 	r.Value = &wire.Txn{Version: done.Value.Version, Results: make([]wire.TxnResult, len(done.Value.Ops))}

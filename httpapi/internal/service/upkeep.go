@@ -57,7 +57,8 @@ func (s *Service) DeletePrefix(ctx context.Context, c *Caller, q DeletePrefix) (
 	}
 	command.Request = NewDigest("POST /v1/delete-prefix").Text(q.Prefix).Text(q.After).Number(q.AsOf).Request(key)
 	reply, err := node.DeletePrefix(ctx, q.Received, command)
-	if r.Meta = (Meta{Index: reply.Index, Key: key.text}); err == nil {
+	r.Meta = (Meta{Index: reply.Index, Key: key.text})
+	if err == nil {
 		r.Value, err = deletedPrefix(asked{c, q.Prefix, key}, reply.Outcome, nil, false)
 	}
 	c.auditDeletion(q, r.Value, err)

@@ -106,7 +106,8 @@ func (s *Service) Write(ctx context.Context, c *Caller, q Write) (r Result[*fsmp
 			w.Request.Key = "" // the entry gives it one, which takes less room
 		}
 		s.turns.yield(ctx, w.Ops)
-		if reply, err = s.node.Write(ctx, q.Received, w); key.made {
+		reply, err = s.node.Write(ctx, q.Received, w)
+		if key.made {
 			r.Key = reply.Key
 		}
 	}

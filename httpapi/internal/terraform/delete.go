@@ -60,7 +60,8 @@ func (b *Backend) Delete(ctx context.Context, c *service.Caller, q Request, lock
 		w.token = holder.Token
 	}
 	done, err := w.deleteStates(ctx, digest, onlyEarlier)
-	if r.Meta = done.Meta; err != nil {
+	r.Meta = done.Meta
+	if err != nil {
 		return r, err
 	}
 	if r.Value = deleted(q.Name, done.Value); r.Value.Deleted {

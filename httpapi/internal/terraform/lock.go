@@ -49,7 +49,8 @@ func (b *Backend) tryLock(ctx context.Context, c *service.Caller, q Request, loc
 		record, last, held = findLock(s, c, q.Name, lock.ID, body), s.LastHolder(q.Name), service.Held(s, c, q.Name)
 		live = checkLock(last, lock.ID) == nil && last.Principal == c.Principal && s.TimeLeftMS(q.Name, last.Token) > 0
 	})
-	switch q.Key = record.unused; {
+	q.Key = record.unused
+	switch {
 	case err != nil:
 		return meta, err
 	case record.ended(last):
@@ -116,7 +117,8 @@ func (b *Backend) Unlock(ctx context.Context, c *service.Caller, q Request, id s
 	if h == nil {
 		return none, b.service.CheckNotBlocked(ctx, q.Name)
 	}
-	if q.Key = unlockKey(h.Token); id != "" {
+	q.Key = unlockKey(h.Token)
+	if id != "" {
 		_, keyed := grantKey(h, id)
 		superseded := checkLock(h, id) != nil || keyed && record.token != 0 && record.token != h.Token
 		switch {

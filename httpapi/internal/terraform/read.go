@@ -74,7 +74,8 @@ func find(s *fsm.State, name string, back int) (*State, error) {
 	if last == nil && len(runs) > 0 {
 		// An interrupted deletion by prefix takes lastKey first, and perhaps the newest states.
 		if _, compressed := headerOf(runs[0]); compressed {
-			if back--; back < 0 {
+			back--
+			if back < 0 {
 				return nil, fmt.Errorf("its part %q was deleted", name+lastKey)
 			}
 		}
@@ -95,7 +96,8 @@ func gather(s *fsm.State, head *fsm.Key) (*State, error) {
 	state := &State{Size: h.size, StoredBytes: len(head.Value), Compressed: compressed, parts: []*fsm.Key{head}, sum: h.sum}
 	for k := head; compressed && len(state.parts) < h.parts || !compressed && len(k.Value) == plainPartBytes; {
 		key := partKey(head.Key, len(state.parts))
-		switch k = stored(s, head.Lease, key); {
+		k = stored(s, head.Lease, key)
+		switch {
 		case k == nil:
 			return nil, fmt.Errorf("its part %q was deleted", key)
 		case !compressed && k.Version > head.Version: // it has no checksum
@@ -151,7 +153,8 @@ func (b *Backend) Send(ctx context.Context, w io.Writer, s *State, asStored bool
 		if _, err := w.Write(step); err != nil || left == 0 {
 			return err
 		}
-		if b.yield(); !reserved && !b.keeps(ctx, s) {
+		b.yield()
+		if !reserved && !b.keeps(ctx, s) {
 			if err := reserve(SendBytes + s.StoredBytes); err != nil {
 				return err
 			}

@@ -111,7 +111,8 @@ func (s *saving) try(ctx context.Context) (r service.Result[*wire.Put], err erro
 		last.Key, _ = service.ParseKey(s.plainID.Key)
 	}
 	done, err := u.save(ctx, s.state, s.id.Key, last, s.digest)
-	if r.Index = done.Index; err != nil {
+	r.Index = done.Index
+	if err != nil {
 		if code := codeOf(err); u.began && code != wire.CodeVersionMismatch && code != wire.CodeStaleToken {
 			_ = s.dropUnfinished(context.WithoutCancel(ctx)) // or the next upload does, or the sweeper
 		}
@@ -149,7 +150,8 @@ func (s *saving) reportLate(ctx context.Context, have *inventory, why error) {
 		return
 	}
 	late, key := s.writer, headKey(s.Name, 0)
-	if late.token = cmp.Or(s.token, forgottenToken); len(have.runs) > 0 {
+	late.token = cmp.Or(s.token, forgottenToken)
+	if len(have.runs) > 0 {
 		key = have.runs[0].key
 	}
 	_, _ = late.write(ctx, expect(key, new(uint64(fsm.MaxToken)))) // no key has that version

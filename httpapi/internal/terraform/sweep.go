@@ -78,7 +78,8 @@ func (b *Backend) allNames(ctx context.Context) (names []string) {
 			break
 		}
 		for _, k := range page {
-			if after = k.Key; !seen[k.Lease] && strings.HasPrefix(k.Lease, prefix) {
+			after = k.Key
+			if !seen[k.Lease] && strings.HasPrefix(k.Lease, prefix) {
 				seen[k.Lease], names = true, append(names, k.Lease)
 			}
 		}

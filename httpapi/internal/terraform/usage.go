@@ -32,7 +32,8 @@ func (b *Backend) Sizes() Sizes {
 		c.sizes = b.measure(context.Background())
 		c.until = began.Add(min(100*time.Since(began), time.Minute))
 	}
-	if c.sizes.Limit = StateBytes; !b.compresses() {
+	c.sizes.Limit = StateBytes
+	if !b.compresses() {
 		c.sizes.Limit = PlainStateBytes
 	}
 	return c.sizes
@@ -45,7 +46,8 @@ func (b *Backend) measure(ctx context.Context) (all Sizes) {
 		if state == nil {
 			continue
 		}
-		if all.StoredBytes = max(all.StoredBytes, state.StoredBytes); state.Size > all.Bytes {
+		all.StoredBytes = max(all.StoredBytes, state.StoredBytes)
+		if state.Size > all.Bytes {
 			all.Largest, all.Bytes = name, state.Size
 		}
 	}

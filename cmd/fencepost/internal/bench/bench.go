@@ -80,7 +80,8 @@ func Run(ctx context.Context, cfg Config, log io.Writer, report func([]Cell) err
 				return err
 			}
 			cell, err := measure(ctx, setup)
-			if end(); err != nil {
+			end()
+			if err != nil {
 				return err
 			}
 			if cell.left != nil {

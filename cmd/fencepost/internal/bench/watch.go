@@ -28,7 +28,8 @@ func openOwnWatch(ctx context.Context, api *client.Client, key string) (*ownWatc
 	go func() {
 		defer close(w.indexes)
 		for e, err := range api.Watch(ctx, client.Watch{Prefix: key, Kinds: []string{wire.WatchKV}, Begun: func() { close(begun) }}) {
-			if w.err = err; err == nil && e.Key == key {
+			w.err = err
+			if err == nil && e.Key == key {
 				w.indexes <- e.Index
 			}
 		}

@@ -111,7 +111,8 @@ func several[T any](f *fields, all []T, add func(T)) {
 
 // summary is what a person wants to know of a command.
 func summary(c *fsmpb.Command) (kind, what string) {
-	if m := c.ProtoReflect(); c.Op != nil {
+	m := c.ProtoReflect()
+	if c.Op != nil {
 		kind = string(m.WhichOneof(m.Descriptor().Oneofs().ByName("op")).Name()) // as in fsm.proto
 	}
 	var f fields

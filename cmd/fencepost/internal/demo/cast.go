@@ -99,7 +99,8 @@ func (c *cast) startServers(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("find free ports: %w", err)
 		}
-		if addresses = append(addresses, address); i%2 == 0 {
+		addresses = append(addresses, address)
+		if i%2 == 0 {
 			c.urls = append(c.urls, "http://"+address)
 		}
 	}

@@ -222,14 +222,18 @@ func (h *holding) resume(group int, s syscall.Signal) {
 func (h *holding) pollTerminal() {
 	t := h.group.terminal
 	// The kernel tells us only when the command itself stops. It doesn't under timeout or a nested lock.
-	if h.polls++; h.polls%stuckPolls == 0 && t.front() == t.own && h.group.stuck() {
+	h.polls++
+	if h.polls%stuckPolls == 0 && t.front() == t.own && h.group.stuck() {
 		t.waiting[t.job] = true
 	}
 	t.poll()
 	if !t.waiting[t.job] {
 		h.waited = 0
-	} else if h.waited++; h.waited == hintPolls {
-		h.tell("the command holds lease %s and waits for the terminal: bring it to the foreground with fg", h.lease.Name())
+	} else {
+		h.waited++
+		if h.waited == hintPolls {
+			h.tell("the command holds lease %s and waits for the terminal: bring it to the foreground with fg", h.lease.Name())
+		}
 	}
 }
 
@@ -255,7 +259,8 @@ func (h *holding) finish(exited bool) error {
 	}
 	asked := h.due.timer != nil
 	if exited && !asked {
-		if h.settle(); h.group.empty() {
+		h.settle()
+		if h.group.empty() {
 			return nil
 		}
 		what := "processes"

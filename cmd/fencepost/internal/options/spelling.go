@@ -28,7 +28,8 @@ func AcceptSpellings(cmd *cobra.Command) {
 		if Has(f, AuthToken) {
 			clean = trimToken
 		}
-		if f.Value = (cleaned{f.Value, clean}); f.DefValue == "[]" {
+		f.Value = (cleaned{f.Value, clean})
+		if f.DefValue == "[]" {
 			f.DefValue = "" // the help does not show it then
 		}
 	}

@@ -35,7 +35,8 @@ func Duration(f *pflag.FlagSet, to *time.Duration, name string, least, most time
 }
 
 func addFlag(f *pflag.FlagSet, v pflag.Value, zero bool, name, usage string) {
-	if flag := f.VarPF(v, name, "", usage); zero {
+	flag := f.VarPF(v, name, "", usage)
+	if zero {
 		flag.DefValue = "" // the help does not show it then
 	}
 }

@@ -15,7 +15,8 @@ type Deadline struct{ Time time.Time }
 func (d *Deadline) Set(s string) error {
 	s, now := strings.TrimSpace(s), time.Now().UTC()
 	if span, err := wire.ParseDuration(s); err == nil && span >= 0 {
-		if d.Time = now.Add(span).Truncate(time.Second); span > 0 {
+		d.Time = now.Add(span).Truncate(time.Second)
+		if span > 0 {
 			d.Time = d.Time.Add(time.Second) // at least as long as was asked
 		}
 		return nil

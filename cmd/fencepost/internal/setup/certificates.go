@@ -57,7 +57,8 @@ func (p *plan) loadTrust(use string) (*trust, error) {
 				return nil, err
 			}
 		}
-		if t.bundle = append(t.bundle, certificatePEM(cert.Raw)...); number == p.Issuer {
+		t.bundle = append(t.bundle, certificatePEM(cert.Raw)...)
+		if number == p.Issuer {
 			t.issuer, t.key = cert, key
 		}
 	}
