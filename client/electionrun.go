@@ -7,7 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"fencepost/client/internal/call"
 	"fencepost/client/internal/retry"
+	"fencepost/httpapi/wire"
 )
 
 // termPause is the longest pause of Run before it campaigns again. The next term may fail at once, too.
@@ -19,12 +21,16 @@ const termPause = time.Second
 //
 //   - If the lease is lost, Run waits until lead has returned, and campaigns again after up to a second.
 //   - If lead returns an error that matches [ErrUnavailable], [ErrUnknown], [ErrStale] or [ErrLost], Run resigns,
-//     and campaigns again likewise.
+//     and campaigns again likewise. So it does for the errors of the next paragraph.
 //   - If lead otherwise returns or panics, Run resigns, and passes that on.
 //   - When ctx ends, the lease is renewed until lead has returned, so lead can still write under [Lease.Context].
 //     Then Run resigns. It returns nil, unless lead has returned another error than that of its context.
+//     That also holds if the lease is lost meanwhile.
 //
-// Run also returns if the cluster refuses the campaign, the client is closed, or [WithMargin] leaves nothing of the TTL.
+// Run outlasts two refusals, of the campaign or from lead: [CodeTooManyRequests], and a proxy's 404 once the client
+// has reached the cluster. It logs a warning for them. With [WithoutRetry], it returns them.
+//
+// Run also returns if the cluster otherwise refuses the campaign, the client is closed, or [WithMargin] leaves nothing of the TTL.
 // It fails if this Election already leads, or is already campaigning.
 func (e *Election) Run(ctx context.Context, value string, lead func(context.Context, *Lease) error) error {
 	if err := e.stand(); err != nil {
@@ -48,9 +54,6 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 		}
 		return !again
 	})
-	if ctx.Err() != nil && isAny(result, ctx.Err(), context.Cause(ctx)) {
-		return nil
-	}
 	return result
 }
 
@@ -65,6 +68,10 @@ func (e *Election) term(ctx context.Context, value string, lead func(context.Con
 	if marginTooLong(err) {
 		return false, fmt.Errorf("campaign for %s: the client's margin must be shorter than the TTL: %w", e.name, err)
 	}
+	if e.mayPass(err) {
+		e.c.config.log.Warn("the campaign was refused, campaigning again", "lease", e.name, "error", err)
+		return true, nil
+	}
 	if err != nil {
 		return false, err
 	}
@@ -72,14 +79,60 @@ func (e *Election) term(ctx context.Context, value string, lead func(context.Con
 	e.lease = l
 	e.mu.Unlock()
 
-	defer func() {
-		lost := l.releaseAfterWork(ctx)
-		again = again || lost != nil
-	}()
 	work, cancel := e.c.workContext(ctx, l)
-	defer cancel(nil)
+	stopping := false
+	defer func() {
+		cancel(nil)
+		lost := l.releaseAfterWork(ctx)
+		if lost != nil && !stopping {
+			again = true
+		}
+		if !again && ctx.Err() != nil && wasInterrupted(ctx, work, l, err) {
+			err = nil
+		}
+	}()
 	err = lead(leaseContext{work, l}, l)
-	return ctx.Err() == nil && isAny(err, ErrUnavailable, ErrUnknown, ErrStale, ErrLost), err
+	stopping = ctx.Err() != nil
+	return !stopping && (isAny(err, ErrUnavailable, ErrUnknown, ErrStale, ErrLost) || e.mayPass(err)), err
+}
+
+// mayPass reports whether err is one of the two refusals that Run outlasts. Any other may be the application's own mistake.
+func (e *Election) mayPass(err error) bool {
+	refusal, ok := errors.AsType[*Error](err)
+	if !ok || e.c.config.calls.NoRetry {
+		return false
+	}
+	answer := &call.Refusal{Problem: wire.Problem{Status: refusal.Status, Code: refusal.Code}, Node: refusal.Node}
+	return refusal.Code == CodeTooManyRequests || e.c.caller.LostRoute(answer)
+}
+
+// wasInterrupted reports whether the error of lead says only that work, its context, has ended. ctx is that of Run.
+func wasInterrupted(ctx, work context.Context, l *Lease, err error) bool {
+	ends := []error{ctx.Err(), context.Cause(ctx)}
+	loss := l.Err()
+	switch {
+	case !isLost(loss):
+		return isAny(err, ends...)
+	case loss == context.Cause(work): // it came before the end of ctx. A write that has failed wraps it
+		return err == loss || isAny(err, append(ends, work.Err())...)
+	}
+	return saysOnly(err, ends)
+}
+
+// saysOnly is isAny for the error of a lead whose lease was lost while it stopped. The loss cancels the lease's
+// context, so a last write that has failed can match [context.Canceled], too.
+func saysOnly(err error, ends []error) bool {
+	if !isAny(err, ends...) {
+		return false
+	}
+	switch e := err.(type) {
+	case *OutcomeError:
+		return !e.endedByLoss
+	case interface{ Unwrap() []error }:
+		return !slices.ContainsFunc(e.Unwrap(), func(part error) bool { return !saysOnly(part, ends) })
+	}
+	inner := errors.Unwrap(err)
+	return !isAny(inner, ends...) || saysOnly(inner, ends)
 }
 
 // marginTooLong judges the error of an endless Acquire whose context lasts. That queues again

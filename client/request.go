@@ -33,8 +33,11 @@ func (c *Client) do(ctx context.Context, what string, req *call.Request, documen
 	began := time.Now()
 	answer, err := c.caller.Do(ctx, req, document)
 	err = callError(what, err)
-	if failure, ok := err.(*OutcomeError); ok && cutsShort(ctx, began, req.Wait) {
-		failure.waitEnd = ctx.Err()
+	if failure, ok := err.(*OutcomeError); ok {
+		failure.endedByLoss = isLost(context.Cause(ctx))
+		if cutsShort(ctx, began, req.Wait) {
+			failure.waitEnd = ctx.Err()
+		}
 	}
 	return answer, err
 }
