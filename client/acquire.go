@@ -74,7 +74,7 @@ func lostPlace(err error, wait time.Duration) bool {
 
 // acquire makes one acquire, and hands its lease to the keeper. It leaves nothing behind if it fails.
 func (c *Client) acquire(ctx context.Context, name string, asked *acquisition) (*Lease, error) {
-	g, sent, err := c.grant(ctx, name, asked)
+	g, answer, err := c.grant(ctx, name, asked)
 	if o, ok := errors.AsType[*OutcomeError](err); ok && o.Unknown && ownKey(ctx) == "" {
 		c.cleanUp("cancel "+name, func(ctx context.Context) error {
 			_, err := c.Cancel(ctx, name, o.Key)
@@ -84,7 +84,8 @@ func (c *Client) acquire(ctx context.Context, name string, asked *acquisition) (
 	if err != nil {
 		return nil, err
 	}
-	l := newLease(ctx, c, g, sent)
+	l := newLease(ctx, c, g, answer.Sent)
+	l.cluster = answer.Cluster
 	if asked.wait > 0 {
 		c.renewIfNearlyOver(ctx, l)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"fencepost/client/internal/call"
+	"fencepost/client/internal/events"
 	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
 )
@@ -159,18 +160,19 @@ func (o *observer) followAcrossGaps(ctx context.Context) error {
 }
 
 // follow reads who leads, and watches from there. again: some events are not kept
-// any more, so that has to be read anew.
+// any more, or the cluster is a new one, so that has to be read anew.
 func (o *observer) follow(ctx context.Context) (again bool, err error) {
-	at, err := o.read(ctx)
+	at, cluster, err := o.read(ctx)
 	if err != nil {
 		return false, err
 	}
 	if !o.tell() {
 		return false, nil
 	}
+	ctx = events.WithinCluster(ctx, cluster)
 	for e, err := range o.e.c.Watch(ctx, Watch{Prefix: o.e.name, Kinds: []string{wire.WatchLease}, From: at + 1}) {
 		switch {
-		case errors.Is(err, ErrCompacted), err == nil && e.Kind == wire.EventRestored:
+		case isAny(err, ErrCompacted, events.ErrOtherCluster), err == nil && e.Kind == wire.EventRestored:
 			return true, nil
 		case err != nil:
 			return false, err
@@ -196,8 +198,8 @@ func (o *observer) see(e *Event) {
 	}
 }
 
-// read is who leads, and as of which index.
-func (o *observer) read(ctx context.Context) (index uint64, err error) {
+// read is who leads, and as of which index of which cluster.
+func (o *observer) read(ctx context.Context) (index uint64, cluster string, err error) {
 	var l wire.Lease
 	what := "get lease " + o.e.name
 	req := call.Get(call.LeasePath(o.e.name), nil)
@@ -206,16 +208,16 @@ func (o *observer) read(ctx context.Context) (index uint64, err error) {
 	switch {
 	case errors.Is(err, ErrNotFound) && errors.As(err, &refusal) && refusal.index > 0:
 		o.now = Leader{}
-		return refusal.index, nil
+		return refusal.index, refusal.cluster, nil
 	case err != nil:
-		return 0, err
+		return 0, "", err
 	}
 	o.now = Leader{}
 	if l.Held {
 		o.now = Leader{Holder: l.Holder, Token: l.Token, Value: l.Metadata[valueKey]}
 	}
 	if answer.Index == 0 {
-		return 0, callError(what, answer.Malformed(errors.New("it has no "+wire.HeaderIndex)))
+		return 0, "", callError(what, answer.Malformed(errors.New("it has no "+wire.HeaderIndex)))
 	}
-	return answer.Index, nil
+	return answer.Index, answer.Cluster, nil
 }

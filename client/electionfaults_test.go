@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fencepost/scripts/testkit/bubble"
+	"fencepost/scripts/testkit/memcluster"
 )
 
 func TestRunOutlastsOnlyARateLimitAndALostRoute(t *testing.T) {
@@ -31,7 +32,7 @@ func TestRunOutlastsOnlyARateLimitAndALostRoute(t *testing.T) {
 		{"a proxy's 403", write, proxy(403), nil, false},
 		{"a proxy's 429", write, proxy(429), nil, false},
 		{"a node's 404", write, says(refuse(404, `{"code":"not_found"}`)), nil, false},
-		{"a quota", write, says(refuse(507, `{"code":"quota_reached"}`)), nil, false},
+		{"a missing permission", write, says(refuse(403, `{"code":"forbidden"}`)), nil, false},
 		{"a rate limit of the campaign, without retries", campaign, rateLimit, []Option{WithoutRetry()}, false},
 		{"a rate limit of a write, without retries", write, rateLimit, []Option{WithoutRetry()}, false},
 		{"a proxy's 404, without retries", write, proxy(404), []Option{WithoutRetry()}, false},
@@ -126,4 +127,71 @@ func TestRunReportsAFailedStopAlsoIfTheLeaseIsLost(t *testing.T) {
 			})
 		}
 	}
+}
+
+// emptyCluster returns the nodes of another cluster, and a fault that sends all requests there.
+func emptyCluster(t *testing.T) (map[string]http.Handler, fault) {
+	cluster := memcluster.New()
+	cluster.ID = "c2"
+	t.Cleanup(cluster.Close)
+	nodes := make(map[string]http.Handler)
+	for _, name := range []string{"n1", "n2", "n3"} {
+		nodes[name] = serve(t, cluster.Node(name))
+	}
+	return nodes, says(nodes["n1"].ServeHTTP)
+}
+
+func TestObserveFollowsAClusterThatIsReplacedBetweenItsReadAndItsWatch(t *testing.T) {
+	for _, before := range []string{"", "old"} {
+		bubble.Test(t, func(t *testing.T) {
+			_, oldNodes := newCluster(t)
+			newNodes, replaced := emptyCluster(t)
+			c, network := connect(t, oldNodes)
+			other, _ := connect(t, newNodes)
+			mustAcquire(t, other, "e", Holder("new"))
+			if before == "" {
+				mustAcquire(t, c, "another")
+			} else {
+				mustAcquire(t, c, "e", Holder(before))
+			}
+
+			var seen []string
+			for leader, err := range NewElection(c, "e").Observe(within(t, time.Minute)) {
+				if err == nil {
+					seen = append(seen, leader.Holder)
+				}
+				network.set(replaced)
+			}
+
+			if got, want := strings.Join(seen, ","), before+",new"; got != want {
+				t.Errorf("got the leaders %q, want %q", got, want)
+			}
+		})
+	}
+}
+
+func TestALeaseIsLostIfANewClusterHasIssuedItsTokenAgain(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, oldNodes := newCluster(t)
+		newNodes, replaced := emptyCluster(t)
+		c, network := connect(t, oldNodes)
+		other, _ := connect(t, newNodes)
+		old := mustAcquire(t, c, "e")
+		successor := mustAcquire(t, other, "e")
+		if old.Token() != successor.Token() {
+			t.Fatalf("the tokens %d and %d differ", old.Token(), successor.Token())
+		}
+
+		network.set(replaced)
+		sleep(ttl / 2)
+
+		if err := old.Err(); !errors.Is(err, ErrLost) || !strings.Contains(err.Error(), "replaced by a new one") {
+			t.Errorf("the old lease: got %v", err)
+		}
+		if err := old.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+		sleep(ttl)
+		mustHold(t, successor)
+	})
 }

@@ -70,6 +70,8 @@ type Error struct {
 
 	index uint64        // that the answer reflects; 0: not told
 	lag   time.Duration // of a stale read that has found nothing
+
+	cluster string // its id; "": not told
 }
 
 // Error returns the code and the explanation.
@@ -252,6 +254,7 @@ func newError(r *call.Refusal) *Error {
 		Oldest:      r.Oldest,
 		index:       r.Index,
 		lag:         r.Lag,
+		cluster:     r.Cluster,
 	}
 }
 

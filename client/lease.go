@@ -24,6 +24,7 @@ type Lease struct {
 	writes writes
 	waited time.Duration
 
+	cluster     string       // the id of the one that has granted it; "": not told
 	lossWarning *lossWarning // set before lost is closed; nil if the loss is not logged
 
 	// Guarded by the keeper's mutex.

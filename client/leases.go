@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"fencepost/client/internal/call"
-	"fencepost/client/internal/clock"
 	"fencepost/httpapi/wire"
 )
 
@@ -48,8 +47,8 @@ func (c *Client) Grant(ctx context.Context, name string, opts ...AcquireOption) 
 	return g, err
 }
 
-// grant makes one acquire, and returns when its answered attempt was sent.
-func (c *Client) grant(ctx context.Context, name string, asked *acquisition) (*Grant, clock.Instant, error) {
+// grant makes one acquire, and also returns the answer that brought it.
+func (c *Client) grant(ctx context.Context, name string, asked *acquisition) (*Grant, call.Answer, error) {
 	req := asked.request(name)
 	if asked.hooks == nil && asked.wait > 0 && c.keeper.hooks.Waiting != nil {
 		asked.hooks = new(hookQueue)
@@ -66,10 +65,10 @@ func (c *Client) grant(ctx context.Context, name string, asked *acquisition) (*G
 		c.keeper.hookWaiting(name, hooks)
 	}
 	if err != nil {
-		return nil, answer.Sent, err
+		return nil, answer, err
 	}
 	g.Until = answer.Sent.Mono.Add(duration(g.ExpiresInMS + g.WaitedMS))
-	return g, answer.Sent, nil
+	return g, answer, nil
 }
 
 // Renew extends a lease from [Client.Grant] by ttl, or by its current TTL if ttl is 0. It never shortens

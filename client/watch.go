@@ -69,11 +69,14 @@ type Event struct {
 //   - Another *[Error], if the cluster refuses the watch.
 //   - An *[OutcomeError] that matches [ErrUnavailable], when ctx ends or the Patience runs out.
 //
+// A watch does not notice if the cluster starts again empty. It misses that cluster's events up to its own position.
+//
 // To read the current state and miss no later change, call [Client.Cluster], then list the keys or leases,
 // and then watch from the cluster's Index + 1. The first events may already be reflected in the list.
 func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[*Event, error] {
 	return func(yield func(*Event, error) bool) {
 		watcher := &watcher{caller: c.caller, watch: w, yield: yield, alive: time.Now()}
+		watcher.cluster, watcher.keepsToCluster = events.ClusterOf(ctx)
 		if w.From > 0 {
 			watcher.cursor = events.After(w.From - 1)
 		}
@@ -89,6 +92,9 @@ type watcher struct {
 	caller *call.Caller
 	watch  Watch
 	yield  func(*Event, error) bool
+
+	keepsToCluster bool
+	cluster        string // its id; "": not known yet
 
 	cursor    events.Cursor
 	loop      retry.Loop
@@ -167,6 +173,11 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 		return result
 	}
 	defer resp.Body.Close()
+	cluster := resp.Header.Get(wire.HeaderCluster)
+	if w.keepsToCluster && differentClusters(w.cluster, cluster) {
+		return retry.Result{Verdict: retry.Rejected, Sent: true, Err: events.ErrOtherCluster}
+	}
+	w.cluster = cmp.Or(w.cluster, cluster)
 	if w.watch.Begun != nil && !w.begun {
 		w.watch.Begun()
 	}
@@ -207,6 +218,9 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 	}
 	return retry.Result{Verdict: retry.Unavailable, Sent: true, Err: err}
 }
+
+// differentClusters compares the ids in two answers. A proxy may have dropped either.
+func differentClusters(a, b string) bool { return a != b && a != "" && b != "" }
 
 func (w *watcher) tellConnected(connected bool) {
 	if w.watch.Connected != nil {

@@ -36,22 +36,31 @@ type world struct {
 	cluster *memcluster.Cluster
 	conns   chan net.Conn
 	closed  chan struct{}
+	api     atomic.Pointer[httpapi.Handler]
 }
 
 func inWorld(t *testing.T, test func(*testing.T, *world)) {
 	bubble.Test(t, func(t *testing.T) {
-		w := &world{t: t, cluster: memcluster.New(), conns: make(chan net.Conn), closed: make(chan struct{})}
-		api := httpapi.New(w.cluster.Node("n1"), httpapi.Options{Version: "test"})
-		server := &http.Server{Handler: api}
+		w := &world{t: t, conns: make(chan net.Conn), closed: make(chan struct{})}
+		w.startEmpty("c1")
+		server := &http.Server{Handler: w}
 		go server.Serve(w)
-		t.Cleanup(func() {
-			server.Close()
-			api.Close()
-			w.cluster.Close()
-		})
+		t.Cleanup(func() { server.Close() })
 		test(t, w)
 	})
 }
+
+// startEmpty has a new cluster answer all further requests.
+func (w *world) startEmpty(id string) {
+	w.cluster = memcluster.New()
+	w.cluster.ID = id
+	w.t.Cleanup(w.cluster.Close)
+	api := httpapi.New(w.cluster.Node("n1"), httpapi.Options{Version: "test"})
+	w.t.Cleanup(api.Close)
+	w.api.Store(api)
+}
+
+func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) { w.api.Load().ServeHTTP(out, r) }
 
 func (w *world) Addr() net.Addr { return &net.TCPAddr{} }
 func (w *world) Close() error   { close(w.closed); return nil }

@@ -194,6 +194,34 @@ func TestAShortBreakGoesUnnoticed(t *testing.T) {
 	})
 }
 
+func TestAListFollowsAClusterThatStartsAgainEmpty(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		observer := w.connect()
+		seen := observe(t, observer.Client)
+		sleep(time.Second)
+		join(t, w.connect().Client, "a")
+		sleep(time.Second)
+		oldToken := seen.last().Members[0].Token
+
+		observer.set(broken)
+		w.startEmpty("c2")
+		join(t, w.connect().Client, "b")
+		sleep(time.Second)
+		observer.set(healthy)
+		sleep(time.Minute)
+
+		if got := text(seen.last()); got != "[a b]" {
+			t.Fatalf("got %s, want [a b]", got)
+		}
+		if got := seen.last().Members[1].Token; got != oldToken {
+			t.Errorf("b has the token %d, so a's old one, %d, was not issued again", got, oldToken)
+		}
+		if reads := observer.count("/presence"); reads != 2 {
+			t.Errorf("read the list %d times, want once in each cluster", reads)
+		}
+	})
+}
+
 func TestAWatchThatBeginsInAnOutageSaysSo(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		join(t, w.connect().Client, "a")

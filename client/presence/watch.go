@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"fencepost/client"
+	"fencepost/client/internal/events"
 )
 
 // A Member is a replica that is up, as far as the cluster knows.
@@ -32,7 +33,7 @@ type View struct {
 //
 // If the cluster becomes unavailable, Watch yields the last list with Current false: within 10 seconds if the
 // connection breaks, and within 30 if it goes silent. An ordinary failover doesn't cause that. After a restore,
-// Current is false until members can join again.
+// Current is false until members can join again. If the cluster starts again empty, Watch yields its new list.
 //
 // An error is the last thing that it yields, along with the last list. It matches ctx.Err() if ctx has ended.
 // Otherwise it is a refusal that no retry can cure, such as a missing permission.
@@ -143,11 +144,12 @@ func (o *observer) follow(ctx context.Context) error {
 			stop(err)
 		}
 	}
-	for e, err := range o.client.Watch(ctx, client.Watch{Prefix: o.name, Kinds: []string{client.WatchLease}, Connected: onConnection}) {
+	watch := client.Watch{Prefix: o.name, Kinds: []string{client.WatchLease}, Connected: onConnection}
+	for e, err := range o.client.Watch(events.WithinCluster(ctx, ""), watch) {
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case errors.Is(err, client.ErrCompacted):
+		case errors.Is(err, client.ErrCompacted), errors.Is(err, events.ErrOtherCluster):
 			return errReadAgain
 		case err != nil:
 			return err

@@ -25,6 +25,8 @@ type Answer struct {
 	Sent  clock.Instant // just before the answered attempt was sent
 	URL   string        // of the node
 	Key   string        // the call's idempotency key; "" for a read
+
+	Cluster string // its id; "": not told
 }
 
 // A Failure says that a call has ended without an answer that decides it.

@@ -21,6 +21,8 @@ type Refusal struct {
 	Leader string        // its URL, if that node knew it
 	Index  uint64        // of the log, that the answer reflects; 0: not told
 	Lag    time.Duration // of a stale read that has found nothing
+
+	Cluster string // its id; "": not told
 }
 
 func (r *Refusal) Error() string {
@@ -75,6 +77,7 @@ func (c *Caller) judge(node *endpoints.Endpoint, req *Request, refusal *Refusal,
 // readRefusal reads a response other than 200. If that is not a node's, the detail says who may have sent it.
 func readRefusal(node *endpoints.Endpoint, resp *http.Response, body []byte) *Refusal {
 	r := &Refusal{Node: resp.Header.Get(wire.HeaderNode), Leader: resp.Header.Get(wire.HeaderLeader), Index: Index(resp)}
+	r.Cluster = resp.Header.Get(wire.HeaderCluster)
 	if strings.HasPrefix(resp.Header.Get("Content-Type"), wire.ContentTypeProblem) {
 		err := json.Unmarshal(body, &r.Problem)
 		if err != nil {

@@ -45,7 +45,8 @@ func (c *call) sendOnStream(ctx context.Context, node *endpoints.Endpoint) (r re
 		return c.noAnswerOnStream(node, err), true
 	case answer.Problem == nil:
 		c.Nodes.MarkAnswered(node, "")
-		return result{answer: Answer{Body: answer.Result, Index: answer.Index, Sent: sent, URL: node.URL}}, true
+		cluster := conn.Header.Get(wire.HeaderCluster)
+		return result{answer: Answer{Body: answer.Result, Index: answer.Index, Sent: sent, URL: node.URL, Cluster: cluster}}, true
 	case answer.Problem.Code == wire.CodeNoLeader: // the node may still forward a plain request
 		conn.Retire()
 		return result{}, false

@@ -17,6 +17,7 @@ import (
 // Cluster is the state, and what its nodes have in common. Its exported fields may be
 // set before it is used.
 type Cluster struct {
+	ID   string // "c1"
 	Feed *feed.Feed
 	// Clock is the cluster clock in milliseconds, and the test commits each Advance itself.
 	// Nil: the clock follows the time of the process, which in a synctest bubble is fake,
@@ -39,7 +40,7 @@ type Cluster struct {
 // New makes a cluster without nodes. The caller must Close it.
 func New() *Cluster {
 	return &Cluster{
-		began: time.Now(), Feed: feed.New(1<<18, 10_000), state: fsm.New(),
+		ID: "c1", began: time.Now(), Feed: feed.New(1<<18, 10_000), state: fsm.New(),
 		decided: make(map[string]cluster.Reply[*fsmpb.Outcome]), changed: make(chan struct{}),
 	}
 }
@@ -57,7 +58,7 @@ func (c *Cluster) Close() {
 // Node adds a node. All can answer everything, and name the first one as the leader.
 func (c *Cluster) Node(name string) *Node {
 	c.Apply(&fsmpb.Command{Op: &fsmpb.Command_SetNode{SetNode: &fsmpb.SetNode{
-		ClusterId: "c1", Node: &fsmpb.Node{Name: name, Id: name + "-id", HttpAddr: name, RaftAddr: name + ":2", Voter: true},
+		ClusterId: c.ID, Node: &fsmpb.Node{Name: name, Id: name + "-id", HttpAddr: name, RaftAddr: name + ":2", Voter: true},
 	}}})
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -23,7 +23,7 @@ func (n *Node) Status() cluster.Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return cluster.Status{
-		Name: n.name, ID: n.name + "-id", ClusterID: "c1", IsLeader: true, LeaderURL: "http://" + n.leader, Term: 1,
+		Name: n.name, ID: n.name + "-id", ClusterID: n.ID, IsLeader: true, LeaderURL: "http://" + n.leader, Term: 1,
 		Index: n.state.Index(), ClockMS: n.state.ClockMS(), Watchers: n.Feed.Watchers(),
 	}
 }
