@@ -131,8 +131,9 @@ recorded in the key NAME/once. The command finds the start of its period, or the
 FENCEPOST_PERIOD. To forget all runs: fencepost lock NAME -- fencepost kv delete NAME/once
 
 The record says how the command ended, and 'fencepost jobs' shows that. A command that can't
-start is recorded as a failed run, if the job is due and its lease is free. With a --wait
-under 10s, lock first pauses for five seconds, so that other machines can take the lease.
+start is recorded as a failed run, if the job is due and its lease is free. A lock that finds
+the lease held for that tries again for up to six seconds, whatever its --wait. Libraries
+don't, so with a --wait under 10s, lock pauses for five seconds before it takes the lease.
 
 Jobs that share a lease need a record each: with --once-name JOB, it is NAME/once/JOB. A new
 name starts an empty record, so name only the job that has never run.`

@@ -21,6 +21,8 @@ type Details struct {
 type Turn struct {
 	// Details go into the next write of Begin or Record. The client clears them if they don't fit.
 	Details Details
+	// Holder, unless it is empty, is recorded in place of the label of the lease.
+	Holder string
 	// Stored is the record as the client has last read it; nil if there was none.
 	Stored []byte
 	// Rewrite stores the run that has begun again, in the same state and with Details. It sends nothing once the lease is lost.

@@ -16,7 +16,8 @@ import (
 
 const (
 	// The other machines probably have our --wait. If that is below shortWait, they might skip
-	// the job because we hold its lease. So they get a headStart.
+	// the job because we hold its lease: older versions and the libraries ignore the noteMark.
+	// So they get a headStart.
 	shortWait = 10 * time.Second
 	headStart = 5 * time.Second
 )
@@ -54,6 +55,7 @@ func (k *lock) newFailedStart(c *client.Client) (*failedStart, error) {
 	if err != nil {
 		return nil, err
 	}
+	rundetails.Of(turn).Holder = k.Holder // without the noteMark
 	f := &failedStart{client: c, lease: k.Name, claim: k.Claim, turn: turn, limits: k.limits}
 	if !k.WaitGiven {
 		f.claim.Wait = turn.Patience()
@@ -107,7 +109,7 @@ func (f *failedStart) acquireAndRecord(ctx context.Context, reason string) {
 			return
 		}
 	}
-	brief := Claim{Holder: f.claim.Holder, TTL: f.limits.ttl, Slots: f.claim.Slots, Take: f.claim.Take}
+	brief := Claim{Holder: marked(f.claim.Holder), TTL: f.limits.ttl, Slots: f.claim.Slots, Take: f.claim.Take}
 	acquiring, cancel := context.WithTimeout(ctx, f.limits.step)
 	defer cancel()
 	l, err := f.client.Acquire(acquiring, f.lease, brief.Options()...)

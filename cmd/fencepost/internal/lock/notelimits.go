@@ -13,6 +13,7 @@ type noteLimits struct {
 	step    time.Duration // of each step of recording a failed start
 	ttl     time.Duration // of a failed start's lease: other machines wait so long if we die with it
 	release time.Duration // of releasing that lease
+	retry   time.Duration // of asking for a lease that another lock holds for a failed start; more than step and ttl together
 }
 
 // NoteLimitKey is the context key of a time.Duration that replaces all those limits, so that a stall
@@ -21,7 +22,7 @@ type NoteLimitKey struct{}
 
 func noteLimitsOf(ctx context.Context) noteLimits {
 	if d, ok := ctx.Value(NoteLimitKey{}).(time.Duration); ok {
-		return noteLimits{end: d, step: d, ttl: d, release: d}
+		return noteLimits{end: d, step: d, ttl: d, release: d, retry: d}
 	}
-	return noteLimits{end: time.Second, step: 2 * time.Second, ttl: 3 * time.Second, release: time.Second}
+	return noteLimits{end: time.Second, step: 2 * time.Second, ttl: 3 * time.Second, release: time.Second, retry: 6 * time.Second}
 }

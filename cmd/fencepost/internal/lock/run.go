@@ -73,12 +73,20 @@ func Run(ctx context.Context, cfg Config) (err error) {
 // acquire waits for the lease, or for a signal to end.
 func (k *lock) acquire(ctx context.Context, c *client.Client) (*client.Lease, error) {
 	WarnIfNested(ctx, k.Stderr, c, k.Name, k.Claim)
-	bounded, cancel := WaitBound(ctx, k.Wait, k.Timeout)
+	acquiring, cancel := context.WithCancel(ctx)
 	defer cancel()
+	bounded, endWait := WaitBound(acquiring, k.Wait, k.Timeout)
+	defer endWait()
 	var l *client.Lease
 	var err error
 	began, told := time.Now(), tellWaiting(bounded, k.progress(), k.Stderr, c, k.Name, k.Wait)
-	ended := k.untilSignal(cancel, func() { l, err = c.Acquire(bounded, k.Name, k.Options()...) })
+	ended := k.untilSignal(cancel, func() {
+		l, err = c.Acquire(bounded, k.Name, k.Options()...)
+		if heldForNote(err) {
+			told() // the wait is over
+			l, err = k.acquireAfterNote(acquiring, c, err)
+		}
+	})
 	if ended == nil && ctx.Err() == nil {
 		if told() && err == nil {
 			say(k.progress(), "got lease %s with token %d after %s", k.Name, l.Token(), time.Since(began).Round(time.Second))
