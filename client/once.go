@@ -62,6 +62,8 @@ func (o Once) check() error {
 	return nil
 }
 
+func (o Once) calendar() calendar { return calendar{o.Per, cmp.Or(o.Zone, time.UTC)} }
+
 // DoOnce is like [Client.Do], for a job that several machines start, but that should run only once in each
 // period, or once for each value. It returns the successful run, and whether it called f. If the job has already
 // run, that is not an error.
@@ -153,7 +155,7 @@ func (t *OnceTurn) Check(ctx context.Context) (run OnceRun, due bool, err error)
 				t.name, t.once.For, t.key, maxOnceValues, t.record.Forgotten)
 		}
 	} else {
-		periods := calendar{t.once.Per, cmp.Or(t.once.Zone, time.UTC)}
+		periods := t.once.calendar()
 		if now := t.once.Now(); last != nil && periods.ahead(last, now) {
 			return run, false, fmt.Errorf("key %s has a run in the future: %s started it at %s, and here it is %s. Correct the wrong clock; if it was that machine's, delete the key",
 				t.key, last.Holder, last.Started.Format(time.RFC3339), now.UTC().Format(time.RFC3339))

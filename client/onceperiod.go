@@ -46,6 +46,31 @@ func (c calendar) ahead(r *OnceRun, now time.Time) bool {
 	return c.periodOf(r).After(c.start(now.Add(3 * maxOnceMargin)))
 }
 
+// lateAt returns when a whole period will have passed without a success, after one that counts for period.
+func (c calendar) lateAt(period, succeeded time.Time) time.Time {
+	if succeeded.After(period) {
+		period = succeeded
+	}
+	return c.end(c.end(period)).UTC()
+}
+
+// end is the instant at which the period after that of t begins. Daylight saving makes some periods longer, and some shorter.
+func (c calendar) end(t time.Time) time.Time {
+	start := c.start(t)
+	end := start
+	for !end.After(start) {
+		t = t.Add(c.length)
+		end = c.start(t)
+	}
+	for {
+		skipped := c.start(end.Add(-time.Nanosecond))
+		if !skipped.After(start) {
+			return end
+		}
+		end = skipped
+	}
+}
+
 // start is the instant at which the period of t began.
 func (c calendar) start(t time.Time) time.Time {
 	for {

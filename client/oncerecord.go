@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"fencepost/internal/rundetails"
 )
 
 const (
@@ -36,6 +38,8 @@ type onceRecord struct {
 	Runs []OnceRun `json:"runs"` // oldest first: the last period, the last values, and one attempt
 	// Forgotten is the latest date among the values that were dropped.
 	Forgotten string `json:"forgotten,omitempty"`
+
+	lateAt time.Time // of the newest run that counts; zero if it has none
 }
 
 // parseOnceRecord returns the runs that count.
@@ -51,6 +55,7 @@ func parseOnceRecord(value []byte) (r onceRecord, err error) {
 		return r, errors.New("it has no valid list of runs")
 	}
 	r.Runs = slices.DeleteFunc(r.Runs, func(run OnceRun) bool { return run.State == onceTrying })
+	r.lateAt = rundetails.LateAt(value)
 	return r, nil
 }
 

@@ -36,6 +36,10 @@ For runs of 'fencepost lock', DURATION is how long the command itself took, or h
 running. RESULT is its exit code or signal, or why it can't start. "no end recorded" means
 that lock was killed, lost the lease, or could not write the record.
 
+A row ends with "late" if a whole period has passed without a success, whatever its state.
+So a nightly job that succeeded on Monday is late from Wednesday, 0:00. With -o json, that
+moment is late_at. Only 'fencepost lock --once-per' records it. Being late changes no exit code.
+
 With --max-age, it is a check for cron or a monitor. It lists only the jobs that have no
 success so recent, a time over ten minutes in the future, or a damaged record. -o prometheus
 still has all.

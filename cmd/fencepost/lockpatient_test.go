@@ -19,12 +19,30 @@ import (
 // The real one drops a note after a second or two. Package lock tests those limits in fake time.
 const patientVariable = "PATIENT_LOCK_TEST"
 
+// clockVariable names a file with the time that this program takes for the present, in RFC 3339.
+const clockVariable = "LOCK_TEST_CLOCK_FILE"
+
+func readClockFile() time.Time {
+	text, err := os.ReadFile(os.Getenv(clockVariable))
+	if err != nil {
+		panic(err)
+	}
+	now, err := time.Parse(time.RFC3339, strings.TrimSpace(string(text)))
+	if err != nil {
+		panic(err)
+	}
+	return now
+}
+
 // init is the main function of that program. No test can be, because the arguments must begin with "lock".
 func init() {
 	if os.Getenv(patientVariable) == "" {
 		return
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	if os.Getenv(clockVariable) != "" {
+		ctx = context.WithValue(ctx, onceClock{}, readClockFile)
+	}
 	code := run(context.WithValue(ctx, lock.NoteLimitKey{}, 2*time.Minute), os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
@@ -39,7 +57,18 @@ func patientLock(t *testing.T, c *nodes.TestCluster, flags, script string) *cli.
 // lockProgram is patientLock for any command.
 func lockProgram(t *testing.T, c *nodes.TestCluster, flags string, argv ...string) *cli.Lock {
 	t.Helper()
-	env := append(os.Environ(), patientVariable+"=1", "FENCEPOST_ENDPOINTS="+c.Endpoints())
+	return lockWithEnv(t, c, os.Environ(), flags, argv...)
+}
+
+// lockAtTime is lockProgram on a machine whose clock stands at now, until the command writes to the file of clockVariable.
+func lockAtTime(t *testing.T, c *nodes.TestCluster, now, flags string, argv ...string) *cli.Lock {
+	t.Helper()
+	return lockWithEnv(t, c, append(os.Environ(), clockVariable+"="+scriptFile(t, now, 0o600)), flags, argv...)
+}
+
+func lockWithEnv(t *testing.T, c *nodes.TestCluster, env []string, flags string, argv ...string) *cli.Lock {
+	t.Helper()
+	env = append(env, patientVariable+"=1", "FENCEPOST_ENDPOINTS="+c.Endpoints())
 	args := slices.Concat([]string{"--ttl", "10m", "--timeout", "2m"}, strings.Fields(flags), []string{"--"}, argv)
 	return cli.StartLock(t, os.Args[0], env, args...)
 }

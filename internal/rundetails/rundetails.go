@@ -21,6 +21,9 @@ type Details struct {
 type Turn struct {
 	// Details go into the next write of Begin or Record. The client clears them if they don't fit.
 	Details Details
+	// Succeeded is when the run has succeeded, or begun if that counts. Unless it is zero, a run that
+	// counts for a period is stored with late_at. The client clears it if that doesn't fit.
+	Succeeded time.Time
 	// Holder, unless it is empty, is recorded in place of the label of the lease.
 	Holder string
 	// Stored is the record as the client has last read it; nil if there was none.

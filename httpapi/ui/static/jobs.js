@@ -4,17 +4,20 @@ import { html, useEffect, useState } from './preact/htm-preact.js'
 import { clusterNow } from './api.js'
 import { findJobs } from './findjobs.js'
 import { Detail, Facts, Rows, Search, Time, link, span, whyEmpty } from './parts.js'
-import { Run, State, duration } from './runs.js'
+import { Late, Run, State, duration, isLate } from './runs.js'
 import { restart, store } from './store.js'
 
 const leastPauseMS = 3000 // between two searches
 const pauseFactor = 5 // a search lists all keys, so a long one is followed by a pause so many times as long
-const order = ['failed', 'running or failed', 'running', 'started', 'succeeded']
+const order = ['failed', 'running or failed', 'late', 'running', 'started', 'succeeded']
 
 /** @typedef {import('./findjobs.js').Job} Job */
 
 /** @param {Job} job */
 const titleOf = job => (job.name ? `${job.lease} (${job.name})` : job.lease)
+
+/** @param {Job} job */
+const rankOf = job => order.indexOf(isLate(job) && !job.state.includes('failed') ? 'late' : job.state)
 
 /**
  * useJobs searches again and again while the page is visible.
@@ -35,7 +38,7 @@ function useJobs() {
 				problem = e.message
 			}
 			if (stop.signal.aborted) return
-			jobs.sort((a, b) => order.indexOf(a.state) - order.indexOf(b.state) || (titleOf(a) < titleOf(b) ? -1 : 1))
+			jobs.sort((a, b) => rankOf(a) - rankOf(b) || (titleOf(a) < titleOf(b) ? -1 : 1))
 			setFound({ jobs, problem })
 			setTimeout(search, Math.max(leastPauseMS, pauseFactor * (performance.now() - began)), jobs)
 		}
@@ -59,7 +62,7 @@ export function Jobs({ name }) {
 				<${Search} label="Find a job or holder" value=${text} onInput=${setText} />
 			</div>
 			${found?.problem && html`<p class="failed" role="alert">This list is cut short: ${found.problem}</p>`}
-			${shown.length > 0 && html`<p class="note">Ages count from a run's start, and include any wait for the lease.</p>`}
+			${shown.length > 0 && html`<p class="note">Ages count from a run's start, and include any wait for the lease.${shown.some(isLate) && ' A job is late once a whole period has passed without a success.'}</p>`}
 			<${Rows} key=${text} label="Jobs" items=${shown} head=${head} row=${job => html`<${Row} key=${job.key} job=${job} open=${job.key === name} />`}>
 				<p>${whyEmpty() || (found ? 'No job was found.' : 'Loading…')}</p>
 				${found && html`<p class="muted">A job is listed once it has started with <code>fencepost lock --once-per</code></p>`}
@@ -93,7 +96,7 @@ function Row({ job, open }) {
 				<span class="narrow">Start: ${start()}</span>
 				${job.state !== 'succeeded' && html`<span class="narrow">Success: ${success()}</span>`}
 			</td>
-			<td><${State} job=${job} /></td>
+			<td><${State} job=${job} /><${Late} job=${job} /></td>
 			<td class="wide"><bdi>${job.last.holder}</bdi></td>
 			<td class="wide">${start()}</td>
 			<td class="wide">${success()}</td>

@@ -21,6 +21,7 @@ const detailFields = { began: isTime, ended: isTime, exit_code: Number.isInteger
  * @property {object} details of the last run
  * @property {string} [success] the start of the last run that has succeeded
  * @property {string} [counted] the same, or of a later run that was made at most once
+ * @property {string} [lateAt] from when the job is late, if that run says so
  * @property {boolean} damaged the clients refuse the record, so the job can't run
  */
 
@@ -61,6 +62,7 @@ export function judge(value, holders) {
 		details: pick(record.runs.at(-1), detailFields) ?? {}, // the clients ignore malformed ones, too
 		success: runs.findLast(run => run.state === 'done')?.started,
 		counted: runs.findLast(run => run.state !== 'trying')?.started,
+		lateAt: pick(record.runs.findLast(run => run.state !== 'trying'), { late_at: isTime })?.late_at,
 		damaged: !isText(record.forgotten ?? '') || runs.some(run => !run.period === !run.value),
 	}
 	verdict.state = stateOf(verdict, holders)
@@ -101,4 +103,14 @@ function resultOf(verdict, holders) {
 export function durationMS({ state, details }, now) {
 	const ms = (state === 'running' ? now : Date.parse(details.ended)) - Date.parse(details.began)
 	return Number.isNaN(ms) ? null : Math.max(0, ms)
+}
+
+/**
+ * lateMS returns for how long the job has been late; null if it is not.
+ * @param {Verdict} verdict
+ * @param {number} now
+ */
+export function lateMS({ lateAt }, now) {
+	const ms = now - Date.parse(lateAt)
+	return ms >= 0 ? ms : null
 }

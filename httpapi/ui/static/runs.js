@@ -2,8 +2,8 @@
 
 import { html } from './preact/htm-preact.js'
 import { clusterNow, path, read } from './api.js'
-import { durationMS, judge } from './judge.js'
-import { Facts, Time, elapsed, link } from './parts.js'
+import { durationMS, judge, lateMS } from './judge.js'
+import { Facts, Time, elapsed, link, span } from './parts.js'
 import { may, store } from './store.js'
 
 const mostKeys = 100 // that are read for one prefix
@@ -79,10 +79,23 @@ export function LastRuns({ lease, records = [], heldBefore, more, holders }) {
  */
 const hasFailed = ({ state, details }) => state.includes('failed') || (state === 'started' && Boolean(details.exit_code || details.signal || details.not_started))
 
+/** @param {Verdict} job */
+export const isLate = job => lateMS(job, clusterNow()) !== null
+
+/** @param {Verdict} job */
+function lookOf(job) {
+	if (hasFailed(job)) return 'bad'
+	if (isLate(job)) return 'warn'
+	return job.state === 'succeeded' ? 'good' : ''
+}
+
 /** @param {{job: Verdict}} props */
-export function State({ job }) {
-	const look = hasFailed(job) ? 'bad' : job.state === 'succeeded' ? 'good' : ''
-	return html`<span class=${'state ' + look}>${job.state}</span>`
+export const State = ({ job }) => html`<span class=${'state ' + lookOf(job)}>${job.state}</span>`
+
+/** @param {{job: Verdict}} props */
+export function Late({ job }) {
+	const ms = lateMS(job, clusterNow())
+	return ms !== null && html` <span class="pill warn late">late by ${span(ms - ms % 1000)}</span>`
 }
 
 /**
@@ -104,7 +117,7 @@ export function Run({ title, job }) {
 	const time = at => at && html`<${Time} at=${at} />`
 	return html`
 		<div class="run"><${Facts} of=${[
-			[title, html`<${State} job=${job} />${job.state === 'started' && ', at most once'}`],
+			[title, html`<${State} job=${job} />${job.state === 'started' && ', at most once'}<${Late} job=${job} />`],
 			['Result', job.result],
 			['Duration', duration(job)],
 			['Started', time(last.started)],
@@ -113,5 +126,6 @@ export function Run({ title, job }) {
 			['For', last.value || (last.period && html`the period from ${time(last.period)}`)],
 			['By', html`<bdi>${last.holder}</bdi>, token ${last.token}`],
 			['Last success', last.state === 'trying' ? time(job.counted) ?? 'none on record' : null],
+			['Late since', isLate(job) ? time(job.lateAt) : null],
 		]} /></div>`
 }

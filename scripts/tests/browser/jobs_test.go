@@ -125,3 +125,39 @@ func TestWebPageSaysWhyAJobFailed(t *testing.T) {
 		t.Errorf("the browser complains: %s", l)
 	}
 }
+
+func TestWebPageShowsLateJobs(t *testing.T) {
+	b := browser.Start(t)
+	c := start(t, nodes.Config{Count: 1})
+	env := append(os.Environ(), "FENCEPOST_ENDPOINTS="+c.Endpoints())
+	lock := func(lease, period, script string) *cli.Lock {
+		return cli.StartLock(t, testtools.PatientProgram(t), env, lease, "--once-per="+period, "--ttl=10m", "--timeout=2m", "--", "sh", "-c", script)
+	}
+	for _, lease := range []string{"failing", "hanging"} {
+		token := c.API.Acquire(lease, time.Hour)
+		c.API.Put(lease+"/once", token, `{"runs":[{"period":"2025-01-06T00:00:00Z","started":"2025-01-06T03:00:00Z","state":"done","late_at":"2025-01-08T00:00:00Z"}]}`)
+		c.API.Release(lease, token)
+	}
+	lock("failing", "24h", "false").WantExit(1)
+	lock("hanging", "24h", "echo began; exec sleep 600").Lines(1)
+	lock("busy", "24h", "echo began; exec sleep 600").Lines(1)
+	lock("fine", "8760h", "true").WantExit(0)
+	p := b.Open(c.Nodes[0].URL()+"/#/jobs", 1280, 800)
+	lock("stopped", "1s", "true").WantExit(0) // it becomes late while its record stays the same
+
+	const rows = `[...document.querySelectorAll('.jobs tbody tr')].map(tr =>
+		[tr.querySelector('a').innerText, tr.querySelector('.state').className, tr.cells[1].innerText.replace(/\s+/g, ' ').replace(/ \d.*/, ' N')].join()).join('; ')`
+	const want = "failing,state bad,failed late by N; hanging,state warn,running late by N; stopped,state warn,succeeded late by N; busy,state ,running; fine,state good,succeeded"
+	for _, width := range []int{1280, 320} {
+		p.Resize(width, 800)
+		p.Must(`location.hash = '#/jobs'`, nil)
+		p.Await("the rows are "+want, fmt.Sprintf("%s === %q", rows, want))
+		var outside []string
+		p.Must(overflowing, &outside)
+		if problems := append(p.Barriers(), outside...); len(problems) > 0 {
+			t.Errorf("at %d px: %q", width, problems)
+		}
+		p.Must(`location.hash = '#/leases/stopped'`, nil)
+		p.Await("the lease says so, too", `/succeeded.*late by.*Late since/s.test(document.querySelector('.run')?.innerText)`)
+	}
+}

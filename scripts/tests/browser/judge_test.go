@@ -10,11 +10,12 @@ import (
 )
 
 // judgeCases takes the shared cases, and gives two lines for each: what it has got, and what it wants.
-const judgeCases = `import('./static/judge.js').then(({ judge, durationMS }) => %s.map(c => {
+const judgeCases = `import('./static/judge.js').then(({ judge, durationMS, lateMS }) => %s.map(c => {
 	const holders = { held: [{ token: 7 }], other: [{ token: 8 }], free: [], unknown: null }[c.lease]
 	const v = judge(new TextEncoder().encode(JSON.stringify(c.record)), holders)
-	const got = v && { ...v, duration_ms: durationMS(v, Date.parse('2026-01-05T04:00:00Z')) }
-	const line = v => c.name + ': ' + JSON.stringify(v && [v.state, v.result || '', v.success, v.counted, Boolean(v.damaged), v.duration_ms])
+	const now = Date.parse(c.now ?? '2026-01-05T04:00:00Z')
+	const got = v && { ...v, duration_ms: durationMS(v, now), late_at: v.lateAt, late_ms: lateMS(v, now) }
+	const line = v => c.name + ': ' + JSON.stringify(v && [v.state, v.result || '', v.success, v.counted, Boolean(v.damaged), v.duration_ms, v.late_at, v.late_ms])
 	return [line(got), line(c.want)]
 }))`
 

@@ -66,14 +66,17 @@ func TestRecipeChecksJobsOnTheirOwnSchedules(t *testing.T) {
 }
 
 // workdayAlertTest is for promtool, whose clock begins on a Thursday. The job succeeds at three on
-// Thursday, Friday and Monday, and misses Tuesday.
+// Thursday, Friday and Monday, and misses Tuesday. A nightly job stops after Thursday.
 const workdayAlertTest = `
 rule_files: [rules.yaml]
 tests:
   - interval: 1m
     input_series:
       - {series: 'fencepost_job_last_success_timestamp_seconds{lease="shop/workdays/a"}', values: '10800x1619 97200x4319 356400x2000'}
+      - {series: 'fencepost_job_late_timestamp_seconds{lease="shop/workdays/a"}', values: '172800x1619 259200x4319 518400x2000'}
+      - {series: 'fencepost_job_late_timestamp_seconds{lease="shop/nightly/a"}', values: '172800x7900'}
     alert_rule_test:
+      - {eval_time: 81h30m, alertname: JobIsLate, exp_alerts: [{exp_labels: {lease: shop/nightly/a}}]}
       - {eval_time: 33h30m, alertname: WorkdayJobHasNotSucceeded}
       - {eval_time: 57h30m, alertname: WorkdayJobHasNotSucceeded}
       - {eval_time: 81h30m, alertname: WorkdayJobHasNotSucceeded}
@@ -88,6 +91,33 @@ func TestRecipeAlertsOnlyOnWorkingDays(t *testing.T) {
 	u := recipeUser{t: t, dir: t.TempDir()}
 	rules := testdocs.Blocks(t, recipesPage, "Working days only", "yaml")[0].Text
 	for name, text := range map[string]string{"rules.yaml": rules, "test.yaml": workdayAlertTest} {
+		if err := os.WriteFile(filepath.Join(u.dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	u.want("promtool test rules test.yaml", 0, "SUCCESS")
+}
+
+// lateAlertTest is for promtool, whose clock begins at 0. Its jobs are late after two hours and after two weeks.
+const lateAlertTest = `
+rule_files: [rules.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: '%[1]s{name="hourly"}', values: '7200x200'}
+      - {series: '%[1]s{name="weekly"}', values: '1209600x200'}
+    alert_rule_test:
+      - {eval_time: 2h, alertname: JobIsLate}
+      - {eval_time: 2h10m, alertname: JobIsLate, exp_alerts: [{exp_labels: {name: hourly}}]}
+`
+
+func TestRecipeAlertsOnLateJobsOfAllSchedules(t *testing.T) {
+	t.Parallel()
+	testtools.Need(t, "promtool")
+	u := newRecipeUser(t, "shop")
+	metric := u.want(`fencepost lock shop/a --once-per 1h -- true; fencepost jobs -o prometheus | grep -o '^fencepost_job_late[a-z_]*'`, 0, "late")
+	rules := testdocs.Blocks(t, monitoringPage, "A job has not succeeded", "yaml")[0].Text
+	for name, text := range map[string]string{"rules.yaml": rules, "test.yaml": fmt.Sprintf(lateAlertTest, regexp.MustCompile(`fencepost_job\w+`).FindString(metric))} {
 		if err := os.WriteFile(filepath.Join(u.dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -44,6 +44,8 @@ func gauges(now time.Time) []gauge {
 			func(j *Job) (float64, bool) { return 1, j.Details.NotStarted != "" }},
 		{"fencepost_job_record_damaged", "1 if the job can't run because its record is damaged.",
 			func(j *Job) (float64, bool) { return 1, j.Damaged }},
+		{"fencepost_job_late_timestamp_seconds", "From when the job is late, because a whole period has passed without a success. Only 'lock --once-per' records it.",
+			func(j *Job) (float64, bool) { return seconds(j.LateAt), !j.LateAt.IsZero() }},
 	}
 }
 

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"bufio"
 	"cmp"
 	"fmt"
 	"io"
@@ -12,22 +13,41 @@ import (
 )
 
 // PrintTable writes a row for each job, with times in the zone of now. Without jobs, it writes nothing.
+// The column LATE appears only if a job is late.
 func PrintTable(to io.Writer, jobs []Job, now time.Time) error {
 	if len(jobs) == 0 {
 		return nil
 	}
-	rows := [][]string{{"JOB", "STATE", "HOLDER", "TOKEN", "LAST START", "LAST SUCCESS", "DURATION", "RESULT"}}
+	rows := [][]string{{"JOB", "STATE", "HOLDER", "TOKEN", "LAST START", "LAST SUCCESS", "DURATION", "RESULT", ""}}
 	for _, j := range jobs {
 		success := withAge(j.Counted, now)
 		if j.Last.State == "started" {
 			success = "unknown (at most once)"
 		}
+		var late string
+		if by, ok := j.Late(now); ok {
+			late = "late by " + span(by)
+			rows[0][len(rows[0])-1] = "LATE"
+		}
 		rows = append(rows, []string{
 			j.Title(), string(j.State), display.InCell(j.Last.Holder), fmt.Sprint(j.Last.Token), withAge(j.Last.Started, now), success,
-			duration(&j, now), display.InCell(cmp.Or(j.Result, "-")),
+			duration(&j, now), display.InCell(cmp.Or(j.Result, "-")), late,
 		})
 	}
-	return display.Table(to, rows...)
+	return printTrimmed(to, rows)
+}
+
+// printTrimmed writes a table whose last cells may be empty. No line ends with spaces.
+func printTrimmed(to io.Writer, rows [][]string) error {
+	var table strings.Builder
+	if err := display.Table(&table, rows...); err != nil {
+		return err
+	}
+	w := bufio.NewWriter(to)
+	for line := range strings.Lines(table.String()) {
+		fmt.Fprintln(w, strings.TrimRight(line, " \n"))
+	}
+	return w.Flush()
 }
 
 func withAge(t, now time.Time) string {
@@ -111,6 +131,7 @@ type Document struct {
 	Signal     int      `json:"signal,omitempty"`
 	NotStarted string   `json:"not_started,omitempty"` // the reason
 	Damaged    bool     `json:"damaged,omitempty"`
+	LateAt     string   `json:"late_at,omitempty"` // in the future, unless the job is late
 }
 
 // Documents returns the jobs for JSON. The result is not nil.
@@ -122,6 +143,7 @@ func Documents(jobs []Job, now time.Time) []Document {
 			Started: stamp(j.Last.Started), StartedAge: now.Unix() - j.Last.Started.Unix(), LastSuccess: stamp(j.Counted),
 			For: j.For(), Began: stamp(j.Details.Began), Ended: stamp(j.Details.Ended),
 			ExitCode: j.Details.ExitCode, Signal: j.Details.Signal, NotStarted: j.Details.NotStarted, Damaged: j.Damaged,
+			LateAt: stamp(j.LateAt),
 		}
 		if !j.Counted.IsZero() {
 			d.SuccessAge = new(now.Unix() - j.Counted.Unix())

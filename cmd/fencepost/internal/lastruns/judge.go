@@ -33,7 +33,8 @@ type Verdict struct {
 	// Success is the start of the last run that has succeeded. Counted also takes a run that was made
 	// at most once. They are zero if there is no such run.
 	Success, Counted time.Time
-	Damaged          bool // the clients refuse the record, so the job can't run
+	LateAt           time.Time // from when the job is late; zero if the run of Counted doesn't say
+	Damaged          bool      // the clients refuse the record, so the job can't run
 }
 
 // Judge returns false if a value is no record of runs. lease is nil if it is unknown.
@@ -43,7 +44,7 @@ func Judge(value []byte, lease *wire.Lease) (v Verdict, ok bool) {
 	if len(runs) == 0 {
 		return v, false
 	}
-	v = Verdict{Last: runs[len(runs)-1], Details: lastDetails(value), Damaged: damaged}
+	v = Verdict{Last: runs[len(runs)-1], Details: lastDetails(value), LateAt: rundetails.LateAt(value), Damaged: damaged}
 	for _, run := range runs {
 		if run.State == "done" {
 			v.Success = run.Started
@@ -116,6 +117,14 @@ func (v *Verdict) Duration(now time.Time) (time.Duration, bool) {
 		return 0, false
 	}
 	return max(0, end.Sub(v.Details.Began)), true
+}
+
+// Late returns for how long the job has been late. It returns false if it is not.
+func (v *Verdict) Late(now time.Time) (time.Duration, bool) {
+	if v.LateAt.IsZero() || now.Before(v.LateAt) {
+		return 0, false
+	}
+	return now.Sub(v.LateAt), true
 }
 
 // For returns the last run's value or period, as its command found it in FENCEPOST_PERIOD.

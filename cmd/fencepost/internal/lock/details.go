@@ -14,9 +14,17 @@ import (
 // recordTime keeps the times in a record short.
 func recordTime(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
 
-// ending describes a command that has just ended.
-func ending(began time.Time, status syscall.WaitStatus) rundetails.Details {
-	d := rundetails.Details{Began: recordTime(began), Ended: recordTime(time.Now())}
+// now reads the clock that decides the periods.
+func (k *lock) now() time.Time {
+	if k.Once.Now != nil {
+		return k.Once.Now()
+	}
+	return time.Now()
+}
+
+// ending describes a command that has ended.
+func ending(began, ended time.Time, status syscall.WaitStatus) rundetails.Details {
+	d := rundetails.Details{Began: recordTime(began), Ended: recordTime(ended)}
 	if status.Signaled() {
 		d.Signal = int(status.Signal())
 	} else {
@@ -32,20 +40,28 @@ func (k *lock) describe(d rundetails.Details) {
 	}
 }
 
+// describeStart is describe for a run that begins. With --at-most-once, that counts as its success.
+func (k *lock) describeStart(began time.Time) {
+	k.describe(rundetails.Details{Began: recordTime(began)})
+	if k.Once.AtMostOnce {
+		rundetails.Of(k.turn).Succeeded = began
+	}
+}
+
 // begin is [client.OnceTurn.Begin], and notes the time.
 //
 // The quota counts a write on top of the value that it replaces. So details that fit on top of a record leave
 // room for the next run's write. The first run of an at-most-once job has no record below it, not even a trial
 // write, so it adds its details afterwards.
 func (k *lock) begin(ctx context.Context, l *client.Lease) (client.OnceRun, bool, error) {
-	details := rundetails.Details{Began: recordTime(time.Now())}
+	began := k.now()
 	if !k.Once.AtMostOnce || rundetails.Of(k.turn).Stored != nil {
-		k.describe(details)
+		k.describeStart(began)
 		return k.turn.Begin(ctx, l)
 	}
 	run, due, err := k.turn.Begin(ctx, l)
 	if err == nil && due {
-		k.describe(details)
+		k.describeStart(began)
 		k.noteDetails()
 	}
 	return run, due, err

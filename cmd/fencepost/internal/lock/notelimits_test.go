@@ -77,7 +77,7 @@ func TestANoteThatHangsDelaysTheReleaseByASecond(t *testing.T) {
 		must(err)
 
 		ended := time.Now()
-		k.describe(ending(ended, 0))
+		k.describe(ending(ended, ended, 0))
 		k.noteDetails()
 		k.release(l, releaseBound)
 		held, _ := node.cluster.Held()

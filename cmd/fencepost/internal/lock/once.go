@@ -13,6 +13,7 @@ import (
 	"fencepost/client"
 	"fencepost/cmd/fencepost/internal/display"
 	"fencepost/cmd/fencepost/internal/exit"
+	"fencepost/internal/rundetails"
 )
 
 const (
@@ -115,6 +116,8 @@ func (k *lock) tellFailure(status syscall.WaitStatus) {
 // record is for a command that has exited with 0. ctx has ended if we got TERM or INT: the
 // command got it too, and many exit with 0 then, with their work half done.
 func (k *lock) record(ctx context.Context, turn *client.OnceTurn, l *client.Lease) error {
+	shared := rundetails.Of(turn)
+	shared.Succeeded = shared.Details.Ended
 	if k.Once.AtMostOnce {
 		k.noteDetails()
 		return nil

@@ -143,7 +143,7 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	if err := l.Err(); err != nil { // we were stopped for a while
 		return exit.With(ExitNotAcquired, fmt.Errorf("the command was not started: %w", err))
 	}
-	began := time.Now()
+	began := k.now()
 	g, err := startGroup(k.path, k.Argv, k.environ(l))
 	if err != nil {
 		err = cannotRun(err)
@@ -155,7 +155,7 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	h := &holding{lease: l, group: g, send: g.signal, signals: k.signals, killAfter: k.KillAfter, ask: min(k.KillAfter, k.TTL/LossParts)}
 	h.messages = k.Stderr
 	status, lost := h.run()
-	k.describe(ending(began, status))
+	k.describe(ending(began, k.now(), status))
 	left := h.finish(status.Exited() && lost == nil)
 	g.terminal.takeBack(status)
 	result := exitOf(status)
