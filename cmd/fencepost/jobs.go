@@ -125,7 +125,7 @@ func (e *environment) printJobs(list []jobs.Job, now time.Time, complete bool) e
 	if len(list) > 0 {
 		fmt.Fprintln(e.stderr, "Ages count from a run's start, and include any wait for the lease.")
 	}
-	jobs.PrintReruns(e.stderr, list)
+	jobs.PrintRerunAdvice(e.stderr, list)
 	return err
 }
 

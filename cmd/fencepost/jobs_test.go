@@ -94,6 +94,16 @@ func TestJobsChecksAndExportsAges(t *testing.T) {
 	}
 }
 
+func TestJobsLeadsToTheRecipeInOneLine(t *testing.T) {
+	t.Parallel()
+	c := testtools.StartNodes(t, 1)
+	for _, job := range []string{"a --once-per 24h", "b --once-per 1h", "value --once-for A"} {
+		onceLock(t, c, job, "false").WantExit(1)
+	}
+	wantJobs(t, c.Endpoints(), "", exitDone, `\nAges .*\nBefore you rerun .* docs/guide/recipes.md#run-it-again-by-hand.\n$`)
+	wantJobs(t, c.Endpoints(), "value", exitDone, `\nAges .*\n$`)
+}
+
 // inTurn gives each request the next answer, and repeats the last.
 func inTurn(answers ...http.HandlerFunc) http.HandlerFunc {
 	var count atomic.Int64

@@ -61,7 +61,7 @@ func TestACommandThatCannotStartIsAFailedRun(t *testing.T) {
 	})
 	t.Run("a new job with a mistyped path", func(t *testing.T) {
 		lockMissing(t, c, "new --once-per 8760h --once-name a --slots 2 --take 2")
-		wantJobs(t, at, "new --max-age 26h", exitRefused, `(?s)new \(a\) +failed .*never +- +can't start: not found\n.*new \(a\): --once-for \S+T00:00:00Z\n`)
+		wantJobs(t, at, "new --max-age 26h", exitRefused, `(?s)new \(a\) +failed .*never +- +can't start: not found\n`)
 		wantJobs(t, at, "new -o prometheus", exitDone, `not_started\{lease="new",name="a"\} 1\n`)
 	})
 	t.Run("a failed lookup or fence uses up no period", func(t *testing.T) {

@@ -116,7 +116,7 @@ func TestWebPageSaysWhyAJobFailed(t *testing.T) {
 		p.Must(`location.hash = '#/jobs'`, nil)
 		shows(".jobs tbody", `^a\s.*can't start: not found.*\nb\s.*killed by signal 9.*\nc\s.*<b>x</b>.*\nd\s.*so far`)
 		p.Must(`document.querySelectorAll('.jobs a.row')[1].click()`, nil)
-		shows(".detail", `failed.*killed by signal 9.*--once-for `+regexp.QuoteMeta(crashed.Lines(1)[0]))
+		shows(".detail", `failed.*killed by signal 9.*still lasts.*is over.*--once-for `+regexp.QuoteMeta(crashed.Lines(1)[0]))
 		shows("nav [aria-current]", `^Jobs$`)
 		p.Must(`document.querySelector('.detail a[href^="#/leases"]').click()`, nil)
 		shows(".run", `^b.failed.*killed by signal 9`)

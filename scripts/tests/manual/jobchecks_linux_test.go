@@ -24,6 +24,7 @@ func recordedRun(state string, period, started time.Time) string {
 
 func TestRecipeRerunsAJobAndKeepsItsNextRun(t *testing.T) {
 	t.Parallel()
+	testtools.Need(t, "jq")
 	u := newRecipeUser(t, "shop")
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
@@ -38,15 +39,29 @@ func TestRecipeRerunsAJobAndKeepsItsNextRun(t *testing.T) {
 		return line + " printenv FENCEPOST_PERIOD"
 	}
 	scheduled := command(testdocs.Blocks(t, recipesPage, "Run it again by hand", "crontab")[0])
-	rerun := command(testdocs.Blocks(t, recipesPage, "Run it again by hand", "console")[0])
+	steps := testdocs.Blocks(t, recipesPage, "Run it again by hand", "console")
+	askPeriod, shown, _ := strings.Cut(strings.TrimPrefix(steps[0].Text, "$ "), "\n")
+	rerun := command(steps[1])
 
 	period := day.Format(time.RFC3339) + "\n"
-	u.want("fencepost jobs --max-age 26h", 1, "shop/orders (archive): --once-for "+period)
+	u.want("fencepost jobs --max-age 26h", 1, "recipes.md#run-it-again-by-hand")
+	u.want("fencepost lock shop/orders --once-name archive2 --once-for other -- true", 0, "")
+	if out := u.want(askPeriod, 0, ""); out != period || shown != period {
+		t.Errorf("the recipe prints %q and shows %q, want %q", out, shown, period)
+	}
 	u.want(rerun, 0, period)
 	u.want("fencepost jobs --max-age 26h", 0, "")
 	if out := u.want(scheduled, 0, "T00:00:00+0"); strings.Contains(out, "already") {
 		t.Errorf("the next run is skipped: %s", out)
 	}
+
+	// While the failed period lasts. It is a year, so that it doesn't end during the test.
+	yearly := strings.NewReplacer("24h", "8760h", "archive", "yearly").Replace(scheduled)
+	u.want(strings.Replace(yearly, "printenv", "false", 1), 1, "failed")
+	if out := u.want(yearly, 0, ""); strings.Contains(out, "already") {
+		t.Errorf("the rerun is skipped: %s", out)
+	}
+	u.want(yearly, 0, "already ran")
 }
 
 func TestRecipeChecksJobsOnTheirOwnSchedules(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -90,24 +91,14 @@ func duration(j *Job, now time.Time) string {
 	return text
 }
 
-// PrintReruns says how to repeat the first few failed runs of a period, without using up the next period.
-func PrintReruns(to io.Writer, jobs []Job) {
-	const most = 10
-	var lines []string
-	for _, j := range jobs {
-		if j.State == lastruns.Failed && !j.Damaged && j.Last.Value == "" && len(lines) < most {
-			lines = append(lines, fmt.Sprintf("  %s: --once-for %s\n", display.InCell(j.Title()), j.For()))
-		}
-	}
-	if len(lines) > 0 {
-		fmt.Fprint(to, rerunAdvice, display.Printable(strings.Join(lines, "")))
+// PrintRerunAdvice points to the recipe if a run of a period has failed. The right command depends on
+// whether that period still lasts, which the record doesn't say.
+func PrintRerunAdvice(to io.Writer, jobs []Job) {
+	failed := func(j Job) bool { return j.State == lastruns.Failed && !j.Damaged && j.Last.Value == "" }
+	if slices.ContainsFunc(jobs, failed) {
+		fmt.Fprintln(to, "Before you rerun a failed job, read docs/guide/recipes.md#run-it-again-by-hand.")
 	}
 }
-
-const rerunAdvice = `To rerun a failed job by hand, give --once-for as below, in place of --once-per and --once-zone.
-A plain rerun can count for the next period, whose run is then skipped.
-See docs/guide/recipes.md#run-it-again-by-hand.
-`
 
 // A Document is a job in JSON. Its times are in UTC and whole seconds, which jq can read.
 type Document struct {
