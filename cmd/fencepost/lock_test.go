@@ -217,6 +217,8 @@ func TestExitStatusAndArguments(t *testing.T) {
 		{name: "signal", args: []string{"a", "--", "sh", "-c", "kill -9 $$"}, code: 137},
 		{name: "not found", args: []string{"a", "--", "no-such-command"}, code: 127, errs: "no-such-command"},
 		{name: "no such file", args: []string{"a", "--", "/no/such/command"}, code: 127, errs: "/no/such/command"},
+		{name: "a command line", args: []string{"a", "--", "echo hi"}, code: 127, errs: "no shell: give the program and its arguments as separate words, or write -- sh -c 'echo hi'\n"},
+		{name: "a command line and more", args: []string{"a", "--", "ls /tmp", "a"}, code: 127, errs: "sh -c 'ls /tmp a'\n"},
 		{name: "no permission", args: []string{"a", "--", plain}, code: 126, errs: "permission denied"},
 		{name: "no program", args: []string{"a", "--", garbage}, code: 126, errs: "exec format error"},
 		{name: "script without #!", args: []string{"a", "--", script, "two words"}, code: 5, want: []string{script + " [two words] a"}},

@@ -47,7 +47,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	k := &lock{Config: cfg, limits: noteLimitsOf(ctx)}
 	// A "." in PATH counts, as it does for the shell.
 	if k.path, err = exec.LookPath(k.Argv[0]); err != nil && !errors.Is(err, exec.ErrDot) {
-		err = cannotRun(err) // before we wait for the lease in vain
+		err = cannotRun(withShellHint(err, k.Argv)) // before we wait for the lease in vain
 		if k.RunsOnce() {
 			k.recordFailedLookup(ctx, reasonOf(err))
 		}
