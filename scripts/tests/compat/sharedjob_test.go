@@ -3,6 +3,7 @@
 package compat
 
 import (
+	"fmt"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -48,6 +50,30 @@ func (c *cluster) shareJob(name string, run func(value string) bool) {
 			c.t.Errorf("%s: the current lock has repeated the job", value)
 		}
 	}
+	c.shareLateAt(name, run)
+}
+
+// shareLateAt has a released program succeed after a run for a period, which has late_at.
+func (c *cluster) shareLateAt(name string, run func(value string) bool) {
+	c.t.Helper()
+	yearly := []string{"lock", "shared", "--ttl=1h", "--once-per=8760h", "--", "echo", "ran"}
+	c.cli(current, yearly...)
+	c.wantLateAt(true)
+	if !run(name + ": after a period") {
+		c.t.Errorf("%s has not run after a run for a period", name)
+	}
+	c.wantLateAt(false)
+	if out := c.cli(current, yearly...); out != "" {
+		c.t.Errorf("after %s, the current lock has repeated the period", name)
+	}
+	c.cli(current, "lock", "shared", "--ttl=1h", "--", current.program, "kv", "delete", "shared/once")
+}
+
+func (c *cluster) wantLateAt(want bool) {
+	c.t.Helper()
+	if got := c.cli(current, "jobs", "shared", "-o", "json"); strings.Contains(got, `"late_at"`) != want {
+		c.t.Errorf("jobs printed %s, want late_at: %t", got, want)
+	}
 }
 
 // shareJobWithProgram is shareJob for a program that takes the value as its last argument, and prints true or false.
@@ -75,7 +101,7 @@ func TestLocksOfTwoVersionsShareAJob(t *testing.T) {
 		})
 
 		mustFail(t, c.client(v.program, "lock", "shared", "--ttl=1h", "--once-per=8760h", "--", "false"), 1, "")
-		c.wantJob(current, `shared +failed .* - +-$`)
+		c.wantJob(current, `shared +failed .*`+detailsOf(v, 1)+`$`)
 		mustFail(t, c.client(testtools.PatientProgram(t), "lock", "shared", "--ttl=1h", "--once-for=last", "--", "/no/such/job"), 127, "")
 		if v.has(v070) {
 			c.wantJob(v, `shared +failed`)
@@ -113,6 +139,57 @@ func TestAFailedStartCostsAReleaseNoRun(t *testing.T) {
 			})
 		}
 		machines.Wait()
-		c.wantJob(current, `RESULT(\nshared/. +started .* - +-){4}$`)
+		c.wantJob(current, `RESULT(\nshared/. +started .*`+detailsOf(v, 0)+`){4}$`)
+	})
+}
+
+// detailsOf matches the duration and the result that jobs shows for a run of a release's lock.
+func detailsOf(v *version, code int) string {
+	if v.has(v080) {
+		// A release drops its note of the end in a stall.
+		return fmt.Sprintf(`( exit code %d| no end recorded| - +-)`, code)
+	}
+	return ` - +-`
+}
+
+func TestLocksOfTwoVersionsShareALateJob(t *testing.T) {
+	forEach(t, since(v070), func(t *testing.T, v *version) {
+		c := startCluster(t, v)
+		lock := func(program *version, period, command string) *exec.Cmd {
+			return c.client(program.program, "lock", "shared", "--ttl=1h", "--once-per="+period, "--", "sh", "-c", command)
+		}
+		succeed := func(program *version) {
+			t.Helper()
+			poll.Eventually(t, "a new period begins", func() bool { return mustOutput(t, lock(program, "1s", "echo ran")) == "ran" })
+		}
+		wantSkip := func(program *version) {
+			t.Helper()
+			if out := mustOutput(t, lock(program, "8760h", "echo ran")); out != "" {
+				t.Errorf("%s has repeated the other version's run", program.name)
+			}
+		}
+		awaitLate := func() {
+			t.Helper()
+			poll.Eventually(t, "the job is late", func() bool { return strings.Contains(c.cli(current, "jobs", "shared"), "late by") })
+		}
+
+		succeed(current)
+		wantSkip(v)
+		awaitLate()
+		c.wantJob(v, `shared +succeeded`)
+		mustFail(t, lock(current, "1s", "false"), 1, "")
+		c.wantJob(current, `shared +failed .* late by \w+$`)
+		c.wantJob(v, `shared +failed`)
+
+		succeed(v)
+		c.wantLateAt(false)
+		wantSkip(current)
+		succeed(current)
+		awaitLate()
+		mustFail(t, lock(v, "1s", "false"), 1, "")
+		c.wantJob(current, `shared +failed`)
+		c.wantLateAt(false) // a release keeps only the fields that it knows
+		succeed(current)
+		c.wantLateAt(true)
 	})
 }
