@@ -136,7 +136,7 @@ the lease held for that tries again for up to six seconds, whatever its --wait. 
 don't, so with a --wait under 10s, lock pauses for five seconds before it takes the lease.
 
 Jobs that share a lease need a record each: with --once-name JOB, it is NAME/once/JOB. A new
-name starts an empty record, so name only the job that has never run.`
+name starts an empty record, so give it to the new job, not the existing one.`
 
 const jobHelp = `The job is the command, in a process group of its own, and on Linux all its descendants,
 whatever group or session they make. TERM, INT and QUIT are forwarded to the job; HUP, USR1
