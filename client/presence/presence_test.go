@@ -1,10 +1,13 @@
 package presence
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
+	"log"
 	"net/http"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -150,6 +153,27 @@ func TestAMemberWaitsForAPlace(t *testing.T) {
 				t.Errorf("got %s after %d requests", got, asked)
 			}
 		})
+	}
+}
+
+func TestAMemberBehindAWaiterWithOtherSlotsSaysSo(t *testing.T) {
+	var logged bytes.Buffer
+	log.SetOutput(&logged) // where slog.Default writes
+	defer log.SetOutput(os.Stderr)
+	inWorld(t, func(t *testing.T, w *world) {
+		join(t, w.connect().Client, "a")
+		sleep(time.Second)
+		waiter := w.connect()
+		background(t, func(ctx context.Context) error {
+			_, _ = waiter.Acquire(ctx, "api/presence", client.Wait(time.Minute)) // it only blocks the queue
+			return nil
+		})
+		sleep(time.Second)
+		join(t, w.connect().Client, "b")
+		sleep(time.Second)
+	})
+	if !strings.Contains(logged.String(), "a waiter may have asked for another number of slots") {
+		t.Errorf("got the log %q", &logged)
 	}
 }
 
