@@ -101,6 +101,8 @@ func endedBy(ctx context.Context, err error) error {
 
 // Resign releases the lease if this candidate leads, so that the next one does.
 // After an error, you may call it again.
+//
+// Under [Election.Run], it does not wait until lead has returned. To step down in order, end the context of Run.
 func (e *Election) Resign(ctx context.Context) error {
 	e.mu.Lock()
 	l := e.lease

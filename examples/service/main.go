@@ -46,11 +46,24 @@ func run(address string) error {
 	// Each part runs until ctx ends. If one fails for good, it stops the others.
 	var parts sync.WaitGroup
 	var joinErr, leadErr, listErr error
-	parts.Go(func() { defer stop(); joinErr = presence.Join(ctx, c, "api", address) })
+	serving, stopServing := context.WithCancel(context.Background())
+	parts.Go(func() { serve(serving) })
+	parts.Go(func() {
+		defer stopServing()
+		joinErr = presence.Join(ctx, c, "api", address)
+		stop()
+		time.Sleep(time.Second) // calls keep coming until the others have seen this replica leave
+	})
 	parts.Go(func() { defer stop(); leadErr = election.Run(ctx, address, lead) })
 	parts.Go(func() { defer stop(); listErr = listReplicas(ctx, c) })
 	parts.Wait()
 	return errors.Join(joinErr, leadErr, listErr)
+}
+
+// serve stands for your server. It answers calls until ctx ends.
+func serve(ctx context.Context) {
+	<-ctx.Done()
+	fmt.Println("no longer serving")
 }
 
 func listReplicas(ctx context.Context, c *client.Client) error {
