@@ -163,6 +163,9 @@ java: ## mvn test, also on Java 25, Checkstyle, and the installed jars
 conformance: ## the Go, Python, TypeScript and Java clients against three nodes behind a fault proxy (needs root)
 	$(call suite,scripts/tests/conformance) -tags conformance
 
+lasting: ## leaders, members, waits and watches in all four languages, through each passing fault (about three minutes)
+	$(call suite,scripts/tests/lasting)
+
 integrations: ## Kubernetes controllers, gocron, goose, pgx, storage recipes, Terraform and the web page
 	$(call suite,integrations) ./...
 	test -n "$${SAMPLE_SEED:-}" || GO=$(GO) scripts/integrations-newest.sh
