@@ -54,6 +54,8 @@ export interface Reply<T> {
   document: T;
   /** Started before the attempt that was answered. */
   sent: Stopwatch;
+  /** The id of the cluster that has answered, if it was told. */
+  clusterId: string | undefined;
 }
 
 type HedgedCall<T> = Call<T> & { hedge: Hedge };
@@ -204,7 +206,8 @@ export class Cluster {
       if (!answer) return { verdict: "queued", error: new Error("still waiting") };
       await credentials.note(token, answer.status);
       const document = answer.status === 200 ? parse<T>(answer.body, call.expect) : undefined;
-      const result = document ? { document, sent } : judge(call.what, node, answer, call.body?.length);
+      const clusterId = answer.headers["fencepost-cluster"]?.toString();
+      const result = document ? { document, sent, clusterId } : judge(call.what, node, answer, call.body?.length);
       if ("document" in result || result.verdict === "refused") {
         this.pool.answered(node);
         if (call.purpose === "renewal") this.members.noteDigest(answer);

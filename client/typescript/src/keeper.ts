@@ -44,11 +44,13 @@ export class Keeper {
   readonly signal: Signal;
   listener: Listener | undefined;
   readonly #renewer: Renewer;
+  readonly #clusterId: string | undefined;
   readonly #life = new Life(this);
   #ended: LeaseLostError | undefined;
   #lastFailure: Error | undefined;
 
-  constructor(renewer: Renewer, { document, sent }: Grant) {
+  constructor(renewer: Renewer, { document, sent, clusterId }: Grant) {
+    this.#clusterId = clusterId;
     this.#renewer = renewer;
     this.granted = document;
     this.term = new Term(document, sent);
@@ -89,6 +91,11 @@ export class Keeper {
       reason: { get: read("reason") },
       throwIfAborted: { value: throwIfAborted },
     });
+  }
+
+  /** Whether an answer is from a new cluster, which may have issued the same token to another holder. */
+  isFromOtherCluster(clusterId: string | undefined): boolean {
+    return Boolean(clusterId && this.#clusterId && clusterId !== this.#clusterId);
   }
 
   /** Takes a renewal: the cluster holds the lease for `ms` after `sent`. */

@@ -153,7 +153,7 @@ class Batch {
     try {
       const message = renewalOf(asked);
       const canWait = this.#failures === 0 && this.#shortestTtlMs >= MIN_TTL_TO_WAIT_MS && this.#maxLeases === MAX_BATCH_LEASES;
-      const { document, sent } = await this.#renewer.cluster.call<Renewed>({
+      const { document, sent, clusterId } = await this.#renewer.cluster.call<Renewed>({
         ...message,
         headers: { ...message.headers, ...(canWait && { "fencepost-can-wait": "true" }) },
         ...this.#retries(),
@@ -162,7 +162,7 @@ class Batch {
         hedge: this.#hedge,
         awaitsRoute: asked.length === 1, // for a batch, the proxy may only lack that path
       });
-      succeeded = this.#settle(document.results ?? [document], sent);
+      succeeded = this.#settle(document.results ?? [document], sent, clusterId);
     } catch (error) {
       await this.#fail(asked, error as Error);
     }
@@ -184,7 +184,7 @@ class Batch {
   }
 
   /** The results may be those of an earlier attempt, which had other leases. It returns false if a retry has to pause. */
-  #settle(results: Schemas["RenewResult"][], sent: Stopwatch): boolean {
+  #settle(results: Schemas["RenewResult"][], sent: Stopwatch, clusterId: string | undefined): boolean {
     const byToken = new Map(results.map((result) => [result.token, result]));
     let answered = 0;
     let refused = 0;
@@ -197,6 +197,8 @@ class Batch {
       } else if (result.code) {
         refused++;
         keeper.renewalFailed(new FencepostError(`renew: ${result.code}`));
+      } else if (keeper.isFromOtherCluster(clusterId)) {
+        keeper.end("ended", new FencepostError("the cluster was replaced by a new one"));
       } else {
         keeper.extend(result.expires_in_ms ?? 0, sent);
       }

@@ -119,6 +119,7 @@ func cases() []testCase {
 		{"C7 paused process", pausedProcess},
 		{"C7 blocked event loop", blockedEventLoop},
 		{"C7 ended by the cluster", endedByTheCluster},
+		{"C7 renewed by a new cluster", renewedByANewCluster},
 		{"C7 ended unnoticed", endedUnnoticed},
 		{"C8 released after the work", releasedAfterTheWork},
 		{"C8 cancelled wait", cancelledWait},

@@ -8,9 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
+	"fencepost/httpapi/wire"
 	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/poll"
 )
@@ -222,6 +224,27 @@ func endedByTheCluster(s *scene) {
 		s.timed().Errorf("the client gave up after %d answers to renewals, want 1", len(told))
 	}
 	s.stayLost(lease, name, successor)
+}
+
+// A cluster that has started again empty may renew the token for its new holder. Only its id tells that.
+func renewedByANewCluster(s *scene) {
+	name := s.name("job")
+	lease := s.connect().hold(name, 3*shortTTL)
+	replaced := s.proxy.Inject(renewals, func(x *exchange) {
+		answer := x.Ask(x.Context())
+		if answer.Status == http.StatusOK {
+			answer.Header.Set(wire.HeaderCluster, "another")
+		}
+		x.Reply(answer)
+	})
+	lost := lease.want("lost")
+	if !strings.Contains(lost.Message, "replaced") && *adapterFlag == "" {
+		s.timed().Fatalf("got %s, want it to name the new cluster", lost)
+	}
+	replaced.Landed(s)
+	if len(s.proxy.Seen(faultproxy.PathEndsWith("/release"))) > 0 {
+		s.timed().Fatalf("the client has released a token that may be another holder's")
+	}
 }
 
 // No renewal is due, so only the release, or a write, can tell the client.

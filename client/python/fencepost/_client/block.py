@@ -52,6 +52,7 @@ class Block:
             granted = answer.response.document
             lasts = (granted["expires_in_ms"] + granted.get("waited_ms", 0)) / 1000
             grant = self.grant = Grant(nodes, self._name, granted["token"], self._terms.ttl, answer.sent, lasts)
+            grant.cluster = answer.response.headers.get("fencepost-cluster", "")
             self.oldest_token = granted.get("oldest_token", grant.token)
             lost = grant.loss()
             if not lost:
@@ -82,6 +83,10 @@ class Block:
         grant = self.grant
         if grant is None:
             await self._acquisition.cancel(patience)
+            return None
+        if grant.cluster_replaced:
+            self._acquisition.forget()
+            self.grant = None
             return None
         body = json.dumps({"token": grant.token}).encode()
         path = path_of("leases", self._name, "release")

@@ -34,6 +34,8 @@ class Grant:
         self.ttl = ttl
         self.pid = os.getpid()
         self.release_key = os.urandom(16).hex()  # a release that is repeated after an interrupt gets the first one's answer
+        self.cluster = ""  # the id of the one that has granted it, if that was told
+        self.cluster_replaced = False  # the token may now be another holder's
         self.lease: object = None  # for the hooks
         self.failure: Error | None = None  # of the last renewal
         self.on_loss: Callable[[], None] = lambda: None  # any thread may call it
@@ -65,6 +67,12 @@ class Grant:
         if clock.until(sent, now) + lasts - limits.MARGIN * self.ttl > clock.until(self.deadline, now):
             self._count_from(sent, lasts)
         self.due = max(self.due, clock.after(sent, self.ttl / 12))
+
+    def check_cluster(self, cluster: str) -> None:
+        """Ends the grant if a new cluster has answered its renewal, because that issues old tokens again."""
+        if cluster and self.cluster and cluster != self.cluster:
+            self.cluster_replaced = True
+            self.end("the cluster was replaced by a new one")
 
     @property
     def ended(self) -> bool:

@@ -70,7 +70,7 @@ class Renewal:
             raise self._unanswered(f"{address}: {e}") from e
         response = connection.response
         await nodes.credentials.note(token, response.status)
-        if response.status == 200 and self._settle(response.document, sent):
+        if response.status == 200 and self._settle(response.document, sent, response.headers.get("fencepost-cluster", "")):
             nodes.pacing.get().note_members(response.headers.get("fencepost-members", ""))
             nodes.answered(address, response, background=True)
             return
@@ -112,7 +112,7 @@ class Renewal:
         """If so, its result is too old to say anything about the leases or the node."""
         return all(grant.ended or grant.renewed > sent for grant in self.grants)
 
-    def _settle(self, answer: Mapping[str, Any], sent: clock.Instant) -> bool:
+    def _settle(self, answer: Mapping[str, Any], sent: clock.Instant, cluster: str) -> bool:
         """False: the answer is not a node's."""
         results = [answer] if len(self.grants) == 1 else answer.get("results")
         if not isinstance(results, list) or len(results) != len(self.grants) or not all(isinstance(result, dict) for result in results):
@@ -124,6 +124,7 @@ class Renewal:
             elif result.get("code") == "lease_lost":
                 grant.end(f"lease_lost: the cluster has ended it: {result.get('reason')}")
             elif isinstance(result.get("expires_in_ms"), int):
+                grant.check_cluster(cluster)
                 grant.extend(sent, result["expires_in_ms"] / 1000)
             else:
                 understood = False

@@ -236,7 +236,7 @@ public final class Call {
                 cluster.pool().answered(attempt.node(), leader);
             }
             cluster.failing().set(null);
-            return new Reply(document, attempt.sent());
+            return new Reply(document, attempt.sent(), answer.header("fencepost-cluster"));
         }
         Failure failure = Failure.judge(what, attempt.node(), answer, request.body().length);
         if (failure.verdict() == Failure.Verdict.REFUSED) {

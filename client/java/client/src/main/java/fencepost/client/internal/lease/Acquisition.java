@@ -12,6 +12,7 @@ import fencepost.client.internal.http.Descriptors;
 import fencepost.client.internal.http.Names;
 import fencepost.client.internal.http.Purpose;
 import fencepost.client.internal.http.Request;
+import fencepost.client.internal.json.Document;
 import fencepost.client.internal.json.Json;
 import fencepost.client.internal.runtime.Stopwatch;
 import fencepost.client.internal.runtime.Threads;
@@ -151,7 +152,8 @@ final class Acquisition {
             }
             throw refusal;
         }
-        return accept(new Grant(name, reply.document().number("token"), reply.document(), options.ttlMs, reply.sent()), key);
+        Document granted = reply.document();
+        return accept(new Grant(name, granted.number("token"), granted, options.ttlMs, reply.sent(), reply.clusterId()), key);
     }
 
     private Grant accept(Grant grant, String key) {

@@ -195,6 +195,8 @@ final class Batch {
             } else if (result.has("code")) {
                 refused = true;
                 keeper.renewalFailed(new FencepostException("renew: " + result.text("code")));
+            } else if (keeper.grant().isFromOtherCluster(reply.clusterId())) {
+                keeper.endedByCluster("ended", new FencepostException("the cluster was replaced by a new one"));
             } else {
                 keeper.extend(result.number("expires_in_ms"), reply.sent());
             }

@@ -16,8 +16,9 @@ import java.util.Map;
  *
  * @param renewalTtlMs the TTL of its renewals, which may differ from that of the grant
  * @param sent started before the request that was answered
+ * @param clusterId of the cluster that has answered; empty if it was not told
  */
-record Grant(String name, long token, Document document, long renewalTtlMs, Stopwatch sent) {
+record Grant(String name, long token, Document document, long renewalTtlMs, Stopwatch sent, String clusterId) {
     /** How long a release or a cancel is retried. */
     static final long CLEANUP_MS = 10_000;
 
@@ -25,6 +26,11 @@ record Grant(String name, long token, Document document, long renewalTtlMs, Stop
         long ttlMs = document.number("ttl_ms");
         long ms = document.number("expires_in_ms") + document.number("waited_ms");
         return Term.of(sent, ms, ttlMs, Math.min(ttlMs, renewalTtlMs));
+    }
+
+    /** Returns whether an answer is from a new cluster, which may have issued the same token to another holder. */
+    boolean isFromOtherCluster(String answeredBy) {
+        return !clusterId.isEmpty() && !answeredBy.isEmpty() && !clusterId.equals(answeredBy);
     }
 
     /** Returns the fields of a renewal. */
