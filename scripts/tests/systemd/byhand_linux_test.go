@@ -52,20 +52,42 @@ func TestAStartByHandUnderstandsACustomizedUnit(t *testing.T) {
 	m.run("chmod 600 /etc/default/fencepost")
 	m.refuses("sudo -u fencepost "+tryByHand, "you can't read /etc/default/fencepost")
 
-	// The unit's own process can't read that file either, and still starts in the configured directory.
+	// The unit's own process can't read that file either, and still starts in the configured directory, beside old data.
+	m.run("cp -a /srv/d/. /var/lib/fencepost")
 	m.run("install -d -o fencepost /srv/new; sed -i 's|data-dir: data|data-dir: /srv/new|; /join-only/d' /etc/fencepost/fencepost.yaml")
 	m.run("sed -i /DATA_DIR/d /etc/default/fencepost; systemctl start fencepost")
 	m.await("test -e /srv/new/node.json")
 }
 
-func TestOldDataWithoutAUnitRefusesNoStart(t *testing.T) {
+func TestOldDataRefusesOnlyAnEmptyStart(t *testing.T) {
 	t.Parallel()
 	m := startSite(t, 1).nodes[0]
-	m.run("systemctl disable --now fencepost")
+	const (
+		refusal = "/var/lib/fencepost has data of node n1"
+		dropIn  = "/etc/systemd/system/fencepost.service.d/own.conf"
+		ofCopy  = "fencepost server --log-level=started --config " + initFolder + "/nodes/n1/fencepost.yaml"
+	)
+	m.run("systemctl disable --now fencepost; mkdir $(dirname " + dropIn + ")")
 	m.refuses(withoutSystemd+tryByHand, "fencepost.service keeps")
 
-	m.run("rm $(systemctl show --value -p FragmentPath fencepost); systemctl daemon-reload")
+	for _, command := range []string{
+		"ExecStart=\nExecStart=/usr/local/bin/start-node --config /etc/fencepost/fencepost.yaml",
+		packagedServer + "\\\n# the data\n --data-dir /var/lib/fencepost",
+	} {
+		m.write(dropIn, "[Service]\n"+command+"\n")
+		m.run("systemctl daemon-reload")
+		m.refuses(tryByHand, "it would start empty")
+		m.refuses(withoutSystemd+tryByHand, refusal)
+	}
 
+	m.run("rm " + dropIn + "; mv $(systemctl show --value -p FragmentPath fencepost) /etc/systemd/system/locks.service; systemctl daemon-reload")
+	m.refuses(tryByHand, refusal)
+	m.refuses(withoutSystemd+tryByHand, refusal)
+	m.refuses(ofCopy, refusal)
+	m.refuses("systemd-run --pipe "+tryByHand, refusal)
+
+	m.refuses(tryByHand+" --data-dir /etc/fencepost/data", started)
+	m.refuses(tryByHand+" --name n2", started)
+	m.run("cp -r /var/lib/fencepost /etc/fencepost/data")
 	m.refuses(tryByHand, started)
-	m.refuses(withoutSystemd+tryByHand, started)
 }

@@ -16,6 +16,7 @@ import (
 
 	"fencepost/cluster/datadir"
 	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/cmd/fencepost/internal/server"
 )
 
 // The paths in deploy/Containerfile.
@@ -32,7 +33,27 @@ func (s Start) Check(ctx context.Context) error {
 	if program, _ := os.Executable(); program == imageProgram {
 		return s.checkImage(imageDataDir)
 	}
-	return s.checkUnit(readUnit(ctx))
+	u := readUnit(ctx)
+	if u.runsThisProcess {
+		return nil
+	}
+	// Either one refuses. The unit's refusal comes first, because it knows the command that starts the node.
+	return cmp.Or(s.checkUnit(u), s.checkUsualPaths(usualConfig, usualDataDir))
+}
+
+// checkUsualPaths refuses an empty start beside the node's data, whatever starts the node on this machine.
+func (s Start) checkUsualPaths(config, dataDir string) error {
+	if !s.isNodeOf(config) || hasData(s.DataDir) || !hasData(dataDir) {
+		return nil
+	}
+	name := cmp.Or(s.Name, server.DefaultName)
+	// Data with a damaged identity may be this node's.
+	if id, err := datadir.ReadIdentity(dataDir); err == nil && id.Name != name {
+		return nil
+	}
+	return fmt.Errorf("not started: %s has data of node %s. In %s it would start empty, and replace the real member or issue old fencing tokens again.\n"+
+		"Start the node in the usual way, or name its directory with --data-dir. Run it as that directory's owner, "+
+		"because the node can't open files that root leaves there", dataDir, name, s.DataDir)
 }
 
 func (s Start) checkImage(volume string) error {
@@ -44,7 +65,7 @@ func (s Start) checkImage(volume string) error {
 }
 
 func (s Start) checkUnit(u unit) error {
-	if u.config == "" || !s.isNodeOf(u) || sameFile(u.dataDir, s.DataDir) {
+	if u.config == "" || !s.isNodeOf(u.config) || sameFile(u.dataDir, s.DataDir) {
 		return nil
 	}
 	// An enabled unit's data may be on a volume that is not mounted, or unreadable for this user.
@@ -72,15 +93,15 @@ func (s Start) refusal(starter, dir, advice string) error {
 		"and replace the real member or issue old fencing tokens again.\n%s", starter, dir, s.DataDir, advice)
 }
 
-// isNodeOf tells the unit's node from others on the machine, which may have the same name.
+// isNodeOf tells the node of an installed configuration from others on the machine, which may have the same name.
 // It recognizes a copy of the node's folder by the Raft key.
-func (s Start) isNodeOf(u unit) bool {
-	if sameFile(s.Config, u.config) {
+func (s Start) isNodeOf(config string) bool {
+	if sameFile(s.Config, config) {
 		return true
 	}
 	folder, name := filepath.Split(s.DataDir)
 	key := raftPublicKey(folder)
-	return name == "data" && key != nil && bytes.Equal(key, raftPublicKey(filepath.Dir(u.config)))
+	return name == "data" && key != nil && bytes.Equal(key, raftPublicKey(filepath.Dir(config)))
 }
 
 // raftPublicKey returns nil unless 'fencepost init' has written the folder.

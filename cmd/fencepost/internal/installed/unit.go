@@ -15,13 +15,15 @@ const (
 	usualDataDir = "/var/lib/fencepost"
 )
 
-// A unit is how systemd runs this machine's node. It is zero if there is no unit, or if that runs this process.
+// A unit is how systemd runs this machine's node. It is zero if there is no unit.
 type unit struct {
 	config  string
 	dataDir string // "": the unit leaves that to its configuration file
 	unknown string // why dataDir may be wrong; "": it is right
 	user    string
 	enabled bool
+
+	runsThisProcess bool // then nothing else is set
 }
 
 // readUnit asks systemd, because a drop-in may have changed the paths. Without an answer, as in
@@ -35,8 +37,11 @@ func readUnit(ctx context.Context) unit {
 }
 
 func (s service) unit() unit {
-	if s.command == "" || s.invocation != "" && s.invocation == os.Getenv("INVOCATION_ID") {
+	if s.command == "" {
 		return unit{}
+	}
+	if s.invocation != "" && s.invocation == os.Getenv("INVOCATION_ID") {
+		return unit{runsThisProcess: true}
 	}
 	variables, unreadable := s.variables()
 	args := words(os.Expand(s.command, func(name string) string {

@@ -5,6 +5,9 @@ import (
 	"net"
 )
 
+// DefaultName is the name of a single node that was given none.
+const DefaultName = "n1"
+
 // defaultAlone completes the settings of a node that has --expect 1 and no --peers. No other node
 // has to reach it, so it needs neither a name nor addresses to advertise.
 func (c *Config) defaultAlone() {
@@ -12,7 +15,7 @@ func (c *Config) defaultAlone() {
 	if node.Expect != 1 || len(node.Peers) > 0 {
 		return
 	}
-	node.Name = cmp.Or(node.Name, "n1")
+	node.Name = cmp.Or(node.Name, DefaultName)
 	node.AdvertiseRaft = cmp.Or(node.AdvertiseRaft, ownAddress(node.RaftAddr))
 	c.AdvertiseHTTP = cmp.Or(c.AdvertiseHTTP, ownAddress(node.HTTPAddr))
 	scheme := "http://"
