@@ -4,6 +4,9 @@
 -- Tables in constant use are never free at once, so a later attempt also waits briefly for the others, where that is safe.
 DO $$
 DECLARE
+  steps     jsonb := (SELECT jsonb_agg(named) FROM (VALUES
+        {tables}
+      ) named (action, name, by_column));
   usual     text := current_setting('lock_timeout');
   give_up   timestamptz := clock_timestamp() + nullif(usual::interval, '0');
   -- An earlier statement's locks can't be released.
@@ -15,9 +18,12 @@ DECLARE
   required  text[] := ARRAY['fencepost_guarded', 'fencepost_guarded_row'] || CASE WHEN NOT upgrading THEN ARRAY['fencepost_fence'] END;
   -- A session looks for a deadlock once, after it has waited for its deadlock_timeout, and fails if it finds one.
   timeouts  interval[] := ARRAY[current_setting('deadlock_timeout')::interval];
-  setting   text;
+  connected oid[];
+  setting   record;
+  -- Ends the message of a set-up that gives up after a setting has shortened its waits.
+  shortened text := '';
   -- How long the set-up may wait in all while it holds a table.
-  budget    interval;
+  budget    interval := least('200ms', nullif(usual::interval, '0'));
   spent     interval := '0';
   began     timestamptz;
   waits     int := 0;
@@ -27,21 +33,35 @@ DECLARE
   blocked   boolean;
 BEGIN
   PERFORM pg_advisory_xact_lock(hashtextextended('fencepost set-up', 0));
-  -- The logins of jobs may have other timeouts than this session.
   BEGIN
-    FOREACH setting IN ARRAY ARRAY (
-      SELECT DISTINCT split_part(entry, '=', 2) FROM pg_db_role_setting, unnest(setconfig) entry
-        WHERE split_part(entry, '=', 1) = 'deadlock_timeout'
-          AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
-          AND (setrole = 0 OR setrole IN (SELECT oid FROM pg_roles WHERE rolcanlogin AND has_database_privilege(oid, current_database(), 'CONNECT'))))
+    connected := ARRAY (SELECT usesysid FROM pg_stat_activity WHERE datname = current_database());
+    PERFORM pg_stat_clear_snapshot(); -- or the rest of the transaction would get our list
+  EXCEPTION WHEN insufficient_privilege THEN -- the sessions are hidden
+  END;
+  -- The logins of jobs may have other timeouts than this session. Every login may connect by default, so that alone makes it no job's.
+  BEGIN
+    FOR setting IN SELECT split_part(entry, '=', 2) AS value, coalesce('login ' || quote_ident(login.rolname), 'all logins') AS owner
+      FROM pg_db_role_setting LEFT JOIN pg_roles login ON login.oid = setrole, unnest(setconfig) entry
+      WHERE split_part(entry, '=', 1) = 'deadlock_timeout'
+        AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+        AND (setrole = 0 OR login.rolcanlogin AND has_database_privilege(login.oid, current_database(), 'CONNECT')
+          AND (setdatabase <> 0 OR setrole = ANY (connected) OR EXISTS (
+            SELECT FROM pg_roles r, jsonb_to_recordset(steps) named (name text), fencepost.family(fencepost.root(name::regclass)) relation
+              WHERE pg_has_role(login.oid, r.oid, 'MEMBER') -- SET ROLE keeps the login's settings
+                AND (has_table_privilege(r.oid, relation, 'DELETE, TRUNCATE, TRIGGER')
+                  OR has_any_column_privilege(r.oid, relation, 'SELECT, INSERT, UPDATE, REFERENCES')))))
     LOOP
       -- The catalogue has the value as it was typed. lock_timeout has the same units, and every role may set it.
-      timeouts := timeouts || set_config('lock_timeout', setting, true)::interval;
+      timeouts := set_config('lock_timeout', setting.value, true)::interval || timeouts;
+      IF timeouts[1] / 5 < budget THEN
+        budget := timeouts[1] / 5;
+        shortened := format('. deadlock_timeout = %s, which is set for %s, has shortened the waits of the set-up', current_setting('lock_timeout'), setting.owner);
+      END IF;
       PERFORM set_config('lock_timeout', usual, true);
     END LOOP;
   EXCEPTION WHEN insufficient_privilege THEN -- the catalogue is hidden
   END;
-  budget := least('200ms', (SELECT min(t) FROM unnest(timeouts) t) / 5, nullif(usual::interval, '0'));
+  budget := least(budget, (SELECT min(t) FROM unnest(timeouts) t) / 5);
   FOR attempt IN 1..200 LOOP
     EXIT WHEN waits = 50; -- each wait holds up the writers of a table
     IF NOT has_locks THEN
@@ -57,9 +77,8 @@ BEGIN
       END IF;
       PERFORM set_config('lock_timeout', '1', true); -- CREATE TRIGGER has no NOWAIT
       FOR step IN SELECT action, name::regclass AS target, by_column,
-          CASE action WHEN 'protect' THEN 'SHARE ROW EXCLUSIVE' ELSE 'ACCESS EXCLUSIVE' END AS lock_mode FROM (VALUES
-        {tables}
-      ) named (action, name, by_column) LOOP
+          CASE action WHEN 'protect' THEN 'SHARE ROW EXCLUSIVE' ELSE 'ACCESS EXCLUSIVE' END AS lock_mode
+          FROM jsonb_to_recordset(steps) named (action text, name text, by_column text) LOOP
         -- lock_timeout limits each wait, not their sum. So lock the tables whose triggers will change one by one, parents first.
         IF attempt > 1 THEN
           FOR member IN SELECT relation
@@ -110,7 +129,9 @@ BEGIN
       PERFORM set_config('lock_timeout', usual, true);
       RETURN;
     EXCEPTION WHEN lock_not_available THEN
-      IF clock_timestamp() >= give_up THEN
+      IF clock_timestamp() >= give_up AND shortened <> '' THEN
+        RAISE EXCEPTION '%', SQLERRM || shortened USING ERRCODE = 'lock_not_available';
+      ELSIF clock_timestamp() >= give_up THEN
         RAISE;
       END IF;
     END;
@@ -126,7 +147,7 @@ BEGIN
         HINT = 'Run the set-up again, in a transaction of its own. In Go, join its parts with Script or Plain.';
     END IF;
   END LOOP;
-  RAISE EXCEPTION 'the set-up never found all its tables free at once: % was busy', step.target USING ERRCODE = 'lock_not_available',
+  RAISE EXCEPTION 'the set-up never found all its tables free at once: % was busy%', step.target, shortened USING ERRCODE = 'lock_not_available',
     HINT = CASE WHEN has_locks THEN 'Run the set-up in a transaction of its own, or pause the jobs. In Go, join its parts with Script or Plain.'
       ELSE 'Run the set-up once for each table. If one table fails on its own, pause the jobs that write it or its partitions.' END;
 END $$;

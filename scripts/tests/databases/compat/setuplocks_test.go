@@ -100,7 +100,9 @@ func TestCompatSetUpBesideAJob(t *testing.T) {
 	run("tables that are never free at once", func(p *shop.Shop) {
 		p.Client(`\connect `+p.Database+"\n"+forbidWaitingDDL, "")
 		p.Client("ALTER DATABASE "+p.Database+" SET deadlock_timeout = '50ms'", "") // shortens each attempt
-		p.Want(besideAlternatingJobs(p, p.Dialect.Plain(setUpOf(p, "@", "by@"))), "free at once")
+		err := besideAlternatingJobs(p, p.Dialect.Plain(setUpOf(p, "@", "by@")))
+		p.Want(err, "free at once")
+		p.Want(err, "deadlock_timeout = 50ms, which is set for all logins")
 
 		defer keepWriting(p, "@", shop.AddToFirst)()
 		defer keepWriting(p, "by@/1", "INSERT INTO by@ VALUES (1)")()

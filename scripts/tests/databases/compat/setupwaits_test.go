@@ -2,6 +2,7 @@ package compat
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"fencepost/guard"
@@ -23,6 +24,8 @@ func TestCompatSetUpOfBusyTables(t *testing.T) {
 		"a job has queued":            besideQueuedJob,
 		"a login looks early":         besideImpatientJob,
 		"a login looks late":          besideLateCycleOfPatientJob,
+		"a stranger looks early":      besideImpatientStranger,
+		"only our logins count":       onlyOurLoginsCount,
 		"the logins are hidden":       loginsAreHidden,
 		"a cycle closes later":        besideLateCycle,
 		"the waits share their limit": waitsShareTheirLimit,
@@ -136,6 +139,48 @@ func besideQueuedJob(p *shop.Shop) {
 // setDeadlockTimeout changes the jobs' login, and not the one of the set-up.
 func setDeadlockTimeout(p *shop.Shop, value string) {
 	p.Client("ALTER ROLE "+p.Level+" IN DATABASE "+p.Database+" SET deadlock_timeout = "+value, "")
+}
+
+// Another application's login would leave the set-up a millisecond for its waits.
+func besideImpatientStranger(p *shop.Shop) {
+	p.Client("CREATE ROLE stranger LOGIN; ALTER ROLE stranger SET deadlock_timeout = '5ms'", "")
+	p.SetUp(setUpOf(p))
+	for _, table := range []string{"a@", "b@", "c@"} {
+		defer keepBusy(p, "DELETE FROM "+table)()
+	}
+	p.SetUp(setUpOf(p, "a@", "b@", "c@"))
+	wantProtected(p, 3)
+}
+
+// The set-up's lock_timeout lets it give up soon. Its error names the login whose setting it has heeded.
+func onlyOurLoginsCount(p *shop.Shop) {
+	login, group := p.Database+"_login", p.Database+"_group"
+	administer := func(statements string) { p.Client(`\connect `+p.Database+"\n"+p.SQL(statements), "") }
+	p.SetUp(setUpOf(p))
+	administer("CREATE ROLE " + group + "; CREATE ROLE " + login + " LOGIN NOINHERIT IN ROLE " + group)
+	administer("ALTER ROLE " + login + " SET deadlock_timeout = 20; GRANT ALL ON c@ TO " + login)
+	p.Begin("DELETE FROM a@")
+	wantNamed := func(situation string, want bool) {
+		err := <-startSetUp(p, "SET lock_timeout = 50;"+p.Dialect.Plain(setUpOf(p, "by@", "a@")))
+		p.Want(err, "lock timeout")
+		if got := strings.Contains(err.Error(), "deadlock_timeout = 20ms, which is set for login "+login); got != want {
+			p.T.Errorf("%s: got %v, want the login named: %t", situation, err, want)
+		}
+	}
+
+	wantNamed("a stranger", false)
+	for _, change := range [][2]string{
+		{"GRANT DELETE ON a@ TO " + login, "REVOKE ALL ON a@ FROM " + login},
+		{"GRANT UPDATE (tenant) ON second@ TO " + login, "REVOKE ALL ON second@ FROM " + login},
+		{"GRANT INSERT ON a@ TO " + group, "REVOKE ALL ON a@ FROM " + group},
+		{"ALTER ROLE " + login + " IN DATABASE " + p.Database + " SET deadlock_timeout = 20", "ALTER ROLE " + login + " IN DATABASE " + p.Database + " RESET ALL"},
+	} {
+		administer(change[0])
+		wantNamed(change[0], true)
+		administer(change[1])
+	}
+	p.Want(p.Connect(login).PingContext(p.Ctx), "")
+	wantNamed("connected", true)
 }
 
 func loginsAreHidden(p *shop.Shop) {
