@@ -15,7 +15,7 @@
 //
 // A node that has lost something would break its promises (P9), so Open checks everything
 // first: check.go, and boltpages.go for the pages of raft.db. Simulated nodes share the part in
-// cluster/internal/logcheck. While a node runs, missing.go finds the files that were deleted under it.
+// cluster/internal/logcheck. While a node runs, missing.go finds the files that were deleted or truncated under it.
 //
 // OpenLog reads the log of a stopped node and changes nothing: storedlog.go, from the files in
 // storedfiles.go and storedsnapshots.go. The indexes that clients know can differ from Raft's;

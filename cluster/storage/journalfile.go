@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -46,6 +47,8 @@ type journalFile struct {
 	generation uint64 // of the records that count
 	records    uint32 // in the generation
 	tail       *tail  // what replay found behind the last whole record, until it is mended
+
+	truncated atomic.Bool // by somebody else: see noteTruncation
 }
 
 // place is where an entry is.
@@ -124,6 +127,9 @@ func (j *journalFile) write(b []byte) ([]byte, error) {
 	binary.LittleEndian.PutUint32(b[16:], j.records)
 	binary.LittleEndian.PutUint64(b[20:], uint64(length-recordHeadSize))
 	binary.LittleEndian.PutUint32(b[4:], checksum(b[recordSumFrom:length]))
+	if j.at+int64(len(b)) == j.size {
+		j.noteTruncation()
+	}
 	if _, err := j.f.WriteAt(b, j.at); err != nil {
 		return b, err
 	}

@@ -78,8 +78,8 @@ func (j *journal) unlisted() (*journalFile, error) {
 	for len(j.spare) > 0 {
 		f := j.spare[0]
 		j.spare = j.spare[1:]
-		// A deleted file is better than none only if the log is lost anyway.
-		if !f.isUnlinked() || j.hasLostFiles() {
+		// A lost file is better than none only if the log is lost anyway.
+		if !f.isLost() || j.hasLostFiles() {
 			return f, nil
 		}
 		_ = f.f.Close() // it has no entries
@@ -92,8 +92,8 @@ func (j *journal) unlisted() (*journalFile, error) {
 	return &journalFile{f: f, id: id, size: j.fileBytes}, err
 }
 
-// hasLostFiles reports whether a file of the list was deleted. The caller holds filesMu.
-func (j *journal) hasLostFiles() bool { return slices.ContainsFunc(j.list, (*journalFile).isUnlinked) }
+// hasLostFiles reports whether a file of the list is lost. The caller holds filesMu.
+func (j *journal) hasLostFiles() bool { return slices.ContainsFunc(j.list, (*journalFile).isLost) }
 
 func (j *journal) removeFile(f *journalFile) error {
 	return errors.Join(f.f.Close(), j.files.remove(f.id))

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Missing finds what the next start would need, and was deleted or replaced since the store was opened.
+// Missing finds what the next start would need, and was deleted, replaced or truncated since the store was opened.
 // files names the node's identity and parts of its log. snapshot is true if the newest snapshot is
 // gone, and the log doesn't make up for it. On a hung disk, it may block.
 func (s *Store) Missing() (files []string, snapshot bool) {
@@ -22,30 +22,40 @@ func (s *Store) missingFiles() (names []string) {
 	if s.journal == nil {
 		return nil
 	}
-	if isAbsent(filepath.Join(s.path, "node.json")) {
+	if isAbsentOrEmpty(filepath.Join(s.path, "node.json")) {
 		names = append(names, "node.json")
 	}
-	if isUnlinked(s.boltFile) {
+	if isUnlinked(s.boltFile) || isShorter(s.boltFile, 1) {
 		names = append(names, "raft.db")
 	}
-	if s.journal.hasUnlinkedFile() {
+	if s.journal.hasMissingFile() {
 		names = append(names, journalPrefix+"*")
 	}
 	return names
 }
 
-// hasUnlinkedFile leaves out the spare files, which the next start doesn't read.
+// hasMissingFile leaves out the spare files, which the next start doesn't read.
 // It doesn't hold filesMu while it looks, or appends would wait for that.
-func (j *journal) hasUnlinkedFile() bool {
+func (j *journal) hasMissingFile() bool {
 	j.filesMu.Lock()
 	list := slices.Clone(j.list)
 	j.filesMu.Unlock()
-	return slices.ContainsFunc(list, (*journalFile).isUnlinked)
+	return slices.ContainsFunc(list, (*journalFile).isLost)
 }
 
-func (f *journalFile) isUnlinked() bool {
+// isLost reports whether the file was deleted, replaced or truncated.
+func (f *journalFile) isLost() bool {
 	file, onDisk := f.f.(diskFile)
-	return onDisk && isUnlinked(file.File)
+	return onDisk && (isUnlinked(file.File) || f.noteTruncation())
+}
+
+// noteTruncation reports whether the file is too short, or has been. A write to its last page
+// gives it its size back, but not its records, so that write calls this first.
+func (f *journalFile) noteTruncation() bool {
+	if file, onDisk := f.f.(diskFile); onDisk && isShorter(file.File, f.size) {
+		f.truncated.Store(true)
+	}
+	return f.truncated.Load()
 }
 
 func (s *Store) snapshotIsMissing() bool {
@@ -67,8 +77,8 @@ func (s *Store) hasSnapshot(want *raft.SnapshotMeta) bool {
 		all, err := s.Snapshots.List()
 		return err != nil || len(all) > 0 && all[0].Index >= want.Index
 	}
-	dir := filepath.Join(s.path, "snapshots", want.ID)
-	return !isAbsent(filepath.Join(dir, "meta.json")) && !isAbsent(filepath.Join(dir, "state.bin"))
+	_, err := checkMeta(snapshotDir{path: filepath.Join(s.path, "snapshots", want.ID), index: want.Index, term: want.Term})
+	return err == nil || unreadable(err) && !leadsNowhere(err)
 }
 
 // isUnlinked reports whether the name of an open file leads to no file, or to another one. It is false
@@ -87,9 +97,15 @@ func isUnlinked(f *os.File) bool {
 	return !os.SameFile(named, open)
 }
 
-func isAbsent(path string) bool {
-	_, err := os.Stat(path)
-	return leadsNowhere(err)
+// isShorter is false for a closed file.
+func isShorter(f *os.File, size int64) bool {
+	info, err := f.Stat()
+	return err == nil && info.Size() < size
+}
+
+func isAbsentOrEmpty(path string) bool {
+	info, err := os.Stat(path)
+	return leadsNowhere(err) || err == nil && info.Size() == 0
 }
 
 func leadsNowhere(err error) bool {

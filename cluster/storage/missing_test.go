@@ -30,6 +30,19 @@ func removeAll(pattern string) func(dir string) error {
 	}
 }
 
+func truncateAll(pattern string, size int64) func(dir string) error {
+	return func(dir string) error {
+		paths, err := filepath.Glob(filepath.Join(dir, pattern))
+		if len(paths) == 0 {
+			return fmt.Errorf("nothing matches %s", pattern)
+		}
+		for _, path := range paths {
+			err = errors.Join(err, os.Truncate(path, size))
+		}
+		return err
+	}
+}
+
 func TestP9_AnOpenStoreFindsWhatIsMissing(t *testing.T) {
 	const everything = "[node.json raft.db raft.journal*] true"
 	for name, c := range map[string]struct {
@@ -46,6 +59,14 @@ func TestP9_AnOpenStoreFindsWhatIsMissing(t *testing.T) {
 		"a snapshot's state":  {removeAll("snapshots/*/state.bin"), "[] true"},
 		"its meta data":       {removeAll("snapshots/*/meta.json"), "[] true"},
 		"its checksum":        {removeAll("snapshots/*/meta.sum"), nothingMissing},
+		"an empty identity":   {truncateAll("node.json", 0), "[node.json] false"},
+		"an empty raft.db":    {truncateAll("raft.db", 0), "[raft.db] false"},
+		"an empty journal":    {truncateAll("raft.journal1", 0), "[raft.journal*] false"},
+		"a short journal":     {truncateAll("raft.journal2", journalBytes-1), "[raft.journal*] false"},
+		"an empty spare":      {truncateAll("raft.journal0", 0), nothingMissing},
+		"a short state":       {truncateAll("snapshots/*/state.bin", 1), "[] true"},
+		"empty meta data":     {truncateAll("snapshots/*/meta.json", 0), "[] true"},
+		"an empty checksum":   {truncateAll("snapshots/*/meta.sum", 0), "[] true"},
 		"moved":               {func(dir string) error { return os.Rename(dir, dir+".old") }, everything},
 		"moved, with a link": {func(dir string) error {
 			return errors.Join(os.Rename(dir, dir+".new"), os.Symlink(dir+".new", dir))
@@ -216,19 +237,50 @@ func TestAStoreGoesOnWithoutItsDirectory(t *testing.T) {
 	}
 }
 
-func TestP9_ADeletedSpareFileTakesNoEntries(t *testing.T) {
-	dir := newDir(t, "n1")
-	s := mustOpen(t, dir)
-	defer s.Close()
-	compact(t, s, 1, 10)
-	if err := os.Remove(filepath.Join(dir, journalName(s.journal.spare[0].id))); err != nil {
-		t.Fatal(err)
-	}
+func TestP9_ALostSpareFileTakesNoEntries(t *testing.T) {
+	for name, lose := range map[string]func(dir string) error{
+		"deleted":   removeAll("raft.journal0"),
+		"truncated": truncateAll("raft.journal0", 0),
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := newDir(t, "n1")
+			s := mustOpen(t, dir)
+			defer s.Close()
+			compact(t, s, 1, 10)
+			if err := lose(dir); err != nil || s.journal.spare[0].id != 0 {
+				t.Fatalf("losing the spare file: %v", err)
+			}
 
-	for range 2 {
-		useNextFile(t, s)
-		if got := missing(s); got != nothingMissing {
-			t.Errorf("got %s", got)
+			for range 2 {
+				useNextFile(t, s)
+				if got := missing(s); got != nothingMissing {
+					t.Errorf("got %s", got)
+				}
+			}
+		})
+	}
+}
+
+func TestP9_ATruncatedJournalIsMissingAfterWritesHaveRefilledIt(t *testing.T) {
+	for _, size := range []int64{0, journalPage} {
+		dir := newDir(t, "n1")
+		s := mustOpen(t, dir)
+		defer s.Close()
+		appendWrites(t, s, 1, 10)
+		if err := truncateAll("raft.journal0", size)(dir); err != nil {
+			t.Fatal(err)
+		}
+
+		rest := journalBytes - s.journal.active.at - journalPage/2
+		if err := s.journal.StoreLog(&raft.Log{Index: 11, Term: 2, Data: make([]byte, rest)}); err != nil {
+			t.Fatal(err)
+		}
+
+		if info, err := os.Stat(filepath.Join(dir, "raft.journal0")); err != nil || info.Size() != journalBytes {
+			t.Fatalf("the file was not refilled: %v, %v", info, err)
+		}
+		if got := missing(s); got != "[raft.journal*] false" {
+			t.Errorf("truncated to %d bytes: got %s", size, got)
 		}
 	}
 }

@@ -38,7 +38,7 @@ type newestSnapshot struct {
 	raft.SnapshotStore
 	meta atomic.Pointer[raft.SnapshotMeta]
 
-	stored atomic.Pointer[raft.SnapshotMeta] // the newest that was opened or written; only ID and Index are set for sure
+	stored atomic.Pointer[raft.SnapshotMeta] // the newest that was opened or written; only ID, Index and Term are set for sure
 }
 
 func (n *newestSnapshot) noteStored(meta *raft.SnapshotMeta) {
@@ -67,7 +67,7 @@ func (n *newestSnapshot) Create(version raft.SnapshotVersion, index, term uint64
 	if err != nil {
 		return nil, err
 	}
-	return orderedSink{sink, index, n}, nil
+	return orderedSink{sink, index, term, n}, nil
 }
 
 // orderedSink fails a node's own snapshot if a newer one from the leader has overtaken it. Raft takes
@@ -75,6 +75,7 @@ func (n *newestSnapshot) Create(version raft.SnapshotVersion, index, term uint64
 type orderedSink struct {
 	raft.SnapshotSink
 	index  uint64
+	term   uint64
 	newest *newestSnapshot
 }
 
@@ -82,7 +83,7 @@ func (k orderedSink) Close() error {
 	if err := k.SnapshotSink.Close(); err != nil {
 		return err
 	}
-	k.newest.noteStored(&raft.SnapshotMeta{ID: k.ID(), Index: k.index})
+	k.newest.noteStored(&raft.SnapshotMeta{ID: k.ID(), Index: k.index, Term: k.term})
 	if newest := k.newest.meta.Load(); newest != nil && newest.Index > k.index {
 		return fmt.Errorf("snapshot %d has arrived meanwhile, and replaces it", newest.Index)
 	}

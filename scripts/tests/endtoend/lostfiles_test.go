@@ -145,6 +145,35 @@ func TestNodesWhoseFilesAreGoneSaySoAndGiveABackup(t *testing.T) {
 	wantRestores(t, backup, "k", "only in memory")
 }
 
+func TestTruncatedFilesCountAsGone(t *testing.T) {
+	t.Parallel()
+	c := startCompacting(t)
+	token := c.API.Acquire("job", time.Hour)
+	cutLogs(c, token, c.Nodes...)
+	truncate := func(n *nodes.Node, pattern string) {
+		paths, _ := filepath.Glob(filepath.Join(n.Dir, pattern))
+		for _, path := range paths {
+			if err := os.Truncate(path, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+
+	for _, n := range c.Nodes {
+		truncate(n, "raft.journal*")
+		truncate(n, "snapshots/*/state.bin")
+	}
+	fillJournalFiles(c, token, 2)
+	nodes.Expect(t, "write", c.API.Put("k", token, "only in memory"), 200, "", "")
+
+	for _, n := range c.Nodes {
+		awaitStatus(c, "", "ATTENTION: 3 of 3", n.Name+": "+filesAreGone+" (raft.journal*, the newest snapshot)")
+	}
+	backup := filepath.Join(t.TempDir(), "backup")
+	cli.JSON(t, new(backupInfo), "snapshot", "save", backup, "--endpoints", c.Endpoints())
+	wantRestores(t, backup, "k", "only in memory")
+}
+
 // Under systemd or in a container, a node may not be allowed to make its directory again.
 func TestANodeThatCanMakeNoFileKeepsItsMemory(t *testing.T) {
 	t.Parallel()
