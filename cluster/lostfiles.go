@@ -9,12 +9,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"fencepost/cluster/internal/await"
+	"fencepost/internal/peers"
 )
 
 // filesLook is how often a node looks whether its files are still there.
 const filesLook = time.Second
 
-// lostFiles notices files that were deleted under a running node. The node only reports that, and
+// lostFiles notices files that were deleted or truncated under a running node. The node only reports that, and
 // goes on serving and leading: its memory may have the only copy of the data.
 type lostFiles struct {
 	life *lifecycle
@@ -57,7 +58,7 @@ func lostFilesProblem(files []string, snapshot bool) string {
 	if len(files) == 0 {
 		return ""
 	}
-	return "files of its data directory are gone (" + strings.Join(files, ", ") + "). " +
+	return peers.FilesGoneProblem + " (" + strings.Join(files, ", ") + "). " +
 		"Don't restart any node, and save a backup now: 'fencepost snapshot save FILE'. " +
 		"Memory may have the only copy of the data. Then see docs/operations/runbook.md#files-are-gone"
 }

@@ -125,3 +125,29 @@ func TestExpiredCertificatesAreReplacedWithTheirCA(t *testing.T) {
 	s.push(Options{}, exit.Done, "These nodes use")
 	s.checkInstalled("n1")
 }
+
+func TestNoNodeIsRestartedWhileFilesAreGone(t *testing.T) {
+	s := newSite(t, 2)
+	s.push(Options{}, exit.Done)
+	s.start("n1")
+	s.start("n2")
+	status := func() string {
+		out, _ := exec.Command(testtools.Program(t), "cluster", "status", "--config", s.here("admin/fencepost.yaml")).CombinedOutput()
+		return string(out)
+	}
+	poll.Eventually(t, "the cluster has formed", func() bool { return strings.Contains(status(), "2 of 2") })
+	for _, config := range []string{s.here("nodes/n1/fencepost.yaml"), s.here("nodes/n2/fencepost.yaml")} {
+		write(config, read(config)+"  max-leases: 5000\n")
+	}
+	must(0, os.Remove(s.on("n2", "data/raft.db")))
+	poll.Eventually(t, "the status says so", func() bool { return strings.Contains(status(), "Don't restart any node") })
+
+	const why = ": was not restarted: n2 reports that files of its data directory are gone (raft.db)"
+	s.push(Options{Restart: true, DryRun: true}, exit.Unavailable, "n1"+why, "n2"+why)
+	s.push(Options{Restart: true, Nodes: []string{"n1"}}, exit.Unavailable, "n1"+why)
+	s.push(Options{Restart: true}, exit.Unavailable, "n1"+why, "n2"+why)
+
+	if got := read(s.on("n1", "systemctl-calls")) + read(s.on("n2", "systemctl-calls")); got != "" {
+		t.Errorf("systemctl %s", got)
+	}
+}

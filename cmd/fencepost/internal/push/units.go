@@ -6,6 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+
+	"fencepost/internal/peers"
 )
 
 // needsRestart says that the node's process is older than its settings.
@@ -63,7 +66,8 @@ func (p *push) restartNodes(ctx context.Context) {
 			n.unitFailure = fmt.Errorf("was not restarted: the machine has no fencepost.service for %s", n.machine.directory)
 			continue
 		case stopped == nil:
-			stopped = p.awaitOthers(ctx, n)
+			notReady := p.awaitOthers(ctx, n)
+			stopped = cmp.Or(p.checkFiles(ctx), notReady)
 		}
 		if stopped != nil {
 			n.unitFailure = fmt.Errorf("was not restarted: %w", stopped)
@@ -74,6 +78,20 @@ func (p *push) restartNodes(ctx context.Context) {
 			stopped = fmt.Errorf("%s is not ready after its restart", n.Name)
 		}
 	}
+}
+
+// checkFiles returns an error if a node says that its files are gone: its memory may have the only copy of the data.
+func (p *push) checkFiles(ctx context.Context) error {
+	for _, n := range p.where(func(n *node) bool { return n.running }) {
+		status, _, err := n.askStatus(ctx)
+		if err != nil {
+			status = n.status // its last answer, if any
+		}
+		if status != nil && strings.HasPrefix(status.Problem, peers.FilesGoneProblem) {
+			return fmt.Errorf("%s reports that %s", n.Name, status.Problem)
+		}
+	}
+	return nil
 }
 
 // awaitOthers says which of the other nodes is not ready.
