@@ -38,9 +38,11 @@ func (bs backups) take(x *exchange) error {
 		if done, err := bs.forwarder.IfCutOff(&x.w, q, true); done {
 			return err
 		}
-		if err := bs.node.Ready(); err != nil {
-			return problem.New(wire.CodeNoLeader, "this node may be far behind ("+err.Error()+"): ask another one, or with consistency=stale")
-		}
+	}
+	if err := bs.checkReady(x.query.stale); err != nil {
+		return err
+	}
+	if !x.query.stale {
 		if err := bs.forwarder.CatchUp(q); err != nil {
 			return err
 		}
@@ -63,6 +65,23 @@ func (bs backups) take(x *exchange) error {
 	if _, err := b.WriteTo(&x.w); err != nil {
 		bs.log.Debug("a backup was cut off", "request_id", x.id, "error", err)
 		panic(http.ErrAbortHandler) // so that half a backup does not look whole
+	}
+	return nil
+}
+
+// checkReady refuses a backup of a node that may be behind, unless a stale one will do. After a restart, a node
+// without a snapshot applies nothing until it hears a leader. Its backup would be empty, and look whole.
+func (bs backups) checkReady(stale bool) error {
+	err := bs.node.Ready()
+	switch {
+	case err == nil:
+		return nil
+	case bs.node.Status().Index == 0:
+		return problem.New(wire.CodeNoLeader, "this node has applied nothing since its start ("+err.Error()+"), so its backup would be empty. "+
+			"Start the other nodes. Only if the data of a majority is gone for good, follow docs/operations/recovery.md")
+	case !stale:
+		return problem.New(wire.CodeNoLeader, "this node may be far behind ("+err.Error()+"): ask another one, or start the nodes that are down. "+
+			"With consistency=stale it gives what it has applied, which may lack acknowledged writes")
 	}
 	return nil
 }

@@ -2,8 +2,10 @@ package endtoend
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/nodes"
@@ -73,4 +75,38 @@ func TestMembersThatHaveNotEnteredYetNeedNoRecovery(t *testing.T) {
 		}
 		return strings.Count(status, "recorded Raft address") == 2
 	})
+}
+
+func TestARestartedSurvivorGivesNoEmptyBackup(t *testing.T) {
+	t.Parallel()
+	c := testtools.StartNodes(t, 3)
+	survivor := c.Nodes[2]
+	c.API.Acquire("job", time.Hour)
+	c.Kill(c.Nodes...)
+	c.Launch(survivor)
+	const advice = "its backup would be empty. Start the other nodes. Only if the data of a majority is gone for good"
+
+	poll.Eventually(t, "the save fails with the advice", func() bool {
+		code, _, stderr := cli.Run(t, "", "snapshot", "save", filepath.Join(t.TempDir(), "backup"), "--endpoints", survivor.URL(), "--timeout", "1s")
+		return code != cli.ExitDone && strings.Contains(stderr, advice) && !strings.Contains(stderr, "consistency=stale")
+	})
+	nodes.Expect(t, "a stale backup", survivor.Do("GET", "/v1/snapshot?consistency=stale", ""), 503, "no_leader", "")
+
+	c.Launch(c.Nodes[0])
+	c.AwaitReady(survivor)
+	c.Kill(c.Nodes[0])
+	poll.Eventually(t, "it is alone again", func() bool { return survivor.Do("GET", "/readyz", "").Status == 503 })
+	nodes.Expect(t, "a stale backup", survivor.Do("GET", "/v1/snapshot?consistency=stale", ""), 200, "", "")
+}
+
+func TestARestartedSurvivorGivesItsSnapshotAsAStaleBackup(t *testing.T) {
+	t.Parallel()
+	c := startCompacting(t)
+	survivor := c.Nodes[2]
+	cutLogs(c, c.API.Acquire("job", time.Hour), c.Nodes...)
+	c.Kill(c.Nodes...)
+
+	c.Launch(survivor)
+
+	poll.Eventually(t, "a stale backup", func() bool { return survivor.Do("GET", "/v1/snapshot?consistency=stale", "").Status == 200 })
 }
