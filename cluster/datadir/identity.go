@@ -101,7 +101,8 @@ func (d *Dir) Identity(name string) (Identity, error) {
 		return Identity{}, err
 	}
 	if id.Name != name {
-		return Identity{}, fmt.Errorf("data directory %s belongs to node %q, not %q", d.Path, id.Name, name)
+		return Identity{}, fmt.Errorf("data directory %s belongs to node %q, not %q. If this is that node, as after a change of its host name, "+
+			"--name %[2]s starts it. Otherwise check --data-dir, and never start a copy of another node", d.Path, id.Name, name)
 	}
 	return id, nil
 }

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"strings"
 	"testing"
 )
 
@@ -22,8 +23,8 @@ func TestDataDirHasOneOwner(t *testing.T) {
 	if err != nil || again.ID != first.ID {
 		t.Fatalf("the identity changed: %v %v", again, err)
 	}
-	if _, err := d.Identity("n2"); err == nil {
-		t.Fatal("node n2 may use the directory of n1")
+	if _, err := d.Identity("n2"); err == nil || !strings.Contains(err.Error(), "--name n1 starts it") {
+		t.Fatalf("under another name: got %v, want a refusal that says how to start it", err)
 	}
 	d.Close()
 	other, err := Open(t.TempDir())
