@@ -15,7 +15,8 @@ func operationsCalls() []Call {
 			Tag:     "Operations",
 			Summary: "Take a backup",
 			Description: "A consistent backup of the guarded keys and their watermarks at one index, by the node asked. Its header has the cluster's id, the index and the time, and its end a checksum, " +
-				"so a backup that was cut off is not taken for a whole one. It has every write that was acknowledged before the request: a node that cannot catch up with the leader refuses, unless consistency=stale. Leases are not in it.",
+				"so a backup that was cut off is not taken for a whole one. It has every write that was acknowledged before the request: a node that cannot catch up with the leader refuses, unless consistency=stale. " +
+				"A node that has applied nothing since its start refuses that, too. Leases are not in it.",
 			Answer: wire.ContentTypeBackup,
 		},
 		{
