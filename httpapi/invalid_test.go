@@ -359,10 +359,13 @@ func base64Of(n int) string { return base64.StdEncoding.EncodeToString(make([]by
 func TestABodyThatIsNotJSON(t *testing.T) {
 	a := newAPI(t)
 	for body, want := range map[string]string{
-		"ttl_ms=5000": `body must be a JSON object, such as {"holder":"me","ttl_ms":10000}`,
-		"name=x":      `body must be a JSON object, such as {"holder":"me","ttl_ms":10000}`,
-		"true":        "body must be a JSON object, not true",
-		"null":        "body must not be null",
+		"ttl_ms=5000":     `body must be a JSON object, such as {"holder":"me","ttl_ms":10000}`,
+		"name=x":          `body must be a JSON object, such as {"holder":"me","ttl_ms":10000}`,
+		"[object Object]": `body is not JSON: send a JSON object, such as {"holder":"me","ttl_ms":10000}`,
+		"10s":             `body is not JSON: send a JSON object, such as {"holder":"me","ttl_ms":10000}`,
+		"[{}]":            "body must be a JSON object, not an array",
+		"true":            "body must be a JSON object, not true",
+		"null":            "body must not be null",
 	} {
 		a.do("POST", "/v1/leases/db/acquire", body).is(400, "invalid_request").has("detail", want)
 	}

@@ -260,6 +260,7 @@ func TestExitCodes(t *testing.T) {
 		{"misspelt subcommand", []string{"kv", "gte"}, exitUsage, "did you mean 'fencepost kv get'?"},
 		{"etcd's put", []string{"put", "a", "b"}, exitUsage, "did you mean 'fencepost kv put'?"},
 		{"etcd's del", []string{"del", "a"}, exitUsage, "did you mean 'fencepost kv delete'?"},
+		{"a singular", []string{"lease", "x"}, exitUsage, "did you mean 'fencepost leases' or 'fencepost acquire'?"},
 		{"members", []string{"members"}, exitUsage, "did you mean 'fencepost cluster status'?"},
 		{"one dash", []string{"acquire", "db", "-ttl", "5s"}, exitUsage, "did you mean --ttl with two dashes?"},
 		{"one dash, and =", []string{"acquire", "db", "-ttl=5s"}, exitUsage, "did you mean --ttl with two dashes?"},

@@ -225,11 +225,14 @@ func isCommand(cmd *cobra.Command, args []string) error {
 }
 
 // suggestions are commands that may be meant by a word that is none under cmd: one of that name
-// deeper down, such as "kv get" for "get", or else one with a similar name.
+// deeper down, such as "kv get" for "get", or else one with a similar name. A plural comes first.
 func suggestions(cmd *cobra.Command, word string) (paths []string) {
 	for _, group := range append([]*cobra.Command{cmd}, cmd.Commands()...) {
 		for _, c := range group.Commands() {
-			if c.Name() == word || slices.Contains(c.SuggestFor, word) {
+			switch {
+			case c.Name() == word+"s":
+				paths = slices.Insert(paths, 0, c.CommandPath())
+			case c.Name() == word || slices.Contains(c.SuggestFor, word):
 				paths = append(paths, c.CommandPath())
 			}
 		}

@@ -115,6 +115,10 @@ func notDecoded(document []byte, into any, err error) error {
 	case !errors.As(err, &value):
 		return problem.Invalid("body", err.Error())
 	}
+	// The decoder stops at the first character of a text such as [object Object].
+	if value.JSONPointer == "" && !jsontext.Value(document).IsValid(jsontext.AllowDuplicateNames(true)) {
+		return problem.Invalid("body", "is not JSON: send a JSON object, "+example(into))
+	}
 	field := fieldAt(value.JSONPointer)
 	if errors.Is(value.Err, json.ErrUnknownName) {
 		return problem.Invalid(field, "is not a field of this request; the fields are: "+strings.Join(fieldNames(value.GoType), ", "))
