@@ -36,11 +36,11 @@ func (s *Source) warn(have *set, now time.Time) {
 	}
 	s.warned.stage = stage
 	if left < 0 {
-		s.Logger.Error("the certificate has run out: others refuse this node; replace the files, no restart is needed",
+		s.Logger.Error("the certificate has run out: others refuse this node; replace the files, no restart is needed (expired certificate)",
 			"use", s.Use, "file", s.files.Cert, "valid_until", stamp(have.ends))
 		return
 	}
-	s.Logger.Warn("the certificate runs out", "use", s.Use, "file", s.files.Cert, "valid_until", stamp(have.ends), "in", left.Round(time.Minute))
+	s.Logger.Warn("the certificate runs out: it expires soon", "use", s.Use, "file", s.files.Cert, "valid_until", stamp(have.ends), "in", left.Round(time.Minute))
 }
 
 // Left is how long the certificate is valid still; negative: it has run out.
@@ -55,7 +55,7 @@ func (s *Source) Over() error {
 	case now.Before(have.begins):
 		return fmt.Errorf("the %s certificate is not yet valid: it is from %s on, and the clock here says %s", s.Use, stamp(have.begins), stamp(now))
 	case now.After(have.ends.Add(-margin)):
-		return fmt.Errorf("the %s certificate has run out or is about to: it is valid until %s, and the clock here says %s", s.Use, stamp(have.ends), stamp(now))
+		return fmt.Errorf("the %s certificate has run out or is about to: it is valid until %s, and the clock here says %s (expired or expiring certificate)", s.Use, stamp(have.ends), stamp(now))
 	}
 	return nil
 }

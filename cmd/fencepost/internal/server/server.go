@@ -113,7 +113,7 @@ func serveNode(ctx context.Context, listen, probeAddr string, cfg cluster.Config
 	}
 	log := cfg.Logger
 	cfg.Exit = func(why string) {
-		log.Error("this node ends itself", "why", why)
+		log.Error("this node ends itself: exiting", "why", why)
 		l.Close()
 		flushLog()
 		os.Exit(exitBroken)
