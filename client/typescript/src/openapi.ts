@@ -533,7 +533,7 @@ export interface paths {
         };
         /**
          * Take a backup
-         * @description A consistent backup of the guarded keys and their watermarks at one index, by the node asked. Its header has the cluster's id, the index and the time, and its end a checksum, so a backup that was cut off is not taken for a whole one. It has every write that was acknowledged before the request: a node that cannot catch up with the leader refuses, unless consistency=stale. Leases are not in it.
+         * @description A consistent backup of the guarded keys and their watermarks at one index, by the node asked. Its header has the cluster's id, the index and the time, and its end a checksum, so a backup that was cut off is not taken for a whole one. It has every write that was acknowledged before the request: a node that cannot catch up with the leader refuses, unless consistency=stale. A node that has applied nothing since its start refuses that, too. Leases are not in it.
          */
         get: operations["backup"];
         put?: never;
@@ -2906,7 +2906,7 @@ export interface components {
         "Fencing-Token": number;
         /** @description The ID of the lock. Terraform adds it by itself. */
         ID: string;
-        /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+        /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
         "Idempotency-Key": string;
         /** @description The key must have this version, in double quotes; *: any value. A read can list several. A write ignores W/ before the version. */
         "If-Match": string;
@@ -3231,7 +3231,7 @@ export interface operations {
                 earlier?: components["parameters"]["earlier"];
             };
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
             };
             path: {
@@ -3503,7 +3503,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -3578,7 +3578,7 @@ export interface operations {
                 force?: components["parameters"]["force"];
             };
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -3642,7 +3642,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -3711,7 +3711,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -4047,7 +4047,7 @@ export interface operations {
                 "If-Match"?: components["parameters"]["If-Match"];
                 /** @description *: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them. */
                 "If-None-Match"?: components["parameters"]["If-None-Match"];
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -4128,7 +4128,7 @@ export interface operations {
                 "If-Match"?: components["parameters"]["If-Match"];
                 /** @description *: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them. */
                 "If-None-Match"?: components["parameters"]["If-None-Match"];
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -4204,7 +4204,7 @@ export interface operations {
                 "If-Match"?: components["parameters"]["If-Match"];
                 /** @description *: the key must have no value. A read can list versions instead, also weak ones, and gets 304 if the key has one of them. */
                 "If-None-Match"?: components["parameters"]["If-None-Match"];
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -4444,7 +4444,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -4533,7 +4533,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -4604,7 +4604,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -4678,7 +4678,7 @@ export interface operations {
             header?: {
                 /** @description true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Other values are ignored. */
                 "Fencepost-Can-Wait"?: components["parameters"]["Fencepost-Can-Wait"];
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -4850,7 +4850,7 @@ export interface operations {
             header?: {
                 /** @description true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Other values are ignored. */
                 "Fencepost-Can-Wait"?: components["parameters"]["Fencepost-Can-Wait"];
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -4994,7 +4994,7 @@ export interface operations {
                 confirm_jump?: components["parameters"]["confirm_jump"];
             };
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -5065,7 +5065,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -5164,7 +5164,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];
@@ -5264,7 +5264,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
+                /** @description If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /** @description local: a follower redirects to the leader instead of forwarding. */
                 "Fencepost-Route"?: components["parameters"]["Fencepost-Route"];

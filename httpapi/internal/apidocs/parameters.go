@@ -51,7 +51,7 @@ func Parameters() []Parameter {
 		{"Fencepost-Can-Wait", "header", "POST /v1/renew POST /v1/leases/{name}/renew", anyText, "true: the renewal may wait some tens of milliseconds to share its log entry, which is much cheaper. Other values are ignored."},
 		{"Last-Event-ID", "header", "GET /v1/watch", anyNumber, "Resumes after this index, whatever from says."},
 		{"Idempotency-Key", "header", "POST /v1/ PUT /v1/ DELETE /v1/ DELETE /tf/", `{"type":"string","minLength":1,"maxLength":128,"pattern":"^[!-~]+$"}`,
-			"Repeated within ten minutes, the request is applied once, and the repetition is told that outcome. A 504 tells the key that the node made if the request had none. " +
+			"If you repeat a request with the same key within ten minutes, it is applied once, and you get the first outcome. If you sent no key, a 504 returns a generated one. " +
 				"Such a key contains .fencepost-until- and the time at which it expires: do not use this form for keys of your own."},
 		{"Fencepost-Route", "header", "POST /v1/ PUT /v1/ DELETE /v1/ GET /v1/leases GET /v1/kv GET /v1/cluster", `{"type":"string","enum":["local"]}`, "local: a follower redirects to the leader instead of forwarding."},
 	}
