@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"fencepost/cluster/internal/await"
-	"fencepost/internal/peers"
 )
 
 // filesLook is how often a node looks whether its files are still there.
@@ -51,6 +50,7 @@ func (l *lostFiles) problem() string {
 	return ""
 }
 
+// lostFilesProblem must keep its first words: 'init push' looks for them, also in the status of other versions.
 func lostFilesProblem(files []string, snapshot bool) string {
 	if snapshot {
 		files = append(files, "the newest snapshot")
@@ -58,7 +58,7 @@ func lostFilesProblem(files []string, snapshot bool) string {
 	if len(files) == 0 {
 		return ""
 	}
-	return peers.FilesGoneProblem + " (" + strings.Join(files, ", ") + "). " +
+	return "files of its data directory are gone (" + strings.Join(files, ", ") + "). " +
 		"Don't restart any node, and save a backup now: 'fencepost snapshot save FILE'. " +
 		"Memory may have the only copy of the data. Then see docs/operations/runbook.md#files-are-gone"
 }

@@ -12,10 +12,6 @@ import (
 // ErrStaleCopy is wrapped by Config.Locate if the only process with a member's id lacks entries that the member had.
 var ErrStaleCopy = errors.New("a stale copy of its data")
 
-// FilesGoneProblem begins the problem of a node that has lost files while it runs. 'init push' recognizes
-// it in the status of any version.
-const FilesGoneProblem = "files of its data directory are gone"
-
 // Settings are those of a node that its problems refer to.
 type Settings struct {
 	Peers         []string // --peers

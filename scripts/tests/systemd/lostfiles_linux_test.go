@@ -2,10 +2,7 @@
 
 package systemd
 
-import (
-	"strings"
-	"testing"
-)
+import "testing"
 
 const (
 	deleteAndRemake = "rm -r /var/lib/fencepost; install -d -o fencepost -m 700 /var/lib/fencepost"
@@ -57,14 +54,12 @@ func (s *site) repairFromWholeNode(c *console, token string) {
 	c.sh("echo '  max-leases: 5000' | tee -a nodes/*/fencepost.yaml")
 	c.fails("fencepost init push --restart", 3, "n3: was not restarted: n1 reports that "+filesAreGone)
 	c.sh("fencepost snapshot save first.fp")
-	c.fillJournal(token)
-	s.nodes[0].await("journalctl -u fencepost | grep 'read-only file system'")
 
 	c.awaitStatus(`^n3 +[a-z]+ +ok`)
 	c.until("fencepost cluster transfer n3")
 	for _, m := range s.nodes[:2] {
 		m.run("systemctl stop fencepost")
-		c.awaitStatus(`^n3 +leader`)
+		c.awaitStatus(`^DEGRADED`)
 		m.run(emptyData + "; systemctl start fencepost")
 		c.awaitStatus(`^` + m.name + ` +voter +ok`)
 	}
@@ -85,11 +80,11 @@ func (s *site) restoreWithoutWholeNode(c *console, token string) {
 	}
 	s.nodes[2].run("systemctl start fencepost")
 	c.awaitStatus(`^n3 .*NOT READY`)
+	c.sh("fencepost snapshot save second.fp")
 
-	c.follow("runbook.md", "Download what each running node", "10.0.0.1", s.nodes[0].address)
-	if out := c.sh("fencepost snapshot save backup.fp"); !strings.Contains(out, "complete and undamaged") {
-		s.t.Fatalf("the save says: %s", out)
-	}
+	c.fillJournal(token)
+	s.nodes[0].await("journalctl -u fencepost | grep 'append.*read-only file system\\|commit.*read-only file system'")
+	c.follow("runbook.md", "Download what each running node", "10.0.0.1", s.nodes[0].address, "n1.fp", "backup.fp")
 	s.onAll("systemctl stop fencepost")
 	s.onAll(emptyData)
 	c.follow("lost.md", "## All nodes are lost")

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"fencepost/internal/peers"
 )
 
 // needsRestart says that the node's process is older than its settings.
@@ -87,7 +85,7 @@ func (p *push) checkFiles(ctx context.Context) error {
 		if err != nil {
 			status = n.status // its last answer, if any
 		}
-		if status != nil && strings.HasPrefix(status.Problem, peers.FilesGoneProblem) {
+		if status != nil && strings.HasPrefix(status.Problem, "files of its data directory are gone") {
 			return fmt.Errorf("%s reports that %s", n.Name, status.Problem)
 		}
 	}
