@@ -2,7 +2,11 @@
 
 package systemd
 
-import "testing"
+import (
+	"strconv"
+	"strings"
+	"testing"
+)
 
 const (
 	deleteAndRemake = "rm -r /var/lib/fencepost; install -d -o fencepost -m 700 /var/lib/fencepost"
@@ -36,13 +40,13 @@ func TestTheRunbookSavesDataWhoseFilesAreGone(t *testing.T) {
 
 func (c *console) awaitStatus(pattern string) {
 	c.t.Helper()
-	c.t.Log(c.until(`status=$(fencepost cluster status || true); echo "$status"; grep -qE '` + pattern + `' <<<"$status"`))
+	c.until(`status=$(fencepost cluster status || true); echo "$status"; grep -qE '` + pattern + `' <<<"$status"`)
 }
 
-// fillJournal writes more than the files that a node has open can take. The writes may fail.
-func (c *console) fillJournal(token string) {
+// fillJournal writes enough for this many journal files, or until a write fails.
+func (c *console) fillJournal(token string, files int) {
 	c.t.Helper()
-	c.sh("for i in $(seq 80); do head -c 400000 /dev/zero | fencepost kv put large - --timeout 10s --token " + token + " >/dev/null || break; done")
+	c.sh("for i in $(seq " + strconv.Itoa(21*files) + "); do head -c 400000 /dev/zero | fencepost kv put large - --timeout 10s --token " + token + " >/dev/null || break; done")
 }
 
 func (s *site) repairFromWholeNode(c *console, token string) {
@@ -70,7 +74,7 @@ func (s *site) repairFromWholeNode(c *console, token string) {
 func (s *site) restoreWithoutWholeNode(c *console, token string) {
 	s.nodes[2].run("systemctl stop fencepost")
 	c.until("fencepost kv get kept")
-	c.fillJournal(token)
+	c.fillJournal(token, 1)
 	c.sh("for i in $(seq 700); do fencepost kv put counter $i --token " + token + " >/dev/null; done")
 	c.sh("fencepost kv put last value --token " + token)
 	for _, m := range s.nodes[:2] {
@@ -82,8 +86,10 @@ func (s *site) restoreWithoutWholeNode(c *console, token string) {
 	c.awaitStatus(`^n3 .*NOT READY`)
 	c.sh("fencepost snapshot save second.fp")
 
-	c.fillJournal(token)
-	s.nodes[0].await("journalctl -u fencepost | grep 'append.*read-only file system\\|commit.*read-only file system'")
+	c.fillJournal(token, 11) // more than a node has open
+	if logs := s.onAll("journalctl -u fencepost | grep raft.journal || true"); !strings.Contains(logs, "read-only file system") {
+		s.t.Fatalf("no write has failed as the runbook says:\n%s", logs)
+	}
 	c.follow("runbook.md", "Download what each running node", "10.0.0.1", s.nodes[0].address, "n1.fp", "backup.fp")
 	s.onAll("systemctl stop fencepost")
 	s.onAll(emptyData)
