@@ -52,6 +52,13 @@ func (s *story) put(start, end int64, value string, token, status int) *check.Ex
 	return x
 }
 
+// keyedPut is an attempt that is answered with a version. All have the same idempotency key.
+func (s *story) keyedPut(start int64, value string, version int) {
+	x := s.put(start, start+10, value, 5, 200)
+	x.Key = "key"
+	x.Answer = fmt.Appendf(nil, `{"version":%d}`, version)
+}
+
 func (s *story) get(start, end int64, value string) {
 	s.call(start, end, "GET", "/v1/kv/k", "", 200, value).Told = map[string]string{"Fencing-Lease": "a"}
 }
@@ -69,6 +76,38 @@ func (s *story) absent(start, end int64) { s.call(start, end, "GET", "/v1/kv/k",
 
 func TestSoundHistoriesHaveAnOrder(t *testing.T) {
 	for name, tell := range map[string]func(s *story){
+		"P11: a forgotten write is applied again": func(s *story) {
+			s.keyedPut(10, "v", 1)
+			s.put(50, 60, "w", 5, 200)
+			s.keyedPut(599_000, "v", 1)
+			s.get(599_100, 599_110, "w")
+			s.keyedPut(600_010, "v", 1) // the cluster's clock may have stood still
+			s.get(600_100, 600_110, "w")
+			s.keyedPut(601_000, "v", 2)
+			s.get(601_100, 601_110, "v")
+			s.put(602_000, 602_010, "x", 5, 200)
+			s.keyedPut(603_000, "v", 2)
+			s.get(603_100, 603_110, "x")
+		},
+		"P11: a late retry tells the outcome that was lost": func(s *story) {
+			s.put(10, 0, "v", 5, 0).Key = "key"
+			s.get(30, 40, "v")
+			s.put(50, 60, "w", 5, 200)
+			s.keyedPut(600_010, "v", 1)
+			s.get(600_100, 600_110, "w")
+		},
+		"P11: a forgotten delete is applied again, with the same answer": func(s *story) {
+			s.call(10, 20, "DELETE", "/v1/kv/k", "", 200, `{}`).Key = "key"
+			s.put(50, 60, "w", 5, 200)
+			s.call(601_000, 601_010, "DELETE", "/v1/kv/k", "", 200, `{}`).Key = "key"
+			s.absent(602_000, 602_010)
+		},
+		"P11: a forgotten acquire is granted again": func(s *story) {
+			s.acquire(10, 20, 5).Key = "key"
+			s.call(30, 40, "POST", "/v1/leases/a/cancel", "", 200, `{"cancelled":true}`).Key = "key"
+			s.acquire(602_000, 602_010, 9).Key = "key"
+			s.put(602_020, 602_030, "v", 9, 200)
+		},
 		"one holder after the other": func(s *story) {
 			s.acquire(10, 20, 5)
 			s.put(30, 40, "v", 5, 200)
@@ -248,6 +287,18 @@ func TestPlantedAnswersAreFound(t *testing.T) {
 		"P10: refused as unavailable, and applied": func(s *story) {
 			s.put(30, 40, "v", 5, 503)
 			s.get(50, 60, "v")
+		},
+		"P11: a write is forgotten too early": func(s *story) {
+			s.keyedPut(30, "v", 1)
+			s.put(50, 60, "w", 5, 200)
+			s.keyedPut(599_000, "v", 2)
+			s.get(599_100, 599_110, "v")
+		},
+		"P11: a forgotten write is acknowledged again, and lost": func(s *story) {
+			s.keyedPut(30, "v", 1)
+			s.put(50, 60, "w", 5, 200)
+			s.keyedPut(601_000, "v", 2)
+			s.get(601_100, 601_110, "w")
 		},
 		"P11: a repeated write is applied again": func(s *story) {
 			s.put(30, 40, "v", 5, 200).Key = "w"

@@ -30,18 +30,18 @@ type grant struct {
 type reader struct {
 	drift      float64
 	operations map[string][]porcupine.Operation
-	grants     map[uint64]*grant // by token
-	acquired   map[string]*grant // by the Idempotency-Key of the acquire
-	shared     map[string]bool   // leases with several slots
-	wasRead    map[string]bool   // keys with a value
-	unsure     map[string]bool   // keys that may have been deleted, moved or opened without an answer
+	grants     map[uint64]*grant   // by token
+	acquired   map[string][]*grant // by the Idempotency-Key of the acquire; several if that was forgotten
+	shared     map[string]bool     // leases with several slots
+	wasRead    map[string]bool     // keys with a value
+	unsure     map[string]bool     // keys that may have been deleted, moved or opened without an answer
 }
 
 // read returns the operations of a history by "lease NAME" and "key NAME".
 func read(h *check.History) map[string][]porcupine.Operation {
 	r := &reader{
 		drift: h.Drift, operations: map[string][]porcupine.Operation{}, grants: map[uint64]*grant{},
-		acquired: map[string]*grant{}, shared: map[string]bool{}, wasRead: map[string]bool{},
+		acquired: map[string][]*grant{}, shared: map[string]bool{}, wasRead: map[string]bool{},
 		unsure: map[string]bool{},
 	}
 	requests := requestsOf(h)
@@ -84,7 +84,9 @@ func (r *reader) grant(q *request) {
 		return
 	}
 	g := &grant{request: q, token: a.Token, letGo: math.MaxInt64}
-	r.grants[a.Token], r.acquired[q.name+"\x00"+q.Key] = g, g
+	r.grants[a.Token] = g
+	id := q.name + "\x00" + q.Key
+	r.acquired[id] = append(r.acquired[id], g)
 	r.promise(q, a.Token, a.WaitedMS+a.ExpiresInMS)
 }
 
@@ -132,9 +134,10 @@ func (r *reader) leaseCall(q *request) {
 			r.onLease(q.name, q.Start, q.End, operation{kind: held, token: a.Token, exchange: q.ID})
 		}
 	case "POST cancel":
-		if g := r.acquired[q.name+"\x00"+q.Key]; g != nil {
+		grants := r.acquired[q.name+"\x00"+q.Key]
+		for _, g := range grants {
 			g.letGo = min(g.letGo, q.Start)
-			if q.Status == http.StatusOK && !spared(q) {
+			if q.Status == http.StatusOK && !spared(q) && len(grants) == 1 {
 				r.onLease(q.name, q.Start, q.End, operation{kind: retired, token: g.token, exchange: q.ID})
 			}
 		}

@@ -21,9 +21,9 @@ type request struct {
 }
 
 // requestsOf puts together the attempts at what the cluster does once for each
-// Idempotency-Key.
+// Idempotency-Key, while it remembers that.
 func requestsOf(h *check.History) (all []*request) {
-	byKey := map[string]*request{}
+	byKey := map[string]series{}
 	for _, x := range h.Exchanges {
 		q := &request{Exchange: x, start: x.Start, maybe: mayBeApplied(x)}
 		q.verb, q.name = target(x)
@@ -32,11 +32,11 @@ func requestsOf(h *check.History) (all []*request) {
 			if q.verb != "POST acquire" { // whose body has the time that is left to wait
 				id += "\x00" + string(x.Body)
 			}
-			if first := byKey[id]; first != nil {
+			if first := byKey[id].repeatedBy(q, h.Drift); first != nil {
 				first.repeated(q)
 				continue
 			}
-			byKey[id] = q
+			byKey[id] = byKey[id].with(q)
 		}
 		all = append(all, q)
 	}
