@@ -109,6 +109,7 @@ func observe(ctx context.Context, c *nodes.Cluster, every time.Duration, lost *a
 		return nil, err
 	}
 	began := before.at
+	atStart := before.failed // while the cluster formed, nodes refused /readyz and each other's registration
 	fmt.Printf("%8s %10s %8s %8s %6s  %s\n", "TIME", "ANSWERS/S", "429", "5XX", "LOST", "MIB OF EACH NODE")
 	for i := range samples {
 		select {
@@ -121,7 +122,7 @@ func observe(ctx context.Context, c *nodes.Cluster, every time.Duration, lost *a
 			return nil, err
 		}
 		fmt.Printf("%8s %10.0f %8.0f %8.0f %6d  %.0f\n", now.at.Sub(began).Round(100*time.Millisecond),
-			(now.done-before.done)/now.at.Sub(before.at).Seconds(), now.tooMany, now.failed, lost.Load(), now.mib)
+			(now.done-before.done)/now.at.Sub(before.at).Seconds(), now.tooMany, now.failed-atStart, lost.Load(), now.mib)
 		all, before = append(all, now), now
 	}
 	return all, nil
