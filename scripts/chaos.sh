@@ -9,6 +9,7 @@
 #   SECURE=1 scripts/chaos.sh                         with TLS and permissions
 #   NEMESIS=kill-leader,power-cut scripts/chaos.sh    only these
 #   KILLS=20 scripts/chaos.sh                         as NEMESIS=kill-leader HITS=20
+#   scripts/chaos.sh -soak 1h                         mixed faults on one cluster, and a search for leaks
 #   scripts/chaos.sh -list                            the table of nemeses
 #
 # Environment: NODES (3 or 5), SECURE=1, NEMESIS, HITS, SEED, KILLS, MAX_OUTAGE (2s, of kill-leader),

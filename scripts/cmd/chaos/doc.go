@@ -7,6 +7,7 @@
 //	chaos -nodes 5                    with five nodes, and the faults that need five
 //	chaos -secure                     with TLS and permissions
 //	chaos -release                    the volumes of a release
+//	chaos -soak 1h                    mixed faults on one cluster, and a search for leaks (faults/soak.go)
 //	chaos -list                       the table
 //	chaos overload                    holders under floods of requests (scripts/overload.sh)
 //

@@ -79,6 +79,7 @@ func chaos(args []string, outside string) (code int, err error) {
 	f.IntVar(&s.nodes, "nodes", 3, "size of the cluster: 3 or 5")
 	f.BoolVar(&s.secure, "secure", false, secureUsage)
 	f.BoolVar(&s.keep, "keep", false, "keep what passing runs leave behind, too")
+	soak := f.Duration("soak", 0, "run mixed faults for so long on one cluster, of which one node is never restarted")
 	list := f.Bool("list", false, "print the table of nemeses")
 	if err := f.Parse(args); err != nil {
 		return 2, err
@@ -89,6 +90,15 @@ func chaos(args []string, outside string) (code int, err error) {
 	plan, err := faults.Chosen(faults.Table(), *names, s.nodes)
 	if err != nil {
 		return 2, err
+	}
+	if *soak != 0 {
+		if *soak < time.Minute || *soak > faults.LongestSoak || *names != "" || *hits != 0 || s.nodes != 3 {
+			return 2, fmt.Errorf("-soak takes from 1m to %s and three nodes, and neither NEMESIS nor HITS", faults.LongestSoak)
+		}
+		if *soak < faults.ShortestMeasuredSoak {
+			fmt.Printf("below %s, a soak does not judge whether a node levels off\n", faults.ShortestMeasuredSoak)
+		}
+		plan = []*faults.Nemesis{faults.Soak(*soak)}
 	}
 	if *list {
 		for _, n := range plan {

@@ -98,7 +98,7 @@ func (r *run) live(ctx context.Context, hits int) (*result, error) {
 		return nil, err
 	}
 	var err error
-	if r.load, err = load.Start(r.c, r.r.Uint64()); err != nil {
+	if r.load, err = load.Start(r.c, r.r.Uint64(), r.n.Lasts > 0); err != nil {
 		return nil, err
 	}
 	r.liveness = &judge.Liveness{Faults: r.c.Faults, Acked: r.load.Acked, Bound: r.maxStall + r.n.Detection}
@@ -173,7 +173,11 @@ func (r *run) hits(ctx context.Context, hits int) error {
 	if gap == 0 {
 		gap = time.Second
 	}
+	began := time.Now()
 	for i := range hits {
+		if r.n.Lasts > 0 && time.Since(began) >= r.n.Lasts {
+			break
+		}
 		if err := testbed.Sleep(ctx, testbed.Between(r.r, 0, gap)); err != nil {
 			return err
 		}

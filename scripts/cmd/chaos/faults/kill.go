@@ -20,6 +20,10 @@ func (a *killLeader) land(ctx context.Context, c *testbed.Cluster) (*landing, er
 	if err != nil {
 		return nil, err
 	}
+	if l.Node.Spared {
+		l.Node.Release()
+		return nil, testbed.ErrBusy
+	}
 	at := c.Recorder.Now()
 	if err := l.Node.Kill(); err != nil {
 		l.Node.Release()
@@ -53,9 +57,9 @@ func (a *killAny) land(ctx context.Context, c *testbed.Cluster) (*landing, error
 		return nil, err
 	}
 	a.n++
-	victims := []*testbed.Node{testbed.Pick(a.r, c.Nodes)}
+	victims := []*testbed.Node{testbed.Pick(a.r, c.Restartable())}
 	if a.all > 0 && a.n%a.all == 0 {
-		victims = c.Nodes
+		victims = c.Restartable()
 	}
 	var claimed []*testbed.Node
 	free := func() {

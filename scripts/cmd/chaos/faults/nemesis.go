@@ -43,6 +43,9 @@ type Nemesis struct {
 	// Detection is how long the nodes are configured to take to notice this fault, beyond a
 	// default election. It is added to the bound of the liveness check.
 	Detection time.Duration
+	// Lasts, if set, ends the hits after so long, and makes the load light: the judges have
+	// the whole history in memory.
+	Lasts time.Duration
 	// Make gives the attack on one cluster. r is that attack's own.
 	Make func(r *rand.Rand) Attack
 }

@@ -22,13 +22,14 @@ type rollingRestart struct {
 
 func (a *rollingRestart) land(ctx context.Context, c *testbed.Cluster) (*landing, error) {
 	at := c.Recorder.Now()
-	order := a.r.Perm(len(c.Nodes))
+	restartable := c.Restartable()
+	order := a.r.Perm(len(restartable))
 	if a.nodes > 0 {
 		order = order[:a.nodes]
 	}
 	what := "restart"
 	for _, i := range order {
-		n := c.Nodes[i]
+		n := restartable[i]
 		if !n.Claim() {
 			return nil, testbed.ErrBusy
 		}

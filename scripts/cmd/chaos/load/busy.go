@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"fencepost/client"
-	"fencepost/scripts/cmd/chaos/testbed"
 	"fencepost/scripts/testkit/check"
 )
 
@@ -35,7 +34,7 @@ func (l *Load) startBusyClient(ctx context.Context) error {
 	l.done.Go(func() {
 		defer tap.Close()
 		defer cl.Close()
-		for round := 0; testbed.Sleep(ctx, busyPause) == nil; round++ {
+		for round := 0; l.sleep(ctx, busyPause) == nil; round++ {
 			var all sync.WaitGroup
 			for i := range busyGoroutines {
 				all.Go(func() {

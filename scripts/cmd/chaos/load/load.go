@@ -35,6 +35,8 @@ const (
 	patientAttempt = 10 * time.Second // under load, a write waits for half a dozen slow flushes
 	patientEvery   = 100 * time.Millisecond
 
+	lightPause = 4 // by which a light load multiplies all pauses
+
 	readBackBound = time.Minute
 	repeatSample  = 100 // requests that are sent once more at the end
 )
@@ -43,6 +45,7 @@ const (
 type Load struct {
 	c     *testbed.Cluster
 	rec   *check.Recorder
+	light bool
 	Acked *Acked
 	end   context.CancelFunc
 	done  sync.WaitGroup // workers
@@ -125,9 +128,17 @@ func bothWays(seed uint64, config *tls.Config) http.RoundTripper {
 	return check.BothWays(&http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true, TLSClientConfig: config}, seed)
 }
 
-// Start begins all of it.
-func Start(c *testbed.Cluster, seed uint64) (*Load, error) {
-	l := &Load{c: c, rec: c.Recorder, Acked: &Acked{rec: c.Recorder}}
+// sleep is a client's pause between two calls.
+func (l *Load) sleep(ctx context.Context, d time.Duration) error {
+	if l.light {
+		d *= lightPause
+	}
+	return testbed.Sleep(ctx, d)
+}
+
+// Start begins all of it. A light load is slower, and the number of its keys is bounded.
+func Start(c *testbed.Cluster, seed uint64, light bool) (*Load, error) {
+	l := &Load{c: c, rec: c.Recorder, light: light, Acked: &Acked{rec: c.Recorder}}
 	var ctx, sight context.Context
 	ctx, l.end = context.WithCancel(context.Background())
 	sight, l.blind = context.WithCancel(context.Background())

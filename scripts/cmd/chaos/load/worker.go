@@ -116,7 +116,7 @@ func (w *worker) value() string {
 
 func (w *worker) ttl() time.Duration { return testbed.Between(w.r, MinTTL, MaxTTL) }
 
-func (w *worker) pause(ctx context.Context) { testbed.Sleep(ctx, testbed.Between(w.r, 0, pauseMax)) }
+func (w *worker) pause(ctx context.Context) { w.load.sleep(ctx, testbed.Between(w.r, 0, pauseMax)) }
 
 // work does one round after the other.
 func (w *worker) work(ctx context.Context) {
@@ -165,7 +165,7 @@ func (w *worker) underLease(ctx context.Context, name string, token, slots uint6
 			q.kind, q.path = kindDelete, name+"/d"
 		case p == 1 && slots == 1:
 			q.path = name + "/d"
-		case p == 2:
+		case p == 2 && !w.load.light:
 			q.path = name + "/once/" + q.value // shows later that no write was lost
 		}
 		if _, err := w.send(ctx, q); err != nil {
@@ -256,7 +256,7 @@ func (w *worker) kept(ctx context.Context) {
 		_, err := w.client.Put(bounded, fmt.Sprintf("%s/k%d", name, w.r.IntN(2)), []byte(w.value()), l.Guard(guard))
 		cancel()
 		w.answered("put under "+name, err)
-		testbed.Sleep(ctx, testbed.Between(w.r, 20*time.Millisecond, 200*time.Millisecond))
+		w.load.sleep(ctx, testbed.Between(w.r, 20*time.Millisecond, 200*time.Millisecond))
 	}
 	w.load.Kept.Add(1)
 	if err := l.Err(); err != nil {
@@ -314,7 +314,7 @@ func (w *worker) probe(ctx context.Context) { w.writeEvery(ctx, probeEvery, Prob
 func (w *worker) probePatiently(ctx context.Context) { w.writeEvery(ctx, patientEvery, CallBound) }
 
 func (w *worker) writeEvery(ctx context.Context, pause, timeout time.Duration) {
-	for token := uint64(0); ctx.Err() == nil; testbed.Sleep(ctx, pause) {
+	for token := uint64(0); ctx.Err() == nil; w.load.sleep(ctx, pause) {
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 		var err error
 		if token == 0 {
@@ -334,7 +334,7 @@ func (w *worker) writeEvery(ctx context.Context, pause, timeout time.Duration) {
 
 // goOnStale writes with tokens of leases that have ended, or will have soon.
 func (w *worker) goOnStale(ctx context.Context) {
-	for ; ctx.Err() == nil; testbed.Sleep(ctx, testbed.Between(w.r, 20*time.Millisecond, 150*time.Millisecond)) {
+	for ; ctx.Err() == nil; w.load.sleep(ctx, testbed.Between(w.r, 20*time.Millisecond, 150*time.Millisecond)) {
 		o, ok := w.load.anOld(w.r)
 		if !ok {
 			continue

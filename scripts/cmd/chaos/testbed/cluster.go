@@ -250,6 +250,11 @@ func (c *Cluster) Others(than ...*Node) (list []*Node) {
 	return list
 }
 
+// Restartable are the nodes that are not spared.
+func (c *Cluster) Restartable() []*Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return n.Spared })
+}
+
 // Names lists nodes for the report.
 func Names(nodes []*Node) string {
 	var all []string

@@ -24,6 +24,8 @@ const (
 // nodes.Node may be changed before the cluster starts, or by its attacker while it is down.
 type Node struct {
 	*nodes.Node
+	Spared bool // kill-leader, kill-nodes and rolling-restart leave it running
+
 	relay *relay.Relay // before its Raft port; nil: none
 	addr  string       // its own, in the namespace; also what its packets come from
 
