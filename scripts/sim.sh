@@ -5,6 +5,7 @@
 #
 # Environment: NODES (3 or 5); FAILOVERS; SEED (of the time), the first one; SIM_DIR (a new directory),
 # where the evidence of a failure is left; ROUND_TRIP (8ms to 30ms) makes the nodes of all clusters distant.
+# LONG=N runs N long worlds instead, of consecutive seeds. JOBS limits the processes.
 # COVERAGE=1 prints the coverage of cluster/... and fsm, of all runs that have used this SIM_DIR.
 set -euo pipefail
 unset CDPATH
@@ -18,7 +19,13 @@ if [[ $SIM_NODES != [35] ]]; then
 fi
 export SIM_ROUND_TRIP=${ROUND_TRIP:-}
 seed=${SEED:-$(($(date +%s) % 1000000 * 1000))}
-jobs=$(nproc)
+jobs=${JOBS:-$(nproc)}
+long=${LONG:-}
+if [[ ! $jobs =~ ^[1-9][0-9]*$ || ! ${long:-1} =~ ^[1-9][0-9]*$ ]]; then
+  echo "sim: JOBS and LONG must be numbers above 0" >&2
+  exit 2
+fi
+if [[ -n $long ]] && ((long < jobs)); then jobs=$long; fi
 work=$(mktemp -d)
 export SIM_DIR=${SIM_DIR:-$work}
 mkdir -p "$SIM_DIR"
@@ -30,9 +37,14 @@ if [[ ${COVERAGE:-} == 1 ]]; then build+=(-covermode set -coverpkg './cluster/..
 "${build[@]}" ./scripts/tests/sim
 began=$SECONDS
 for ((i = 0; i < jobs; i++)); do
-  flags=(-test.run TestWorlds -test.v -test.timeout 6h)
+  test=TestWorlds first=$((seed + i * 100000))
+  if [[ -n $long ]]; then
+    test=TestLongWorlds first=$((seed + long * i / jobs))
+    export SIM_LONG=$((seed + long * (i + 1) / jobs - first))
+  fi
+  flags=(-test.run "$test" -test.v -test.timeout 6h)
   if [[ ${COVERAGE:-} == 1 ]]; then flags+=(-test.coverprofile "$SIM_DIR/$SIM_NODES-$seed-$i.cover"); fi
-  GOGC=${GOGC:-400} SIM_FAILOVERS=$(((failovers + jobs - 1) / jobs)) SIM_SEED=$((seed + i * 100000)) \
+  GOGC=${GOGC:-400} SIM_FAILOVERS=$(((failovers + jobs - 1) / jobs)) SIM_SEED=$first \
     "$work/sim.test" "${flags[@]}" >"$work/out.$i" 2>&1 &
   pids+=($!)
 done

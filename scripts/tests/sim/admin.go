@@ -42,7 +42,7 @@ func (l *load) runAdmin() {
 		a.free(ctx)
 		a.deleteUnderItsOwner(ctx)
 		cancel()
-		rest(l.ctx, between(a.r, 50*time.Millisecond, 300*time.Millisecond))
+		l.pause(a.r, between(a.r, 50*time.Millisecond, 300*time.Millisecond))
 	}
 }
 

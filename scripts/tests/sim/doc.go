@@ -16,9 +16,13 @@
 // And while a healthy, connected majority exists, it must commit, even if a fault lasts (liveness.go).
 // Operators give commands just before and after faults begin (operator.go).
 //
+// A long world (long.go) lasts for half an hour under a light load, so that the cluster forgets
+// leases, requests and deleted keys.
+//
 // A seed repeats the faults and the load, but not the order in which goroutines run. So to
 // find a violation again, run its seed several times.
 //
 //	make sim NODES=5                         # 2,000 failovers; three nodes by default
+//	make sim LONG=50                         # 50 long worlds
 //	SIM_NODES=5 SIM_FAILOVERS=100 SIM_SEED=7 go test -count 1 -run TestWorlds -v ./scripts/tests/sim
 package sim

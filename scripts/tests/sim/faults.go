@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"iter"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -105,7 +106,7 @@ func (w *world) torment(landed map[string]int) {
 		land(w.draw(faultsFor(len(w.hosts)), r), r)
 	}
 	w.lateMessages.active.Store(w.opts.Faults > 0)
-	for range w.opts.Faults {
+	for range w.turns() {
 		if r.IntN(loneEvery) == 0 {
 			w.awaitReaders()
 			land(drawFault(loneFaults, r), r)
@@ -135,6 +136,17 @@ func (w *world) torment(landed map[string]int) {
 	defer w.load.mischief.mu.Unlock()
 	for what, n := range w.load.mischief.counts {
 		landed["unreliable requests: "+what] += n
+	}
+}
+
+// turns yields once for each random fault.
+func (w *world) turns() iter.Seq[int] {
+	if w.long != nil {
+		return w.long.turns
+	}
+	return func(yield func(int) bool) {
+		for turn := 0; turn < w.opts.Faults && yield(turn); turn++ {
+		}
 	}
 }
 

@@ -110,10 +110,13 @@ func (in *inspector) Started(r *raft.Raft) {
 }
 
 func (in *inspector) compactOften() {
-	rng := in.w.newRand()
+	rng, longestPause := in.w.newRand(), 6*time.Second
+	if in.w.long != nil {
+		longestPause = 30 * time.Second // its log grows more slowly, and its state is larger
+	}
 	for in.life.Err() == nil {
 		select {
-		case <-time.After(between(rng, 0, 6*time.Second)):
+		case <-time.After(between(rng, 0, longestPause)):
 		case <-in.compact:
 		case <-in.life.Done():
 			return
@@ -247,6 +250,9 @@ func (f *inspectedFSM) Apply(entry *raft.Log) any {
 		f.in.find("has applied entry %d after entry %d", entry.Index, f.last)
 	}
 	f.last = entry.Index
+	if long := f.in.w.long; long != nil {
+		long.log.see(entry)
+	}
 	if first := f.in.w.invariants.firstApplied(entry); first.Term != entry.Term || !bytes.Equal(first.Data, entry.Data) {
 		f.in.find("has applied an entry %d of term %d, and another node a different one of term %d", entry.Index, entry.Term, first.Term)
 	}

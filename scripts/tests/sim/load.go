@@ -19,7 +19,7 @@ const (
 	watchers  = 3
 	exclusive = 8 // names of leases, each with a key of its own
 	shared    = 2
-	mostPages = 100 // there are fewer keys than that
+	mostPages = 300 // there are fewer keys than that
 )
 
 // load is what the clients do. It runs until it is stopped, whatever fails.
@@ -66,6 +66,14 @@ func (l *load) stop() {
 	for _, t := range l.raw {
 		t.CloseIdleConnections()
 	}
+}
+
+// pause is between two steps of a client. In a long world, it is much longer most of the time.
+func (l *load) pause(r *rand.Rand, d time.Duration) {
+	if l.w.long != nil && !l.w.long.busy.Load() {
+		d = between(r, 0, lightPause)
+	}
+	rest(l.ctx, d)
 }
 
 func (l *load) clientName(r *rand.Rand) string { return fmt.Sprintf("c%d", r.IntN(workers)+1) }

@@ -35,32 +35,10 @@ func TestWorlds(t *testing.T) {
 		t.Skip("long: 'make sim' runs it")
 	}
 	want := number(t, "SIM_FAILOVERS", 40)
-	seed := uint64(number(t, "SIM_SEED", int(time.Now().UnixNano()>>10&0xffffff)))
-	nodes := number(t, "SIM_NODES", 0)
-	if nodes != 0 && nodes != 3 && nodes != 5 {
-		t.Fatalf("SIM_NODES is %d, and must be 3 or 5", nodes)
-	}
+	seed, nodes := seedAndNodes(t)
 	var sum totals
 	for sum.failovers < want && !t.Failed() {
-		var r *Report
-		began := time.Now()
-		o := Options{Seed: seed, Nodes: cmp.Or(nodes, 5-2*int(seed%2)), Faults: faultsPerWorld, Dir: os.Getenv("SIM_DIR")}
-		o.RoundTrip = roundTrip(t, seed)
-		if os.Getenv("SIM_LOG") != "" {
-			o.Log = os.Stderr
-		}
-		bubble.Test(t, func(t *testing.T) { r = Run(o) })
-		r.Judge()
-		sum.add(r)
-		t.Logf("seed %d: %d failovers in %s, %d exchanges, %s", seed, r.Failovers, r.Lasted.Round(time.Second), r.Operations, time.Since(began).Round(time.Millisecond))
-		for _, f := range r.Failed() {
-			t.Errorf("seed %d: %s", seed, f)
-		}
-		if t.Failed() {
-			if err := keep(os.Getenv("SIM_DIR"), r); err != nil {
-				t.Error(err)
-			}
-		}
+		sum.add(liveThrough(t, Options{Seed: seed, Nodes: cmp.Or(nodes, 5-2*int(seed%2))}))
 		seed++
 	}
 	if len(sum.landed) < len(faults)/2 {
@@ -82,6 +60,53 @@ func TestWorlds(t *testing.T) {
 		}
 	}
 	fmt.Print(sum.text(t.Failed()))
+}
+
+// TestLongWorlds lives through SIM_LONG long worlds. The other variables are those of TestWorlds.
+func TestLongWorlds(t *testing.T) {
+	want := number(t, "SIM_LONG", 0)
+	if want == 0 {
+		t.Skip("'make sim LONG=1' runs it")
+	}
+	seed, nodes := seedAndNodes(t)
+	var sum totals
+	for sum.worlds < want && !t.Failed() {
+		sum.add(liveThrough(t, Options{Seed: seed, Nodes: nodes, Long: true}))
+		seed++
+	}
+	fmt.Print(sum.text(t.Failed()))
+}
+
+func seedAndNodes(t *testing.T) (seed uint64, nodes int) {
+	seed = uint64(number(t, "SIM_SEED", int(time.Now().UnixNano()>>10&0xffffff)))
+	nodes = number(t, "SIM_NODES", 0)
+	if nodes != 0 && nodes != 3 && nodes != 5 {
+		t.Fatalf("SIM_NODES is %d, and must be 3 or 5", nodes)
+	}
+	return seed, nodes
+}
+
+// liveThrough runs a world with random faults, judges it, and keeps the evidence of a failure.
+func liveThrough(t *testing.T, o Options) (r *Report) {
+	began := time.Now()
+	o.Faults = faultsPerWorld
+	o.Dir = os.Getenv("SIM_DIR")
+	o.RoundTrip = roundTrip(t, o.Seed)
+	if os.Getenv("SIM_LOG") != "" {
+		o.Log = os.Stderr
+	}
+	bubble.Test(t, func(t *testing.T) { r = Run(o) })
+	r.Judge()
+	t.Logf("seed %d: %d failovers in %s, %d exchanges, %s", o.Seed, r.Failovers, r.Lasted.Round(time.Second), r.Operations, time.Since(began).Round(time.Millisecond))
+	for _, f := range r.Failed() {
+		t.Errorf("seed %d: %s", o.Seed, f)
+	}
+	if t.Failed() {
+		if err := keep(o.Dir, r); err != nil {
+			t.Error(err)
+		}
+	}
+	return r
 }
 
 // Without faults one node leads throughout, so the others are recorded only if they ask for it.

@@ -31,7 +31,7 @@ func (k *worker) run() {
 		ctx, cancel := context.WithTimeout(k.l.ctx, 8*time.Second)
 		k.step(ctx)
 		cancel()
-		rest(k.l.ctx, between(k.r, 0, 60*time.Millisecond))
+		k.l.pause(k.r, between(k.r, 0, 60*time.Millisecond))
 	}
 }
 

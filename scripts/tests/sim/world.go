@@ -29,6 +29,9 @@ type Options struct {
 	// RoundTrip is added to the exchanges of Raft. With some milliseconds, appends overlap.
 	RoundTrip time.Duration
 
+	// Long makes the world outlast the retention (long.go). Faults must be above 0, and does not limit them.
+	Long bool
+
 	script func(*world) // runs after the random faults; nil: nothing does
 }
 
@@ -100,6 +103,7 @@ type world struct {
 	liveness liveness
 	written  written
 	load     *load
+	long     *longRun // nil: the world is not long
 }
 
 // findings collects texts from any goroutine.
@@ -112,6 +116,12 @@ func (f *findings) add(text string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.all = append(f.all, text)
+}
+
+func (f *findings) any() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.all) > 0
 }
 
 func (w *world) must(err error) {
@@ -144,6 +154,10 @@ func Run(opts Options) *Report {
 	told := w.told()
 	time.Sleep(watchBound)
 	w.load.stop()
+	var cleanedUp []*check.Verdict
+	if opts.Long {
+		cleanedUp = w.long.finish()
+	}
 	digests, registered := w.settle(), w.registered()
 	report.Lasted = time.Since(began)
 	report.Failovers = terms()
@@ -167,6 +181,7 @@ func Run(opts Options) *Report {
 	report.Installs = int(w.net.installs.Load())
 	w.reportOverlaps(report.Landed)
 	report.Verdicts = append(w.seen(digests), w.invariants.verdict(), live, registered, keptUp(report.History.Streams, told))
+	report.Verdicts = append(report.Verdicts, cleanedUp...)
 	report.world = w
 	return report
 }
@@ -223,6 +238,9 @@ func newWorld(opts Options) *world {
 	if w.rng.IntN(2) == 0 {
 		w.late.Store(true)
 		time.AfterFunc(between(w.rng, 0, lateBound), func() { w.late.Store(false) })
+	}
+	if opts.Long {
+		w.long = newLongRun(w)
 	}
 	return w
 }
