@@ -103,7 +103,7 @@ test-rest: ## what 'make test' leaves out: most tests with real processes, the s
 race: ## the tests with the race detector (TESTFLAGS=-short=false: at full size)
 	GO=$(GO) scripts/test.sh race $(TESTFLAGS)
 
-sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000 ROUND_TRIP=30ms; about ten minutes; COVERAGE=1: list the code that never ran)
+sim: ## simulated failovers with all checks (NODES=5 FAILOVERS=2000 ROUND_TRIP=30ms; about ten minutes; LONG=50: worlds that outlast the retention; COVERAGE=1: list the code that never ran)
 	NODES=$(NODES) scripts/sim.sh
 
 grid: ## the outage after a leader's fault, in each simulated situation (about 40 minutes; SEEDS=4 CELLS='^30ms/3/killed/')
@@ -119,8 +119,8 @@ fleet: build ## 2,000 holders with TLS and a client each, through restarts and f
 	$(GO) build -o bin/fleet-worker ./scripts/cmd/fleet/worker
 	$(GO) run ./scripts/cmd/fleet $(FLEETFLAGS)
 
-soak: build ## ten minutes of load: the nodes' memory must stop growing
-	$(GO) run ./scripts/cmd/soak
+soak: build ## ten minutes of load: the nodes' memory must stop growing (FAULTS_FOR=1h: a light load under the faults and checks of chaos)
+	$(if $(FAULTS_FOR),NODES=3 SECURE=1 scripts/chaos.sh -soak $(FAULTS_FOR),$(GO) run ./scripts/cmd/soak)
 
 planted: ## put known bugs into a copy of the sources: each must be found (about half an hour; PLANT=NAME)
 	scripts/planted.sh
