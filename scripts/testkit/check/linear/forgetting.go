@@ -25,10 +25,10 @@ func (s series) repeatedBy(q *request, drift float64) *request {
 			return earlier
 		}
 	}
-	if len(s) == 0 || s[len(s)-1].mayBeForgottenAt(q, drift) {
+	if len(s) == 0 || s[0].mayBeForgottenAt(q, drift) {
 		return nil
 	}
-	return s[len(s)-1]
+	return s[0]
 }
 
 // with adds a request that may be new. Its success may instead be that of an earlier one whose
@@ -38,7 +38,7 @@ func (s series) with(q *request) series {
 		switch {
 		case earlier.Status != http.StatusOK && earlier.maybe:
 			q.start = min(q.start, earlier.start)
-		case earlier.Status == http.StatusOK && bytes.Equal(earlier.Answer, q.Answer):
+		case earlier.Status == http.StatusOK && sameAnswer(earlier, q):
 			unknown := *q.Exchange
 			unknown.Status = 0
 			q.Exchange = &unknown
@@ -54,6 +54,11 @@ func (q *request) mayBeForgottenAt(again *request, drift float64) bool {
 		applied = max(applied, again.Start+int64(lateArrival))
 	}
 	return float64(applied-q.start) >= float64(retention)*(1-drift)
+}
+
+// sameAnswer ignores the newline that an answer lacks on a stream.
+func sameAnswer(a, b *request) bool {
+	return bytes.Equal(bytes.TrimSpace(a.Answer), bytes.TrimSpace(b.Answer))
 }
 
 func sameOutcome(a, b *request) bool {

@@ -102,6 +102,13 @@ func TestSoundHistoriesHaveAnOrder(t *testing.T) {
 			s.call(601_000, 601_010, "DELETE", "/v1/kv/k", "", 200, `{}`).Key = "key"
 			s.absent(602_000, 602_010)
 		},
+		"P11: late retries of a delete get its first answer": func(s *story) {
+			s.call(10, 20, "DELETE", "/v1/kv/k", "", 200, `{}`).Key = "key"
+			s.put(50, 60, "w", 5, 200)
+			s.call(601_000, 601_010, "DELETE", "/v1/kv/k", "", 503, `{}`).Key = "key"
+			s.call(602_000, 602_010, "DELETE", "/v1/kv/k", "", 200, "{}\n").Key = "key"
+			s.get(603_000, 603_010, "w")
+		},
 		"P11: a forgotten acquire is granted again": func(s *story) {
 			s.acquire(10, 20, 5).Key = "key"
 			s.call(30, 40, "POST", "/v1/leases/a/cancel", "", 200, `{"cancelled":true}`).Key = "key"
