@@ -17,10 +17,10 @@ import (
 
 const (
 	// forgetsAt is the time on the cluster's clock by which the load has repeated a forgotten request.
-	forgetsAt = 12 * time.Minute
+	forgetsAt = 13 * time.Minute
 	// forgetsAfter is the retention of ten minutes, and the time that outages stop the cluster's clock meanwhile.
 	// The state grows until then.
-	forgetsAfter = 18 * time.Minute
+	forgetsAfter = 20 * time.Minute
 	// fewestMeasurements make up each of the two periods that are compared.
 	fewestMeasurements = 4
 	// maxGrowth is by how much the median of the later period may exceed the upper quartile of the earlier one.
