@@ -127,7 +127,7 @@ function Advice({ job }) {
 	if (job.state !== 'failed' || !job.last.period) return null
 	return html`
 		<h2>Run it again by hand</h2>
-		<p class="advice">While the failed period still lasts, repeat the job's usual command. Any other run doesn't count for that period, so the next start would repeat the work.</p>
+		<p class="advice">While the failed period still lasts, repeat the job's usual command. A run with <code>--once-for</code> doesn't count for that period, so the next start would repeat the work.</p>
 		<p class="advice">Once the period is over, the usual command counts for the next one, whose run is then skipped. So replace <code>--once-per</code> and <code>--once-zone</code> with this, and keep the other flags:</p>
 		<pre>--once-for ${job.last.period.replace(/\.\d+/, '')}</pre>`
 }
