@@ -163,7 +163,7 @@ java: ## mvn test, also on Java 25, Checkstyle, and the installed jars
 conformance: ## the Go, Python, TypeScript and Java clients against three nodes behind a fault proxy (needs root)
 	$(call suite,scripts/tests/conformance) -tags conformance
 
-lasting: ## leaders, members, waits and watches in all four languages, through each passing fault (about three minutes)
+lasting: ## leaders, members, waits and watches in all four languages, through each passing fault (about two minutes)
 	$(call suite,scripts/tests/lasting)
 
 integrations: ## Kubernetes controllers, gocron, goose, pgx, storage recipes, Terraform and the web page

@@ -21,8 +21,8 @@ const termPause = time.Second
 //
 //   - If the lease is lost, Run waits until lead has returned, and campaigns again after up to a second.
 //   - If lead returns an error that matches [ErrUnavailable], [ErrUnknown], [ErrStale] or [ErrLost], Run resigns,
-//     and campaigns again likewise. So it does for the errors of the next paragraph.
-//   - If lead otherwise returns or panics, Run resigns, and passes that on.
+//     and campaigns again likewise.
+//   - If lead otherwise returns or panics, Run resigns, and passes that on, except for the two refusals below.
 //   - When ctx ends, the lease is renewed until lead has returned, so lead can still write under [Lease.Context].
 //     Then Run resigns. It returns nil, unless lead has returned another error than that of its context.
 //     That also holds if the lease is lost meanwhile.

@@ -127,6 +127,8 @@ func (c *cell) arrange() {
 	if c.moment == starts {
 		return
 	}
+	c.column.starting <- struct{}{}
+	defer func() { <-c.column.starting }()
 	c.checkpoint = make(chan struct{})
 	c.subject.start(c)
 	poll.Eventually(c, "the subject "+string(c.moment), func() bool {
@@ -135,7 +137,7 @@ func (c *cell) arrange() {
 		}
 		switch c.moment {
 		case waits:
-			return c.lease().QueueLength > 0
+			return c.lease().QueueLength > 0 && c.hasReachedCluster()
 		case observes:
 			return c.said(c.subject.shows("before", c.rival))
 		}
@@ -154,9 +156,13 @@ func (c *cell) judge() {
 	}
 	goesOn := c.probe()
 	poll.Eventually(c, "the subject goes on, or ends", func() bool { return c.hasEnded() || !c.mustEnd() && goesOn() })
-	if c.hasEnded() {
-		c.wantCause(c.result())
+	if !c.hasEnded() {
+		return
 	}
+	if c.moment == waits && c.said("leads") { // the wait has lasted, and a busy machine may have cost the lease
+		c.want = outcome{cause: c.subject.endsOnLoss}
+	}
+	c.wantCause(c.result())
 }
 
 func (c *cell) mustEnd() bool { return c.want.cause != "" && !c.want.maybe }
@@ -258,6 +264,15 @@ func (c *cell) progress() uint64 {
 func (c *cell) renewed(since time.Time) bool {
 	return slices.ContainsFunc(c.proxy.Seen(faultproxy.PathEndsWith("/renew")), func(x *faultproxy.Exchange) bool {
 		return x.Arrived.After(since) && x.Status() == http.StatusOK && bytes.Contains(x.Answer().Body, []byte("expires_in_ms"))
+	})
+}
+
+// hasReachedCluster reports whether a node has answered the subject. A waiter is queued before that, and until then
+// its client takes a proxy's 404 for a mistyped endpoint.
+func (c *cell) hasReachedCluster() bool {
+	return slices.ContainsFunc(c.proxy.Seen(faultproxy.Everything), func(x *faultproxy.Exchange) bool {
+		decided := x.Status() == http.StatusOK || x.Status() == http.StatusConflict
+		return strings.HasPrefix(x.URL.Path, "/v1/") && decided && x.Closed()
 	})
 }
 

@@ -30,6 +30,8 @@ type column struct {
 	admin   *client.Client // reaches the nodes without a proxy
 	cells   []*cell
 
+	starting chan struct{} // has room for the subjects that may start at once
+
 	// The cells arrive at these, and the column waits for them all.
 	ready, disturbed sync.WaitGroup
 	// The column closes these, and the cells wait for that.
@@ -43,6 +45,7 @@ func newColumn(t *testing.T, d disturbance) *column {
 		config.Flags = []string{"--disk-bound", "1h"} // with the default timeouts, it is back sooner
 	}
 	col := &column{T: t, disturbance: d, begun: make(chan struct{}), ended: make(chan struct{}), aborted: make(chan struct{})}
+	col.starting = make(chan struct{}, 6)
 	col.cluster = nodes.Start(t, config)
 	leader := col.cluster.Leader()
 	others := slices.DeleteFunc(slices.Clone(col.cluster.Nodes), func(n *nodes.Node) bool { return n == leader })

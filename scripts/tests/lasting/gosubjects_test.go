@@ -34,7 +34,7 @@ func goSubjects() []subject {
 				"stops/emptied":  ends("token_not_issued|lost|unknown"),
 			},
 		},
-		{name: "Campaign", moments: []moment{waits, leads}, start: inGo(campaign), departures: holderDepartures()},
+		{name: "Campaign", moments: []moment{waits, leads}, start: inGo(campaign), endsOnLoss: lost, departures: holderDepartures()},
 		{
 			name: "Observe", moments: []moment{observes}, start: inGo(observe),
 			shows: func(holder string, token uint64) string { return fmt.Sprintln("leader", holder, token) },

@@ -16,9 +16,11 @@ import (
 	"testing"
 )
 
+// lost matches how each client, and lock, reports a lost lease.
+const lost = "lost|not held|could not be renewed"
+
 // holderDepartures are those of a subject that waits without a limit, and then ends with its lease.
 func holderDepartures() map[string]outcome {
-	const lost = "lost|not held|could not be renewed"
 	return map[string]outcome{
 		// A refusal ends a wait, unless the client knows that it still has its place.
 		"waits/429":      mayEnd("too_many_requests"),
@@ -37,7 +39,7 @@ func holderDepartures() map[string]outcome {
 
 func processSubjects(fencepost string, languages []language) []subject {
 	subjects := []subject{{
-		name: "lock", moments: []moment{waits, leads}, departures: holderDepartures(),
+		name: "lock", moments: []moment{waits, leads}, endsOnLoss: lost, departures: holderDepartures(),
 		start: func(c *cell) {
 			c.launch(fencepost, "lock", c.name, "--wait", "forever", "--ttl", defaultTTL.String(), "--holder", holder, "--", "sh", "-c", "echo leads; exec cat")
 		},
@@ -54,7 +56,7 @@ func processSubjects(fencepost string, languages []language) []subject {
 
 func endlessWait(l language) subject {
 	return subject{
-		name: l.name + " wait", moments: []moment{waits, leads}, departures: holderDepartures(),
+		name: l.name + " wait", moments: []moment{waits, leads}, endsOnLoss: lost, departures: holderDepartures(),
 		start: func(c *cell) {
 			c.callAdapter(l, map[string]any{"op": "hold", "name": c.name, "ttl_ms": defaultTTL.Milliseconds(), "wait_ms": -1, "holder": holder})
 		},

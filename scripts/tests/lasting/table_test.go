@@ -33,6 +33,8 @@ type subject struct {
 	start   func(*cell)
 	// shows returns the line by which an observer reports a holder.
 	shows func(holder string, token uint64) string
+	// endsOnLoss matches its error, if it ends when its lease is lost.
+	endsOnLoss string
 	// departures are the cells in which it does not simply go on, by "moment/disturbance".
 	departures map[string]outcome
 }
