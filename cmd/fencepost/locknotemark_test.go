@@ -97,7 +97,7 @@ func TestANoteOfAFailedStartCostsNoRun(t *testing.T) {
 	t.Run("a real holder is asked once", func(t *testing.T) {
 		c.API.Acquire("real", time.Hour)
 		proxy, via := proxyTo(t, c)
-		onceWant(t, onceLock(t, c, "real --wait 0s"+via, "echo ran"), exitNotAcquired, "", "lease_held")
+		onceWant(t, patientLock(t, c, "real --wait 0s"+via, "echo ran"), exitNotAcquired, "", "lease_held")
 		keys := map[string]bool{} // the attempts of one call share a key
 		for _, x := range proxy.Seen(faultproxy.PathEndsWith("/acquire")) {
 			keys[x.Key()] = true
