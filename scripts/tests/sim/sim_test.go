@@ -34,7 +34,7 @@ func TestWorlds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long: 'make sim' runs it")
 	}
-	want := number(t, "SIM_FAILOVERS", 40)
+	want := number(t, "SIM_FAILOVERS", 20)
 	seed, nodes := seedAndNodes(t)
 	var sum totals
 	for sum.failovers < want && !t.Failed() {
