@@ -17,7 +17,7 @@ import (
 
 const (
 	// forgetsAt is the time on the cluster's clock by which the load has repeated a forgotten request.
-	forgetsAt = 13 * time.Minute
+	forgetsAt = 15 * time.Minute
 	// forgetsAfter is the retention of ten minutes, and the time that outages stop the cluster's clock meanwhile.
 	// The state grows until then.
 	forgetsAfter = 20 * time.Minute
