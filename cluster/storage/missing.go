@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/raft"
+
+	"fencepost/cluster/datadir"
 )
 
 // Missing finds what the next start would need, and was deleted, replaced or truncated since the store was opened.
@@ -22,10 +24,10 @@ func (s *Store) missingFiles() (names []string) {
 	if s.journal == nil {
 		return nil
 	}
-	if isAbsentOrEmpty(filepath.Join(s.path, "node.json")) {
+	if _, err := datadir.ReadIdentity(s.path); isGone(err) {
 		names = append(names, "node.json")
 	}
-	if isUnlinked(s.boltFile) || isShorter(s.boltFile, 1) {
+	if isUnlinked(s.boltFile) || isShorter(s.boltFile, s.boltBytes) {
 		names = append(names, "raft.db")
 	}
 	if s.journal.hasMissingFile() {
@@ -78,7 +80,7 @@ func (s *Store) hasSnapshot(want *raft.SnapshotMeta) bool {
 		return err != nil || len(all) > 0 && all[0].Index >= want.Index
 	}
 	_, err := checkMeta(snapshotDir{path: filepath.Join(s.path, "snapshots", want.ID), index: want.Index, term: want.Term})
-	return err == nil || unreadable(err) && !leadsNowhere(err)
+	return !isGone(err)
 }
 
 // isUnlinked reports whether the name of an open file leads to no file, or to another one. It is false
@@ -103,9 +105,9 @@ func isShorter(f *os.File, size int64) bool {
 	return err == nil && info.Size() < size
 }
 
-func isAbsentOrEmpty(path string) bool {
-	info, err := os.Stat(path)
-	return leadsNowhere(err) || err == nil && info.Size() == 0
+// isGone reports whether reading a file has shown that it is absent or damaged. After other errors, it may be whole.
+func isGone(err error) bool {
+	return leadsNowhere(err) || err != nil && !unreadable(err)
 }
 
 func leadsNowhere(err error) bool {

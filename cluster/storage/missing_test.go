@@ -61,6 +61,8 @@ func TestP9_AnOpenStoreFindsWhatIsMissing(t *testing.T) {
 		"its checksum":        {removeAll("snapshots/*/meta.sum"), nothingMissing},
 		"an empty identity":   {truncateAll("node.json", 0), "[node.json] false"},
 		"an empty raft.db":    {truncateAll("raft.db", 0), "[raft.db] false"},
+		"a short identity":    {truncateAll("node.json", 1), "[node.json] false"},
+		"a short raft.db":     {truncateAll("raft.db", 16<<10), "[raft.db] false"},
 		"an empty journal":    {truncateAll("raft.journal1", 0), "[raft.journal*] false"},
 		"a short journal":     {truncateAll("raft.journal2", journalBytes-1), "[raft.journal*] false"},
 		"an empty spare":      {truncateAll("raft.journal0", 0), nothingMissing},

@@ -45,9 +45,10 @@ type Store struct {
 	journal *journal              // the same
 
 	// These are not set on simulated disks, either.
-	path     string // of the data directory
-	dir      *heldDir
-	boltFile *os.File // bolt's own
+	path      string // of the data directory
+	dir       *heldDir
+	boltFile  *os.File // bolt's own
+	boltBytes int64    // its size at the start; it never shrinks
 }
 
 // Open opens the files of a data directory, and refuses those that have lost anything.
@@ -55,6 +56,10 @@ func Open(o Options) (*Store, error) {
 	bolt, boltFile, err := openLog(o)
 	if err != nil {
 		return nil, err
+	}
+	boltInfo, err := boltFile.Stat()
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("open log store: %w", err), bolt.Close())
 	}
 	snaps, err := openSnapshots(o.Dir.Path, o.Log.Named("snapshots"))
 	if err != nil {
@@ -64,7 +69,7 @@ func Open(o Options) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open the data directory: %w", err), bolt.Close())
 	}
-	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit), bolt: bolt, path: o.Dir.Path, dir: dir, boltFile: boltFile}
+	s := &Store{Snapshots: snaps, disk: newDisk(o.Log, o.DiskFull, o.Exit), bolt: bolt, path: o.Dir.Path, dir: dir, boltFile: boltFile, boltBytes: boltInfo.Size()}
 	values := &checksumStore{bolt, s.disk}
 	files := &storedFiles{dir: o.Dir.Path, id: o.Identity, bolt: bolt}
 	if s.journal, err = readJournal(journalDir{o.Dir.Path, os.O_RDWR, files.value, values.Set, dir}, journalBytes); err != nil {
