@@ -90,6 +90,12 @@ func TestRunReportsAFailedStopAlsoIfTheLeaseIsLost(t *testing.T) {
 		{"nil", func(context.Context, *Client, *Lease) error { return nil }, false},
 		{"the context's error", func(ctx context.Context, _ *Client, _ *Lease) error { return fmt.Errorf("bill: %w", ctx.Err()) }, false},
 		{"the context's cause", func(ctx context.Context, _ *Client, _ *Lease) error { return context.Cause(ctx) }, false},
+		{"the cause, wrapped as by net/http", func(ctx context.Context, _ *Client, _ *Lease) error {
+			return fmt.Errorf("get: %w", context.Cause(ctx))
+		}, false},
+		{"its own error beside the context's", func(ctx context.Context, _ *Client, _ *Lease) error {
+			return errors.Join(ctx.Err(), errFinished)
+		}, true},
 		{"both", func(ctx context.Context, _ *Client, _ *Lease) error {
 			return errors.Join(ctx.Err(), context.Cause(ctx))
 		}, false},
@@ -117,8 +123,7 @@ func TestRunReportsAFailedStopAlsoIfTheLeaseIsLost(t *testing.T) {
 				})
 
 				var want error
-				// If the loss has ended the context of lead, all that matches the context's error says just that.
-				if tc.failed && !(lostFirst && errors.Is(returned, context.Canceled)) {
+				if tc.failed {
 					want = returned
 				}
 				if err != want {

@@ -109,25 +109,24 @@ func (e *Election) mayPass(err error) bool {
 // wasInterrupted reports whether the error of lead says only that work, its context, has ended. ctx is that of Run.
 func wasInterrupted(ctx, work context.Context, l *Lease, err error) bool {
 	ends := []error{ctx.Err(), context.Cause(ctx)}
-	loss := l.Err()
-	switch {
-	case !isLost(loss):
+	if !isLost(l.Err()) {
 		return isAny(err, ends...)
-	case loss == context.Cause(work): // it came before the end of ctx. A write that has failed wraps it
-		return err == loss || isAny(err, append(ends, work.Err())...)
 	}
-	return saysOnly(err, ends)
+	return saysOnly(err, append(ends, work.Err(), context.Cause(work)))
 }
 
-// saysOnly is isAny for the error of a lead whose lease was lost while it stopped. The loss cancels the lease's
-// context, so a last write that has failed can match [context.Canceled], too.
+// saysOnly is isAny for the error of a lead whose lease was lost. The loss ends the lease's context, and perhaps
+// that of lead, so a last write that has failed can match their errors, too.
 func saysOnly(err error, ends []error) bool {
 	if !isAny(err, ends...) {
 		return false
 	}
 	switch e := err.(type) {
 	case *OutcomeError:
-		return !e.endedByLoss
+		isRead := e.Key == ""
+		return !isLost(e.endedBy) || isRead && isAny(e.endedBy, ends...)
+	case unsentWrite:
+		return false
 	case interface{ Unwrap() []error }:
 		return !slices.ContainsFunc(e.Unwrap(), func(part error) bool { return !saysOnly(part, ends) })
 	}

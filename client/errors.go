@@ -147,8 +147,7 @@ type OutcomeError struct {
 	outcome retry.Outcome
 	cause   error
 	waitEnd error // the error of the context, if that has cut a wait short
-
-	endedByLoss bool // the context of the call was that of a lease, which was lost
+	endedBy error // the cause of the context, if that has ended
 }
 
 // Error describes the call, its outcome and its last attempt. If the call was cancelled, or its context

@@ -22,12 +22,18 @@ type writes struct {
 	stop  context.CancelCauseFunc
 }
 
+// unsentWrite is the error of a write whose lease had ended already.
+type unsentWrite struct{ end error }
+
+func (e unsentWrite) Error() string { return "not sent: " + e.end.Error() }
+func (e unsentWrite) Unwrap() error { return e.end }
+
 // doUnder is do for a write that ends with its lease. l may be nil.
 func (c *Client) doUnder(ctx context.Context, l *Lease, what string, req *call.Request, document any) error {
 	if l != nil {
 		bound, done, err := l.beginWrite(ctx)
 		if err != nil {
-			return callError(what, fmt.Errorf("not sent: %w", err))
+			return callError(what, unsentWrite{err})
 		}
 		defer done()
 		ctx = bound

@@ -34,7 +34,7 @@ func (c *Client) do(ctx context.Context, what string, req *call.Request, documen
 	answer, err := c.caller.Do(ctx, req, document)
 	err = callError(what, err)
 	if failure, ok := err.(*OutcomeError); ok {
-		failure.endedByLoss = isLost(context.Cause(ctx))
+		failure.endedBy = context.Cause(ctx)
 		if cutsShort(ctx, began, req.Wait) {
 			failure.waitEnd = ctx.Err()
 		}

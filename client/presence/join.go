@@ -81,7 +81,7 @@ func (m *member) acquire(ctx context.Context) (l *client.Lease, err error) {
 		l, err = m.client.Acquire(ctx, m.name, m.opts...)
 		if errors.Is(err, client.ErrHeld) || errors.Is(err, client.ErrSlots) || errors.Is(err, client.ErrLost) {
 			// The error names a holder, also if it is a waiter that blocks the queue.
-			m.failures.warn(ctx, "waiting for a place in the group: it is full, or a waiter may have asked for another number of slots than 1000", m.name, err)
+			m.failures.warn(ctx, "waiting for a place in the group: it may be full or blocked, or a waiter may have asked for another number of slots than 1000", m.name, err)
 			l, err = m.client.Acquire(ctx, m.name, append(slices.Clone(m.opts), client.Wait(client.Forever))...)
 		}
 		// An endless wait returns ErrLost only if the client's margin leaves nothing of the TTL.
