@@ -7,10 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
+	"regexp"
 	"sync"
 	"testing"
+	"time"
 
 	"fencepost/client"
+	"fencepost/httpapi/wire"
+	"fencepost/scripts/testkit/faultproxy"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
@@ -38,6 +43,37 @@ func leadersEndForAMissingPermission(t *testing.T, languages []language) {
 				t.Errorf("%s without %s has said:\n%s", l.name, missing, said.text())
 			}
 		}
+	}
+}
+
+// A cluster that has started again empty may give a leader's token to another principal. The proxy makes that certain.
+func leadersOutlastAnotherPrincipalsToken(t *testing.T, languages []language) {
+	cluster := nodes.Prepare(t, nodes.Config{Program: testtools.Program(t), Count: 1, Flags: nodes.StableFlags(), Permissions: true})
+	authToken, err := cluster.AddPrincipal("billing", "--acquire=billing", "--write=billing/")
+	check(t, err)
+	cluster.StartAll()
+	othersToken := fmt.Sprint(cluster.API.Acquire("other", time.Hour))
+	proxy := faultproxy.New(faultproxy.Config{HideNodes: true, Default: func(x *faultproxy.Exchange) {
+		if x.Method == http.MethodPut {
+			x.Header.Set(wire.HeaderFencingToken, othersToken)
+		}
+		faultproxy.Pass(x)
+	}})
+	defer proxy.Down()
+	front := &faultproxy.Front{Address: fmt.Sprint("127.0.0.1:", testtools.Ports(t, 1)[0]), Node: cluster.Nodes[0].HTTP}
+	check(t, proxy.Open(front))
+	for _, l := range languages {
+		if l.leader == nil {
+			continue
+		}
+		t.Run(l.name, func(t *testing.T) {
+			said := new(transcript)
+			launch(t, said, said, []string{"FENCEPOST_ENDPOINTS=" + front.URL(), "FENCEPOST_AUTH_TOKEN=" + authToken}, l.leader)
+			poll.Eventually(t, "its write is refused", func() bool { return said.said("another principal") || said.hasEnded() })
+			if !regexp.MustCompile("tries again.*another principal").MatchString(said.text()) {
+				t.Errorf("it has said:\n%s", said.text())
+			}
+		})
 	}
 }
 

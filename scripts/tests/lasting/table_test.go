@@ -76,6 +76,7 @@ func TestTable(t *testing.T) {
 	}
 	<-turn
 	t.Run("forbidden", func(t *testing.T) { leadersEndForAMissingPermission(t, languages) })
+	t.Run("reissued", func(t *testing.T) { leadersOutlastAnotherPrincipalsToken(t, languages) })
 	running.Wait()
 }
 
