@@ -31,7 +31,7 @@ func TestMountsAndLinksAreNoLostFiles(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err := errors.Join(before.Close(), os.WriteFile(filepath.Join(made, "node.json"), nil, 0o600), lead(t, seen, made)); err != nil {
+				if err := errors.Join(before.Close(), os.WriteFile(filepath.Join(made, "node.json"), []byte("{}"), 0o600), lead(t, seen, made)); err != nil {
 					t.Fatal(err)
 				}
 				defer syscall.Unmount(seen, syscall.MNT_DETACH) // fails for a link

@@ -274,7 +274,8 @@ func TestP9_NoBitIsCorrectedUnderAnotherHead(t *testing.T) {
 	} {
 		b := newJournalBench(t)
 		b.put(t, entryOf(1, 1))
-		before := *b.j.active
+		active := b.j.active
+		before := journalFile{id: active.id, size: active.size, at: active.at, generation: active.generation, records: active.records}
 		b.put(t, entryOf(2, 1))
 		record := b.files.files[before.id].disk[before.at:]
 		change(&before, record)

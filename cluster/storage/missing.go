@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
@@ -9,8 +10,6 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/raft"
-
-	"fencepost/cluster/datadir"
 )
 
 // Missing finds what the next start would need, and was deleted, replaced or truncated since the store was opened.
@@ -24,7 +23,8 @@ func (s *Store) missingFiles() (names []string) {
 	if s.journal == nil {
 		return nil
 	}
-	if _, err := datadir.ReadIdentity(s.path); isGone(err) {
+	identity, err := os.ReadFile(filepath.Join(s.path, "node.json"))
+	if leadsNowhere(err) || err == nil && !json.Valid(identity) {
 		names = append(names, "node.json")
 	}
 	if isUnlinked(s.boltFile) || isShorter(s.boltFile, s.boltBytes) {
@@ -80,7 +80,7 @@ func (s *Store) hasSnapshot(want *raft.SnapshotMeta) bool {
 		return err != nil || len(all) > 0 && all[0].Index >= want.Index
 	}
 	_, err := checkMeta(snapshotDir{path: filepath.Join(s.path, "snapshots", want.ID), index: want.Index, term: want.Term})
-	return !isGone(err)
+	return err == nil || unreadable(err) && !leadsNowhere(err)
 }
 
 // isUnlinked reports whether the name of an open file leads to no file, or to another one. It is false
@@ -103,11 +103,6 @@ func isUnlinked(f *os.File) bool {
 func isShorter(f *os.File, size int64) bool {
 	info, err := f.Stat()
 	return err == nil && info.Size() < size
-}
-
-// isGone reports whether reading a file has shown that it is absent or damaged. After other errors, it may be whole.
-func isGone(err error) bool {
-	return leadsNowhere(err) || err != nil && !unreadable(err)
 }
 
 func leadsNowhere(err error) bool {
