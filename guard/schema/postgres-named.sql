@@ -60,6 +60,7 @@ BEGIN
       PERFORM set_config('lock_timeout', usual, true);
     END LOOP;
   EXCEPTION WHEN insufficient_privilege THEN -- the catalogue is hidden
+  WHEN undefined_function THEN -- an old guard, for which only the first attempt works, and that doesn't wait
   END;
   budget := least(budget, (SELECT min(t) FROM unnest(timeouts) t) / 5);
   FOR attempt IN 1..200 LOOP
