@@ -52,6 +52,9 @@ func pipeline(o *operator) {
 }
 
 func (o *operator) damageAMember() {
+	// The node writes the file again when it learns of the others, which would undo the damage.
+	const identity = `"$PODS/../$(kubectl get pod fencepost-1 -o jsonpath={.metadata.uid})/data/node.json"`
+	o.await(`grep -q //fencepost-0 `+identity+` && grep //fencepost-2 `+identity, `"https://fencepost-2`)
 	o.run("kubectl exec fencepost-1 -- /fencepost snapshot save /data/node.json; kubectl delete pod fencepost-1")
 	o.await(`cat "$PODS/fencepost-1.log"`, "damaged node.json")
 }
