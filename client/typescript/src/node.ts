@@ -8,7 +8,7 @@ import type { Credentials } from "./credentials.js";
 import { idleMs, isShared, isShortage, makeRoom, mayConnect, type Purpose, track } from "./descriptors.js";
 import { describe } from "./errors.js";
 import { Scope } from "./scope.js";
-import { now, type Signal } from "./time.js";
+import { now, type Signal, sleep } from "./time.js";
 
 export interface Message {
   method: "GET" | "POST" | "PUT" | "DELETE";
@@ -155,7 +155,13 @@ export class Node {
     const short = message.purpose !== "wait";
     if (short) this.#shortExchanges++;
     try {
-      return await this.read(await this.open(message, scope.signal), scope.signal);
+      const response = await this.open(message, scope.signal);
+      const socket = response.socket as Socket | undefined; // other runtimes may have none
+      const answer = await this.read(response, scope.signal);
+      // A process that was paused reads the answer before it learns that its write is done. Until then,
+      // the request has not let go of the connection, and the abort below would close that.
+      if (socket?.writableLength) await sleep(0, undefined);
+      return answer;
     } finally {
       if (short) this.#shortExchanges--;
       scope.abort();

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, test, type TestContext } from "node:test";
 import type { TLSSocket } from "node:tls";
+import { Worker } from "node:worker_threads";
 import { Cluster } from "../src/cluster.js";
 import { Hedge } from "../src/hedge.js";
 import type { Message, Node } from "../src/node.js";
@@ -17,6 +18,21 @@ import { FakeNode, HOUR_MS, until } from "./fakenode.js";
 
 const check: Message = { method: "GET", path: "/check", purpose: "check" };
 const renewal: Message = { method: "GET", path: "/renew", purpose: "renewal" };
+
+// A node in another thread answers with its count of connections, and then wakes the test's thread.
+const countingNode = `
+  const { parentPort, workerData: { pem, answered } } = require("node:worker_threads");
+  let connections = 0;
+  const server = require("node:https").createServer({ key: pem, cert: pem }, (request, response) => {
+    response.end(String(connections), () => {
+      Atomics.add(answered, 0, 1);
+      Atomics.notify(answered, 0);
+    });
+  });
+  server.keepAliveTimeout = 0;
+  server.on("secureConnection", () => connections++);
+  server.listen(0, "127.0.0.1", () => parentPort.postMessage(server.address().port));
+`;
 
 function clusterOf(endpoints: string[]): Cluster {
   return new Cluster(settings({ endpoints, tls: { ca: pem } }));
@@ -73,6 +89,25 @@ void describe("connections", { skip, concurrency: true }, () => {
     fakes[0].override = ({ message }) => !resumed.push((message.socket as TLSSocket).isSessionReused());
     await visit(nodes[0]);
     assert.deepEqual(resumed, [false]);
+  });
+
+  test("a process that is paused between a request and its answer keeps the connection", async (t) => {
+    const answered = new Int32Array(new SharedArrayBuffer(4));
+    const worker = new Worker(countingNode, { eval: true, workerData: { pem, answered } });
+    t.after(() => worker.terminate());
+    const [port] = (await once(worker, "message")) as [number];
+    const [node] = clusterOf([`https://127.0.0.1:${port}`]).pool.nodes as [Node];
+    await visit(node);
+    await until("the node has counted its answer", () => Atomics.load(answered, 0) === 1);
+
+    let paused: string | undefined;
+    const pause = () => (paused = Atomics.wait(answered, 0, 1, 60_000));
+    await sleep(0, undefined); // after timers, the event loop reads before it reports finished writes
+    await node.exchange({ ...check, onConnected: () => process.nextTick(pause) }, HOUR_MS);
+
+    assert.match(String(paused), /ok|not-equal/, "the answer has come during the pause");
+    const { body } = await node.exchange(check, HOUR_MS);
+    assert.equal(String(body), "1");
   });
 
   test("silence on a new connection closes no other", async (t) => {
