@@ -134,6 +134,33 @@ func TestRunReportsAFailedStopAlsoIfTheLeaseIsLost(t *testing.T) {
 	}
 }
 
+func TestRunTakesAWriteUnderItsEndedContextForACleanStopAlsoAfterClose(t *testing.T) {
+	for _, isCheckpoint := range []bool{false, true} {
+		bubble.Test(t, func(t *testing.T) {
+			_, nodes := newCluster(t)
+			c, _ := connect(t, nodes)
+			ctx, stop := context.WithCancel(t.Context())
+
+			err := NewElection(c, "e", TTL(ttl)).Run(ctx, "v", func(ctx context.Context, l *Lease) error {
+				stop()
+				c.Close()
+				if isCheckpoint {
+					ctx = l.Context()
+				}
+				_, err := c.Put(ctx, "k", nil, l.Guard(Held))
+				if !errors.Is(err, ErrClosed) {
+					t.Errorf("the write: got %v, want %v", err, ErrClosed)
+				}
+				return fmt.Errorf("save: %w", err)
+			})
+
+			if failed := err != nil; failed != isCheckpoint {
+				t.Errorf("a checkpoint %t: got %v", isCheckpoint, err)
+			}
+		})
+	}
+}
+
 // emptyCluster returns the nodes of another cluster, and a fault that sends all requests there.
 func emptyCluster(t *testing.T) (map[string]http.Handler, fault) {
 	cluster := memcluster.New()

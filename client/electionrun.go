@@ -112,6 +112,10 @@ func wasInterrupted(ctx, work context.Context, l *Lease, err error) bool {
 	if !isLost(l.Err()) {
 		return isAny(err, ends...)
 	}
+	unsent, _ := errors.AsType[unsentWrite](err)
+	if isAny(unsent.endedBy, ends...) {
+		return true // it would not have been sent under a held lease either
+	}
 	return saysOnly(err, append(ends, work.Err(), context.Cause(work)))
 }
 

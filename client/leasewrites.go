@@ -23,7 +23,10 @@ type writes struct {
 }
 
 // unsentWrite is the error of a write whose lease had ended already.
-type unsentWrite struct{ end error }
+type unsentWrite struct {
+	end     error
+	endedBy error // the cause of the write's context, if that had ended
+}
 
 func (e unsentWrite) Error() string { return "not sent: " + e.end.Error() }
 func (e unsentWrite) Unwrap() error { return e.end }
@@ -33,7 +36,7 @@ func (c *Client) doUnder(ctx context.Context, l *Lease, what string, req *call.R
 	if l != nil {
 		bound, done, err := l.beginWrite(ctx)
 		if err != nil {
-			return callError(what, unsentWrite{err})
+			return callError(what, unsentWrite{err, context.Cause(ctx)})
 		}
 		defer done()
 		ctx = bound
