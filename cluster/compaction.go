@@ -101,7 +101,7 @@ func (c *compactor) compact(ctx context.Context, mb *member) {
 // prepareReplacement has a leader commit a command. Raft takes no snapshot unless one has followed the
 // node's start and the last change of the members, and an idle cluster may never have one.
 func (c *compactor) prepareReplacement(ctx context.Context) {
-	c.cfg.Logger.Warn("the newest snapshot was deleted or truncated: taking another")
+	c.cfg.Logger.Warn("the newest snapshot was deleted: taking another (a truncated one counts as deleted)")
 	_, _ = c.propose(ctx, time.Now(), c.machine.Tick()) // a follower can't, and its snapshot may not need it
 }
 
