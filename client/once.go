@@ -197,7 +197,9 @@ func (t *OnceTurn) Begin(ctx context.Context, l *Lease) (run OnceRun, due bool, 
 	if run, due, err = t.Check(ctx); err != nil || !due {
 		return run, false, err
 	}
-	run.Holder, run.Token, run.State = cmp.Or(t.shared().Holder, l.Holder()), l.Token(), onceTrying
+	run.Holder = cmp.Or(t.shared().Holder, l.Holder())
+	run.Token = l.Token()
+	run.State = onceTrying
 	if t.once.AtMostOnce {
 		run.State = onceStarted
 	}

@@ -65,7 +65,9 @@ func (l *longRun) keepNodeAway() {
 			p.inspector.snapshot()
 		}
 	}
-	installs, lasted, wanted := w.net.installs.Load(), l.log.clock()-left, w.liveness.index.Load()
+	installs := w.net.installs.Load()
+	lasted := l.log.clock() - left
+	wanted := w.liveness.index.Load()
 	away.found()
 	w.must(away.start())
 	caughtUp := w.expect(2*healBound, "the node that was away has caught up", func() bool {
