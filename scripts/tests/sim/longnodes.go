@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"fencepost/client"
@@ -60,12 +61,7 @@ func (l *longRun) keepNodeAway() {
 		time.Sleep(between(l.r, 0, faultPause))
 	}
 	w.expectServing(healBound)
-	for _, h := range w.others(away) {
-		if p := h.up.Load(); p != nil {
-			p.inspector.snapshot()
-		}
-	}
-	installs := w.net.installs.Load()
+	needsSnapshot := w.expect(healBound, "the others have cut their logs", func() bool { return cutLogs(w.others(away), had+1) })
 	lasted := l.log.clock() - left
 	wanted := w.liveness.index.Load()
 	away.found()
@@ -74,9 +70,19 @@ func (l *longRun) keepNodeAway() {
 		p := away.up.Load()
 		return p != nil && p.node.Status().Index >= wanted
 	})
-	if caughtUp && lasted > retention && w.net.installs.Load() > installs && away.disk.termAt(had+1) == 0 {
+	if needsSnapshot && caughtUp && lasted > retention {
 		w.effects.count(returnsBySnapshot)
 	}
+}
+
+// cutLogs has the hosts take a snapshot, and reports whether none of them has an entry any more.
+func cutLogs(hosts []*host, index uint64) bool {
+	for _, h := range hosts {
+		if p := h.up.Load(); p != nil {
+			p.inspector.snapshot()
+		}
+	}
+	return !slices.ContainsFunc(hosts, func(h *host) bool { return h.disk.termAt(index) != 0 })
 }
 
 // keepDown crashes the node. No fault starts it before it is found.
