@@ -19,12 +19,24 @@ import (
 	"fencepost/scripts/testkit/testtools"
 )
 
-// withExec replaces 'kubectl exec', whose protocol the runner does not speak.
-const withExec = `kubectl() {
-  if [[ $1 != exec ]]; then command kubectl "$@"
+// withKubectl replaces 'kubectl exec', whose protocol the runner does not speak.
+// It also does the waiting for 'kubectl delete'. Before version 1.36, that never returns if the
+// StatefulSet makes a pod or a claim again just as the wait begins.
+const withKubectl = `kubectl() {
+  if [[ $1 == delete && $* != *--wait=* ]]; then command kubectl "$@" --wait=false && await_deletion "${@:2}"
+  elif [[ $1 != exec ]]; then command kubectl "$@"
   elif [[ $2 == -i ]]; then sh "$PODS/$3.exec" "${@:5}"
   else sh "$PODS/$2.exec" "${@:4}" </dev/null
   fi
+}
+await_deletion() {
+  local pending
+  for _ in {1..1000}; do
+    pending=$(command kubectl get "$@" --ignore-not-found -o 'jsonpath={..deletionTimestamp}') || return
+    [[ $pending ]] || return 0
+    sleep 0.5
+  done
+  return 1
 }
 `
 
@@ -87,7 +99,7 @@ func (o *operator) follow(heading string, replacements ...string) string {
 func (o *operator) try(script string) (string, error) {
 	ctx, cancel := context.WithTimeout(o.t.Context(), 10*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "bash", "-eo", "pipefail", "-c", withExec+o.blocks("Run a command on a volume", "console")[0]+script)
+	cmd := exec.CommandContext(ctx, "bash", "-eo", "pipefail", "-c", withKubectl+o.blocks("Run a command on a volume", "console")[0]+script)
 	cmd.Dir = o.dir
 	cmd.Env = o.env
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
