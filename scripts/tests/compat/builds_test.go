@@ -40,8 +40,9 @@ var (
 	v060    = &version{name: "e5a6907", commit: "e5a6907490c30c063ec27643da79f93b3e6d9219", logFormat: 4}
 	v070    = &version{name: "9af102d", commit: "9af102d0386c948348b97713369704b934c26e47", logFormat: 4}
 	v080    = &version{name: "97f872a", commit: "97f872ad0d80e3f96e81bca72f86ef737a83fda0", logFormat: 4}
+	v090    = &version{name: "7555699", commit: "755569972fb132a720028f6166be28efbbb2f7f8", logFormat: 4}
 	// releases are upgraded node by node. The oldest comes first.
-	releases = []*version{v010, v020, v030, v040, v050, v060, v070, v080}
+	releases = []*version{v010, v020, v030, v040, v050, v060, v070, v080, v090}
 	older    = append([]*version{format1}, releases...)
 	current  = &version{name: "current"}
 )

@@ -42,6 +42,7 @@ var chartReleases = []chartRelease{
 	{"0.6.0", "0.6.0", "e5a6907490c30c063ec27643da79f93b3e6d9219"},
 	{"0.7.0", "0.7.0", "9af102d0386c948348b97713369704b934c26e47"},
 	{"0.8.0", "0.8.0", "97f872ad0d80e3f96e81bca72f86ef737a83fda0"},
+	{"0.9.0", "0.9.0", "755569972fb132a720028f6166be28efbbb2f7f8"},
 }
 
 // scenario names the upgrade from this release, and its namespace.

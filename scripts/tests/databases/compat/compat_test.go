@@ -25,6 +25,7 @@ var releases = []string{
 	"e5a6907490c30c063ec27643da79f93b3e6d9219", // 0.6.0
 	"9af102d0386c948348b97713369704b934c26e47", // 0.7.0
 	"97f872ad0d80e3f96e81bca72f86ef737a83fda0", // 0.8.0
+	"755569972fb132a720028f6166be28efbbb2f7f8", // 0.9.0
 }
 
 // sampleSince returns the releases from that index on. With SAMPLE_SEED, it keeps only the newest,
