@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -42,4 +44,15 @@ func (a *addresses) refusal() string {
 		return fault.why
 	}
 	return ""
+}
+
+// whyPeersAreMissing says why no cluster forms. A node knows itself by the id in its answer, because --peers
+// may spell its address in another way. Without that answer, one of the missing peers may be the node itself.
+func whyPeersAreMissing(ownID string, answers []PeerStatus, missing []string) string {
+	why := "no answer from " + strings.Join(missing, ", ") + ". A new cluster forms only when all --peers answer"
+	if slices.ContainsFunc(answers, func(s PeerStatus) bool { return s.ID == ownID }) {
+		return why + ": start them, or correct --peers on all nodes"
+	}
+	return why + ", and this node must reach its own address, too. Start any other node that is down, or correct --peers on all nodes. " +
+		"Behind NAT, listen on all addresses, and add the public address to the loopback interface: see docs/operations/install.md#behind-nat"
 }

@@ -186,7 +186,7 @@ func (rg *registrar) formOnce(ctx context.Context) (id datadir.Identity, why str
 		return id, why // never a second cluster beside it
 	}
 	if len(missing) > 0 {
-		return id, "no answer from " + strings.Join(missing, ", ") + ". A new cluster forms only when all --peers answer: start them, or correct --peers on all nodes"
+		return id, whyPeersAreMissing(id.ID, answers, missing)
 	}
 	all := append([]PeerStatus{rg.report.PeerStatus()}, slices.Collect(maps.Values(others))...)
 	if len(all) < rg.cfg.Expect {

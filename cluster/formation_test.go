@@ -50,7 +50,7 @@ func TestP9_Formation(t *testing.T) {
 	}{
 		{name: "smallest name forms", self: "a", peers: []PeerStatus{fresh("b"), fresh("c")}, expect: 3, cluster: "new"},
 		{name: "others wait", self: "b", peers: []PeerStatus{fresh("a"), fresh("c")}, expect: 3, why: "node a is to form"},
-		{name: "not before all answer", self: "a", peers: []PeerStatus{fresh("b"), fresh("c")}, dead: true, expect: 3, why: "no answer from"},
+		{name: "not before all answer", self: "a", peers: []PeerStatus{fresh("b"), fresh("c")}, dead: true, expect: 3, why: "answer: start them"},
 		{name: "not with too few", self: "a", peers: []PeerStatus{fresh("b")}, expect: 3, why: "2 of 3"},
 		{name: "not with one name twice", self: "a", peers: []PeerStatus{fresh("b"), {Name: "b", ID: "b2-id"}}, expect: 3, why: "two nodes are named"},
 		{name: "named by the one that formed it", self: "b", peers: []PeerStatus{member("a", "X", "a-id", "b-id", "c-id"), fresh("c")}, expect: 3, cluster: "X"},
@@ -88,6 +88,31 @@ func TestP9_Formation(t *testing.T) {
 				t.Fatalf("asked to join: %v", joined)
 			}
 		})
+	}
+}
+
+// Behind NAT, a machine may reach all public addresses but its own.
+func TestANodeThatCannotReachItselfSaysSo(t *testing.T) {
+	own := freeAddrs(t, 1)[0]
+	for _, advertised := range []string{own, "another-spelling:2"} {
+		cfg := DefaultConfig()
+		cfg.Name = "a"
+		cfg.HTTPAddr = advertised
+		cfg.Peers = []string{"http://" + own, peer(t, PeerStatus{Name: "b", ID: "b-id"}, new([]string))}
+		n := newNode(cfg, http.DefaultTransport)
+		defer n.close()
+		n.identity.id = datadir.Identity{Name: "a", ID: "a-id"}
+
+		id, why := n.registrar.formOnce(t.Context())
+
+		if id.ClusterID != "" {
+			t.Errorf("formed %+v", id)
+		}
+		for _, want := range []string{"no answer from http://" + own, "must reach its own address", "loopback"} {
+			if !strings.Contains(why, want) {
+				t.Errorf("waits for %q, want %q", why, want)
+			}
+		}
 	}
 }
 
