@@ -20,7 +20,7 @@ func TestTheGuidesExamplePassesInAnotherModule(t *testing.T) {
 	s := clienttest.NewShell(t)
 	bin := t.TempDir()
 	s.Env = append(os.Environ(), "GOWORK=off", "FENCEPOST_BIN=", "GOBIN="+bin, "PATH="+bin+":"+os.Getenv("PATH"))
-	install := strings.TrimPrefix(testdocs.Blocks(t, "docs/guide/testing.md", "", "console")[0].Text, "$ ")
+	install := strings.TrimPrefix(testdocs.Blocks(t, "docs/operations/install.md", "With Go alone", "console")[0].Text, "$ ")
 	s.Run("sh", "-c", strings.Replace(install, "/path/to/fencepost", `"$0"`, 1), checkout.Root(t))
 	s.Run(bin+"/fencepost", "--help")
 	s.Env = append(s.Env, "GOPROXY=off")
