@@ -46,11 +46,12 @@ func (s Start) checkUsualPaths(config, dataDir string) error {
 	if !s.isNodeOf(config) || hasData(s.DataDir) || !hasData(dataDir) {
 		return nil
 	}
-	name := cmp.Or(s.Name, server.DefaultName)
-	// Data with a damaged identity may be this node's.
-	if id, err := datadir.ReadIdentity(dataDir); err == nil && id.Name != name {
+	// Data with a damaged identity may be this node's. So may any data if this start has no name: a unit may pass --name.
+	id, err := datadir.ReadIdentity(dataDir)
+	if err == nil && s.Name != "" && id.Name != s.Name {
 		return nil
 	}
+	name := cmp.Or(id.Name, s.Name, server.DefaultName)
 	return fmt.Errorf("not started: %s has data of node %s. In %s it would start empty, and replace the real member or issue old fencing tokens again.\n"+
 		"Start the node in the usual way, or name its directory with --data-dir. Run it as that directory's owner, "+
 		"because the node can't open files that root leaves there", dataDir, name, s.DataDir)

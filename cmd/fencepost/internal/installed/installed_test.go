@@ -37,6 +37,8 @@ func TestAnEmptyStartBesideTheNodesDataIsRefused(t *testing.T) {
 	}{
 		{"the installed configuration", "n1", "etc", map[string]string{"lib/node.json": member}, true},
 		{"the default name", "", "etc", map[string]string{"lib/node.json": member}, true},
+		{"a name that only the unit gives", "", "etc", map[string]string{"lib/node.json": strings.ReplaceAll(member, "n1", "locks")}, true},
+		{"no name, and another configuration", "", "other", map[string]string{"lib/node.json": strings.ReplaceAll(member, "n1", "locks")}, false},
 		{"an emptied identity", "n1", "etc", map[string]string{"lib/node.json": "", "lib/raft.db": ""}, true},
 		{"after a start without a cluster", "n1", "etc", map[string]string{"lib/node.json": member, "data/node.json": strings.Replace(member, "c1", "", 1)}, true},
 		{"another configuration", "n1", "other", map[string]string{"lib/node.json": member}, false},
