@@ -30,7 +30,7 @@ OUTCOMES = {
     asyncio.CancelledError: "cancelled",
     KeyboardInterrupt: "cancelled",
 }
-ABILITIES = ["hooks", "nested", "busy", "slots", "lease", "list", "several"]
+ABILITIES = ["hooks", "nested", "busy", "slots", "lease", "list", "several", "lead"]
 output = threading.Lock()
 
 
@@ -76,6 +76,10 @@ def lease_options(request: Fields) -> Fields:
     wait = request["wait_ms"]
     optional = {name: request[name] for name in ("slots", "take", "metadata") if name in request}
     return {"ttl": request["ttl_ms"] / 1000, "wait": math.inf if wait < 0 else wait / 1000, "holder": request["holder"], **optional}
+
+
+def lead_options(request: Fields) -> Fields:
+    return {"ttl": request["ttl_ms"] / 1000, "holder": request["holder"]}
 
 
 def once_options(request: Fields) -> Fields:
@@ -167,6 +171,8 @@ class Sync:
         elif op == "hold":
             with fencepost.Lease(request["name"], client=self.client, **lease_options(request)) as lease:
                 self.work(request, lease)
+        elif op == "lead":
+            self.client.lead(request["name"], lambda lease: self.work(request, lease), **lead_options(request))
         elif op == "once":
             return {"ran": self.client.once(request["name"], lambda lease, run: self.work(request, lease), **once_options(request)).ran}
         elif op == "finish":
@@ -244,6 +250,8 @@ class Async:
         elif op == "hold":
             async with fencepost.AsyncLease(request["name"], client=self.client, **lease_options(request)) as lease:
                 await self.work(request, lease)
+        elif op == "lead":
+            await self.client.lead(request["name"], lambda lease: self.work(request, lease), **lead_options(request))
         elif op == "once":
             return {"ran": (await self.client.once(request["name"], lambda lease, run: self.work(request, lease), **once_options(request))).ran}
         elif op == "finish":

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import math
 import os
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
@@ -11,16 +12,17 @@ from datetime import timedelta, tzinfo
 from types import TracebackType
 from typing import Any
 
-from . import _keys, _reads
+from . import _keys, _lead, _reads
 from ._client.block import Block
 from ._client.config import BaseClient, default_client
 from ._client.lease import BaseLease, txn_under_several, write
 from ._cluster.calls import Request
-from ._errors import LeaseLost, OutcomeUnknown, _LostWhileWriting
+from ._errors import Error, LeaseLost, OutcomeUnknown, _LostWhileWriting
 from ._hooks import Hooks
 from ._lease.acquire import Terms
 from ._lease.interrupter import Interrupter
 from ._once import Run, Turn, check_has_run
+from ._runtime.driver import T
 from ._runtime.eventloop import EventLoop
 from ._watch import Event, Follower
 
@@ -105,6 +107,47 @@ class AsyncClient(BaseClient):
                         check_has_run(work)
                         await turn.record(lease, extend=not self._patience_given)
         return turn.run()
+
+    async def lead(
+        self,
+        name: str,
+        job: Callable[[AsyncLease], Awaitable[T]],
+        ttl: float = 10.0,
+        *,
+        holder: str | None = None,
+        slots: int = 1,
+        take: int = 1,
+        grace: float = 0.0,
+        metadata: Mapping[str, str] | None = None,
+        hooks: Hooks | None = None,
+    ) -> T:
+        """See Client.lead. Losing the lease cancels the job. To stop the call, cancel its task.
+        Once the job has ended, the call then raises CancelledError, or the exception of that term."""
+        if not callable(job):
+            raise TypeError(f"job must be a coroutine function, not {type(job).__name__}")
+        while True:
+            lease = AsyncLease(name, ttl, wait=math.inf, holder=holder, client=self, slots=slots, take=take, grace=grace, metadata=metadata, hooks=hooks)
+            # A loss cancels only the term's own task. So a cancellation of this one is a stop, whatever the job makes of it.
+            term = asyncio.create_task(_term(lease, job), name=f"fencepost leads {name}")
+            try:
+                await asyncio.gather(term, return_exceptions=True)
+            except asyncio.CancelledError:
+                await term
+                raise
+            try:
+                return term.result()
+            except Error as error:
+                if not _lead.may_pass(lease, error):
+                    raise
+                await asyncio.sleep(_lead.announce_retry(lease, error))
+
+
+async def _term(lease: AsyncLease, job: Callable[[AsyncLease], Awaitable[T]]) -> T:
+    async with lease:
+        try:
+            return await job(lease)
+        finally:
+            _lead.end_if_replaced(lease)
 
 
 class AsyncLease(BaseLease):

@@ -4,21 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import math
 import os
+import time
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import timedelta, tzinfo
 from types import TracebackType
 
-from . import _keys, _reads
+from . import _keys, _lead, _reads
 from ._client.block import Block
 from ._client.config import BaseClient, default_client
 from ._client.lease import BaseLease, txn_under_several, write
-from ._errors import LeaseLost
+from ._errors import Error, LeaseLost
 from ._hooks import Hooks
 from ._lease.acquire import Terms
 from ._once import Run, Turn, check_has_run
 from ._runtime.blocking import Blocking, run
+from ._runtime.driver import T
 from ._watch import Event, Follower
 
 
@@ -108,6 +111,47 @@ class Client(BaseClient):
                     check_has_run(result)
                     run(turn.record(lease, extend=not self._patience_given))
         return turn.run()
+
+    def lead(
+        self,
+        name: str,
+        job: Callable[[Lease], T],
+        ttl: float = 10.0,
+        *,
+        holder: str | None = None,
+        slots: int = 1,
+        take: int = 1,
+        grace: float = 0.0,
+        metadata: Mapping[str, str] | None = None,
+        hooks: Hooks | None = None,
+    ) -> T:
+        """Waits for the lease name without a limit, calls job under it, and returns its result. The options are those of Lease.
+
+        After a loss, an outage, a rate limit, a proxy's 404 or a new cluster, it logs the cause, and waits again.
+        So job can run many times, also after it has returned, but never twice at once. Any other exception passes through.
+        Nothing interrupts job, so it has to call check() or write. Only an exception in this thread stops the call."""
+        if not callable(job) or inspect.iscoroutinefunction(job):
+            raise TypeError("job must be a plain function: for a coroutine function, use AsyncClient")
+        while True:
+            lease = Lease(name, ttl, wait=math.inf, holder=holder, client=self, slots=slots, take=take, grace=grace, metadata=metadata, hooks=hooks)
+            try:
+                return _term(lease, job)
+            except Error as error:
+                if not _lead.may_pass(lease, error):
+                    raise
+                time.sleep(_lead.announce_retry(lease, error))
+
+
+def _term(lease: Lease, job: Callable[[Lease], T]) -> T:
+    with lease:
+        try:
+            result = job(lease)
+        finally:
+            _lead.end_if_replaced(lease)
+        if inspect.iscoroutine(result):
+            raise TypeError("job has returned a coroutine, so it has not run: use AsyncClient")
+        check_has_run(result)
+        return result
 
 
 class Lease(BaseLease):

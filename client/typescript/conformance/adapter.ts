@@ -116,12 +116,14 @@ async function run(r: Request, call: Call): Promise<object | void> {
         hooks: r.hooks && hooks(r.hooks),
         ...credentials,
       });
-      return { abilities: ["hooks", "nested", "busy", "slots", "lease", "list", "several"] };
+      return { abilities: ["hooks", "nested", "busy", "slots", "lease", "list", "several", "lead"] };
     }
     case "hold": {
       const hold = () => client.withLease(r.name, { ...options, slots: r.slots, take: r.take, metadata: r.metadata }, work);
       return r.call ? heldBy(r.call).work.runInAsyncScope(hold) : hold();
     }
+    case "lead":
+      return client.lead(r.name, { ttlMs: r.ttl_ms, holder: r.holder, signal }, work);
     case "once": {
       const when = r.per_ms ? { perMs: r.per_ms } : { for: r.for };
       return { ran: (await client.once(r.name, { ...options, ...when, atMostOnce: r.at_most_once }, work)).ran };

@@ -1,6 +1,7 @@
 import type { LeaseOptions } from "./acquire.js";
 import { Cluster } from "./cluster.js";
 import { type Entry, get, type KeyInfo, list, type ListOptions } from "./keys.js";
+import { campaign, type LeadOptions } from "./lead.js";
 import { type Abortable, getLease, hold, Lease, type LeaseInfo, type LeaseOperation, type Work } from "./lease.js";
 import { type Job, once, type OnceOptions, type OnceResult } from "./once.js";
 import { checkHooks, checkLastArgument, checkOptions, OPTIONS, type OptionSet } from "./options.js";
@@ -54,6 +55,20 @@ export class Client {
     this.#check("withLease", options, OPTIONS.withLease);
     checkHooks(options.hooks, this.#cluster.settings.log);
     return hold(this.#renewer, name, options, work);
+  }
+
+  /**
+   * Like withLease, for a leader. It waits without a limit. After a loss, an outage, a rate limit, a proxy's 404 or
+   * a new cluster, it logs the cause, and waits again. So the work can run many times, also after it has returned,
+   * but never twice at once. Any other error passes through.
+   *
+   * To stop, abort the option `signal`. The call then ends as withLease does, and never waits again.
+   */
+  async lead<T>(name: string, options: LeadOptions, work: Work<T>): Promise<T> {
+    checkWork(work);
+    this.#check("lead", options, OPTIONS.lead);
+    checkHooks(options.hooks, this.#cluster.settings.log);
+    return campaign(this.#renewer, name, options, work);
   }
 
   /**
@@ -114,4 +129,9 @@ let shared: Client | undefined;
 /** Client.withLease, with a client that is configured by the environment. */
 export async function withLease<T>(name: string, options: LeaseOptions, work: Work<T>): Promise<T> {
   return (shared ??= new Client()).withLease(name, options, work);
+}
+
+/** Client.lead, with a client that is configured by the environment. */
+export async function lead<T>(name: string, options: LeadOptions, work: Work<T>): Promise<T> {
+  return (shared ??= new Client()).lead(name, options, work);
 }

@@ -77,6 +77,8 @@ export class Cluster {
   readonly warmer: Warmer;
   readonly members: Members;
   readonly hints: LeaderHints;
+  /** The id of the cluster that last decided a call, if it was told. */
+  answeredBy: string | undefined;
   /** Renewals and checks are few, and waits have their seats. */
   readonly #gates: Partial<Record<Purpose, Gate>>;
   /** Why the client's latest attempt got no answer from the cluster. */
@@ -208,6 +210,7 @@ export class Cluster {
       const document = answer.status === 200 ? parse<T>(answer.body, call.expect) : undefined;
       const clusterId = answer.headers["fencepost-cluster"]?.toString();
       const result = document ? { document, sent, clusterId } : judge(call.what, node, answer, call.body?.length);
+      if (clusterId && answer.status < 500) this.answeredBy = clusterId;
       if ("document" in result || result.verdict === "refused") {
         this.pool.answered(node);
         if (call.purpose === "renewal") this.members.noteDigest(answer);

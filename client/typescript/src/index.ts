@@ -1,5 +1,5 @@
 export type { LeaseOptions } from "./acquire.js";
-export { Client, withLease } from "./client.js";
+export { Client, lead, withLease } from "./client.js";
 export {
   FencepostError,
   GuardSetupError,
@@ -12,6 +12,7 @@ export {
 } from "./errors.js";
 export type { Hooks } from "./hooks.js";
 export type { Condition, Entry, KeyInfo, ListOptions, Operation, PutOptions, Value } from "./keys.js";
+export type { LeadOptions } from "./lead.js";
 export type { Abortable, Lease, LeaseInfo, LeaseOperation, Work } from "./lease.js";
 export type { Logger } from "./log.js";
 export type { Job, OnceOptions, OnceResult } from "./once.js";

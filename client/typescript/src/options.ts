@@ -3,6 +3,7 @@
 import type { LeaseOptions } from "./acquire.js";
 import type { Hooks } from "./hooks.js";
 import type { ListOptions, PutOptions } from "./keys.js";
+import type { LeadOptions } from "./lead.js";
 import type { Log } from "./log.js";
 import type { OnceOptions } from "./once.js";
 import type { ClientOptions } from "./settings.js";
@@ -54,6 +55,7 @@ export const OPTIONS = {
   tlsFiles: { names: ["ca", "cert", "key"] },
   hooks: { names: namesOf<Hooks>({ waiting: 0, acquired: 0, renewalFailed: 0, lost: 0, released: 0 }) },
   withLease: { names: namesOf<LeaseOptions>({ ...lease, slots: 0, take: 0 }) },
+  lead: { names: namesOf<LeadOptions>({ ttlMs: 0, holder: 0, metadata: 0, graceMs: 0, hooks: 0, signal: 0, slots: 0, take: 0 }) },
   once: {
     names: namesOf<OnceOptions>({ ...lease, perMs: 0, zone: 0, for: 0, atMostOnce: 0, onceName: 0 }),
     conditions: [

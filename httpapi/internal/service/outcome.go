@@ -81,7 +81,7 @@ func (a asked) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {
 	p := &problem.Error{Code: code, Reason: ReasonOf(o.Reason)}
 	switch code {
 	case wire.CodeForbidden:
-		p.Detail = "the token belongs to another principal" // the election guide's programs look for this text
+		p.Detail = "the token belongs to another principal" // loops copied from the election guide of 0.9.0 look for this text
 		a.caller.auditRefusal(p.Detail)
 	case wire.CodeInvalidRequest:
 		p.Field = o.Field

@@ -155,6 +155,7 @@ class Call:
                 connection.close()
         await credentials.note(self._token, response.status)  # it suspends only after a 401
         if self._succeeded(response):
+            self._nodes.answered_by = response.headers.get("fencepost-cluster", "")
             self._nodes.answered(address, response)
             return Answer(response, sent, connection)
         self.unknown = was_unknown
@@ -202,6 +203,8 @@ class Call:
     def _judge(self, address: Address, response: Response) -> None:
         """Raises if an answer that is no success ends the call."""
         refused, of_proxy = refusal(address, response, self._token)
+        if not of_proxy and response.status < 500:
+            self._nodes.answered_by = response.headers.get("fencepost-cluster", "")
         if response.status in (404, 409, 412, 422) and refused.code and not of_proxy:
             self._nodes.answered(address, response)
             raise refused  # whatever became of earlier attempts

@@ -51,6 +51,7 @@ class Nodes:
     def __init__(self, driver: Driver, endpoints: Sequence[Endpoint], credentials: Credentials, patience: float) -> None:
         self.driver, self.endpoints, self.credentials, self.patience = driver, endpoints, credentials, patience
         self.members: tuple[Address, ...] = ()
+        self.answered_by: str | None = None  # the id of the cluster that last decided a call; empty: it was not told; None: none has
         self._at: Address | None = None
         self._failures: dict[Address, Failure] = {}  # since each last answered
         self._reconnect_from = -math.inf

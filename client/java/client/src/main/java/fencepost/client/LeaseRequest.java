@@ -92,6 +92,22 @@ public interface LeaseRequest {
         return tryRun(Objects.requireNonNull(task, "task")::accept);
     }
 
+    /**
+     * Like {@link #call}, for a leader. It always waits without a limit. After a loss, an outage, a rate limit, a proxy's 404 or
+     * a new cluster, it logs the cause, and waits again. So the work can run many times, also after it has returned, but never
+     * twice at once. Any other exception passes through.
+     *
+     * <p>To stop, interrupt the thread, or close the client. The call then ends as {@link #call} does, and never waits again.
+     * Only closing is certain, because the client clears your interrupt with its own if the lease is lost at that time.
+     *
+     * <p>If this thread is already running work under the lease, this is the same as {@link #call}.
+     *
+     * @return what the work returns
+     */
+    default <T, E extends Throwable> T lead(Work<T, E> work) throws E {
+        throw new UnsupportedOperationException(getClass().getName() + " does not support lead");
+    }
+
     /** Runs a job once in each period, from a second to a year. Days begin at midnight in UTC, and weeks on Monday. */
     OnceRequest oncePer(Duration period);
 

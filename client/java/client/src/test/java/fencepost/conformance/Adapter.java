@@ -34,7 +34,7 @@ import java.util.concurrent.ConcurrentHashMap;
 
 /** The adapter for scripts/tests/conformance. docs/reference/clients.md describes its protocol. */
 public final class Adapter {
-    private static final List<String> ABILITIES = List.of("hooks", "nested", "busy", "slots", "lease", "list", "several");
+    private static final List<String> ABILITIES = List.of("hooks", "nested", "busy", "slots", "lease", "list", "several", "lead");
     private static final PrintStream OUT = new PrintStream(System.out, true, StandardCharsets.UTF_8);
 
     /** A request, with the thread that serves it. */
@@ -106,6 +106,10 @@ public final class Adapter {
                 return Json.object("abilities", ABILITIES);
             }
             case "hold" -> leaseRequest(r).run(lease -> work(r, served, lease));
+            case "lead" -> leaseRequest(r).lead(lease -> {
+                work(r, served, lease);
+                return null;
+            });
             case "once" -> {
                 return Json.object("ran", onceRequest(r).run(lease -> work(r, served, lease)).ran());
             }

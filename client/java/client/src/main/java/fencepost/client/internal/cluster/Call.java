@@ -226,6 +226,7 @@ public final class Call {
 
     private Outcome judge(Attempt attempt, Answer answer) {
         cluster.credentials().note(attempt.token(), answer.status());
+        cluster.noteAnswer(answer);
         String leader = answer.header("fencepost-leader");
         Document document = answer.status() == 200 ? Document.parse(answer.body()) : Document.EMPTY;
         if (expected.stream().anyMatch(document::has)) {

@@ -3,6 +3,7 @@ package fencepost.client.internal.cluster;
 import fencepost.client.CallInterruptedException;
 import fencepost.client.RefusedException;
 import fencepost.client.internal.credentials.Credentials;
+import fencepost.client.internal.http.Answer;
 import fencepost.client.internal.http.BaseUrl;
 import fencepost.client.internal.http.Descriptors;
 import fencepost.client.internal.http.Node;
@@ -37,6 +38,7 @@ public final class Cluster {
     private final Map<Purpose, Semaphore> turns;
     /** Why the latest attempt of any call got no answer from the cluster; null if it got one. */
     private final AtomicReference<Exception> failing = new AtomicReference<>();
+    private volatile String answeredBy = "";
     private volatile boolean closed;
 
     public Cluster(List<BaseUrl> endpoints, Credentials credentials, long patienceMs, Log log) {
@@ -121,6 +123,18 @@ public final class Cluster {
         }
         log.repeated("lost route", "a proxy has no route to the cluster, and the client keeps trying: " + refused.getMessage());
         return true;
+    }
+
+    /** Returns the id of the cluster that last decided a call. It is empty if none has told it. */
+    public String answeredBy() {
+        return answeredBy;
+    }
+
+    void noteAnswer(Answer answer) {
+        String id = answer.header("fencepost-cluster");
+        if (!id.isEmpty() && answer.status() < 500) {
+            answeredBy = id;
+        }
     }
 
     /** Returns null if such requests need not wait for their turn. */

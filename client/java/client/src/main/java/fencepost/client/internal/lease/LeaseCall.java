@@ -165,6 +165,15 @@ final class LeaseCall implements LeaseRequest {
         return started.get();
     }
 
+    @Override
+    public <T, E extends Throwable> T lead(Work<T, E> work) throws E {
+        Objects.requireNonNull(work, "work");
+        if (Scope.owned(lease -> lease.covers(leases, name, options)) != null) {
+            return call(work); // only the outer call can acquire the lease again
+        }
+        return Campaign.run(leases.cluster(), name, this, work);
+    }
+
     static <E extends Throwable> Work<Void, E> withoutResult(Task<E> task) {
         Objects.requireNonNull(task, "task");
         return lease -> {
