@@ -46,12 +46,19 @@ func processSubjects(fencepost string, languages []language) []subject {
 	}}
 	for _, l := range languages {
 		subjects = append(subjects, endlessWait(l), resumingWatch(l))
-		if l.leader != nil {
-			start := func(c *cell) { c.launch(l.leader...) }
-			subjects = append(subjects, subject{name: l.name + " leader", moments: []moment{waits, leads}, always: true, writes: true, start: start})
+		for _, p := range l.leaders {
+			subjects = append(subjects, leader(p, true))
+		}
+		for _, p := range l.released {
+			subjects = append(subjects, leader(p, false))
 		}
 	}
 	return subjects
+}
+
+func leader(p program, always bool) subject {
+	start := func(c *cell) { c.launch(p.args...) }
+	return subject{name: p.name, moments: []moment{waits, leads}, always: always, writes: true, start: start}
 }
 
 func endlessWait(l language) subject {
@@ -82,7 +89,8 @@ func (c *cell) launch(args ...string) {
 func (c *cell) callAdapter(l language, request map[string]any) {
 	answers, stdout := io.Pipe()
 	c.Cleanup(func() { stdout.Close() })
-	requests := json.NewEncoder(launch(c, &c.transcript, stdout, nil, l.adapter))
+	stdin, _ := launch(c, &c.transcript, stdout, nil, l.adapter)
+	requests := json.NewEncoder(stdin)
 	check(c, requests.Encode(map[string]any{"id": 1, "op": "connect", "endpoints": c.endpoints()}))
 	request["id"] = 2
 	go func() {
@@ -112,7 +120,7 @@ func (c *cell) callAdapter(l language, request map[string]any) {
 }
 
 // launch runs a program until the test ends. If the program fails, its result has all of its output.
-func launch(t testing.TB, said *transcript, stdout io.Writer, env, args []string) (stdin io.Writer) {
+func launch(t testing.TB, said *transcript, stdout io.Writer, env, args []string) (stdin io.Writer, process *os.Process) {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), configuresClients), env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -135,7 +143,19 @@ func launch(t testing.TB, said *transcript, stdout io.Writer, env, args []string
 		in.Close()
 		<-exited
 	})
-	return in
+	return in, cmd.Process
+}
+
+// A candidate is a program that runs outside the table.
+type candidate struct {
+	transcript
+	process *os.Process
+}
+
+func startCandidate(t *testing.T, env []string, p program) *candidate {
+	c := new(candidate)
+	_, c.process = launch(t, &c.transcript, &c.transcript, env, p.args)
+	return c
 }
 
 func configuresClients(variable string) bool {

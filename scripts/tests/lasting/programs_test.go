@@ -16,13 +16,31 @@ import (
 	"fencepost/scripts/tests/typescript"
 )
 
-const guide = "docs/guide/election.md"
+const (
+	guide    = "docs/guide/election.md"
+	testdata = "scripts/tests/lasting/testdata/"
+)
 
 // A language has the command lines of one client's programs.
 type language struct {
-	name    string
-	leader  []string // as the manual prints it; nil for Go, whose leader is Run
-	adapter []string // of the conformance suite
+	name     string
+	leaders  []program // as the manual prints them; none for Go, whose leader is Run
+	released []program // the loop that users have copied from the guide of 0.9.0
+	adapter  []string  // of the conformance suite
+}
+
+// A program is a candidate for the lease billing.
+type program struct {
+	name string
+	args []string
+}
+
+func leadersOf(languages []language) (leaders, released []program) {
+	for _, l := range languages {
+		leaders = append(leaders, l.leaders...)
+		released = append(released, l.released...)
+	}
+	return leaders, released
 }
 
 func buildLanguages(t *testing.T) []language {
@@ -44,19 +62,32 @@ func buildPython(t *testing.T) language {
 	leader := writeFile(t, dir, "candidate.py", source)
 	client := filepath.Join(checkout.Root(t), "client/python")
 	// python3 may be a version manager's script, which takes longer to start than Python does.
-	program := runTool(t, "python3", "-c", "import sys; print(sys.executable, end='')")
+	executable := runTool(t, "python3", "-c", "import sys; print(sys.executable, end='')")
 	python := func(args ...string) []string {
-		return append([]string{"env", "-u", "PYTHONDONTWRITEBYTECODE", "PYTHONPATH=" + client, program, "-X", "pycache_prefix=" + dir}, args...)
+		return append([]string{"env", "-u", "PYTHONDONTWRITEBYTECODE", "PYTHONPATH=" + client, executable, "-X", "pycache_prefix=" + dir}, args...)
 	}
 	runTool(t, python("-c", "import fencepost")...) // compiles the modules, once for all cells
-	return language{"Python", python(leader, holder), python(client+"/conformance/adapter.py", "sync")}
+	asyncio := filepath.Join(checkout.Root(t), testdata, "candidate_asyncio.py")
+	released := writeFile(t, dir, "released.py", checkout.Read(t, testdata+"released/python.txt"))
+	return language{
+		name:     "Python",
+		leaders:  []program{{"Python leader", python(leader, holder)}, {"asyncio leader", python(asyncio, holder)}},
+		released: []program{{"Python loop", python(released, holder)}},
+		adapter:  python(client+"/conformance/adapter.py", "sync"),
+	}
 }
 
 func buildTypeScript(t *testing.T) language {
 	dir := typescript.Build(t, checkout.Root(t))
 	source := writeFile(t, dir, "candidate.mts", testdocs.Blocks(t, guide, "In TypeScript", "ts")[0].Text)
-	runTool(t, "env", "-C", dir, "node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--types", "node", "--target", "es2022", "--module", "node16", source)
-	return language{"TypeScript", []string{"node", dir + "/candidate.mjs", holder}, []string{"node", dir + "/dist/conformance/adapter.js"}}
+	released := writeFile(t, dir, "released.mts", checkout.Read(t, testdata+"released/typescript.txt"))
+	runTool(t, "env", "-C", dir, "node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--types", "node", "--target", "es2022", "--module", "node16", source, released)
+	return language{
+		name:     "TypeScript",
+		leaders:  []program{{"TypeScript leader", []string{"node", dir + "/candidate.mjs", holder}}},
+		released: []program{{"TypeScript loop", []string{"node", dir + "/released.mjs", holder}}},
+		adapter:  []string{"node", dir + "/dist/conformance/adapter.js"},
+	}
 }
 
 // buildJava needs no Maven, because the client has no dependencies.
@@ -64,6 +95,8 @@ func buildJava(t *testing.T) language {
 	dir := t.TempDir()
 	javac := []string{"javac", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-encoding", "UTF-8", "-proc:none", "-XDstringConcat=inline", "-d", dir}
 	javac = append(javac, writeFile(t, dir, "Candidate.java", testdocs.Blocks(t, guide, "In Java", "java")[0].Text))
+	released := strings.Replace(checkout.Read(t, testdata+"released/java.txt"), "class Candidate", "class Released", 1)
+	javac = append(javac, writeFile(t, dir, "Released.java", released))
 	for _, sources := range []string{"main/java/fencepost", "test/java/fencepost/conformance"} {
 		check(t, filepath.WalkDir(filepath.Join(checkout.Root(t), "client/java/client/src", sources), func(path string, _ fs.DirEntry, err error) error {
 			if strings.HasSuffix(path, ".java") {
@@ -76,7 +109,12 @@ func buildJava(t *testing.T) language {
 	java := func(args ...string) []string {
 		return append([]string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", dir}, args...)
 	}
-	return language{"Java", java("Candidate", holder), java("fencepost.conformance.Adapter")}
+	return language{
+		name:     "Java",
+		leaders:  []program{{"Java leader", java("Candidate", holder)}},
+		released: []program{{"Java loop", java("Released", holder)}},
+		adapter:  java("fencepost.conformance.Adapter"),
+	}
 }
 
 func writeFile(t *testing.T, dir, name, text string) (path string) {

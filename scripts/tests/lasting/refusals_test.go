@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"regexp"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,7 +22,7 @@ import (
 	"fencepost/scripts/testkit/testtools"
 )
 
-func leadersEndForAMissingPermission(t *testing.T, languages []language) {
+func leadersEndForAMissingPermission(t *testing.T, leaders []program) {
 	cluster := nodes.Prepare(t, nodes.Config{Program: testtools.Program(t), Count: 1, Flags: nodes.StableFlags(), TLS: true, Permissions: true})
 	tokens := map[string]string{}
 	for missing, granted := range map[string]string{"acquire": "--write=billing/", "write": "--acquire=billing"} {
@@ -30,50 +31,66 @@ func leadersEndForAMissingPermission(t *testing.T, languages []language) {
 		tokens[missing] = token
 	}
 	cluster.StartAll()
-	for _, l := range languages {
-		if l.leader == nil {
-			continue
-		}
+	for _, p := range leaders {
 		for missing, token := range tokens {
-			said := new(transcript)
 			env := []string{"FENCEPOST_ENDPOINTS=" + cluster.Endpoints(), "FENCEPOST_TLS_CA=" + cluster.CAFile, "FENCEPOST_AUTH_TOKEN=" + token}
-			launch(t, said, said, env, l.leader)
-			poll.Eventually(t, l.name+" ends", said.hasEnded)
-			if said.result() == nil || !said.said("forbidden") || said.said(holder+" leads") != (missing == "write") {
-				t.Errorf("%s without %s has said:\n%s", l.name, missing, said.text())
+			c := startCandidate(t, env, p)
+			poll.Eventually(t, p.name+" ends", c.hasEnded)
+			if c.result() == nil || !c.said("forbidden") || c.said(holder+" leads") != (missing == "write") {
+				t.Errorf("%s without %s has said:\n%s", p.name, missing, c.text())
 			}
 		}
 	}
 }
 
 // A cluster that has started again empty may give a leader's token to another principal. The proxy makes that certain.
-func leadersOutlastAnotherPrincipalsToken(t *testing.T, languages []language) {
+// Today's leaders tell the new cluster by its id. The released loops tell it by the refusal's text, which must therefore stay.
+func leadersMeetAnotherPrincipalsToken(t *testing.T, leaders, released []program) {
 	cluster := nodes.Prepare(t, nodes.Config{Program: testtools.Program(t), Count: 1, Flags: nodes.StableFlags(), Permissions: true})
-	authToken, err := cluster.AddPrincipal("billing", "--acquire=billing", "--write=billing/")
+	authToken, err := cluster.AddPrincipal("billing", "--acquire=lease", "--write=lease")
 	check(t, err)
 	cluster.StartAll()
 	othersToken := fmt.Sprint(cluster.API.Acquire("other", time.Hour))
-	proxy := faultproxy.New(faultproxy.Config{HideNodes: true, Default: func(x *faultproxy.Exchange) {
-		if x.Method == http.MethodPut {
-			x.Header.Set(wire.HeaderFencingToken, othersToken)
+	runs := 0
+	triesAgain := func(t *testing.T, p program, newID bool) bool {
+		runs++
+		rename := renamer{"billing", fmt.Sprintf("lease%02d", runs)} // or it would wait for the lease of the run before
+		var written atomic.Bool
+		proxy := faultproxy.New(faultproxy.Config{HideNodes: true, Default: func(x *faultproxy.Exchange) {
+			if x.Method == http.MethodPut {
+				x.Header.Set(wire.HeaderFencingToken, othersToken)
+				written.Store(true)
+			}
+			answer := x.AskVia(x.Context(), rename)
+			if newID && written.Load() && answer.Header != nil {
+				answer.Header.Set(wire.HeaderCluster, "another")
+			}
+			x.Reply(answer)
+		}})
+		t.Cleanup(proxy.Down)
+		front := &faultproxy.Front{Address: fmt.Sprint("127.0.0.1:", testtools.BasePort(t, 0)), Node: cluster.Nodes[0].HTTP}
+		check(t, proxy.Open(front))
+		c := startCandidate(t, []string{"FENCEPOST_ENDPOINTS=" + front.URL(), "FENCEPOST_AUTH_TOKEN=" + authToken}, p)
+		again := regexp.MustCompile("tries again.*another principal")
+		poll.Eventually(t, "it tries again, or ends", func() bool { return again.MatchString(c.text()) || c.hasEnded() })
+		if !c.said("another principal") {
+			t.Errorf("its write was not refused:\n%s", c.text())
 		}
-		faultproxy.Pass(x)
-	}})
-	defer proxy.Down()
-	front := &faultproxy.Front{Address: fmt.Sprint("127.0.0.1:", testtools.Ports(t, 1)[0]), Node: cluster.Nodes[0].HTTP}
-	check(t, proxy.Open(front))
-	for _, l := range languages {
-		if l.leader == nil {
-			continue
-		}
-		t.Run(l.name, func(t *testing.T) {
-			said := new(transcript)
-			launch(t, said, said, []string{"FENCEPOST_ENDPOINTS=" + front.URL(), "FENCEPOST_AUTH_TOKEN=" + authToken}, l.leader)
-			poll.Eventually(t, "its write is refused", func() bool { return said.said("another principal") || said.hasEnded() })
-			if !regexp.MustCompile("tries again.*another principal").MatchString(said.text()) {
-				t.Errorf("it has said:\n%s", said.text())
+		return again.MatchString(c.text())
+	}
+	want := func(p program, where string, newID, again bool) {
+		t.Run(p.name+" "+where, func(t *testing.T) {
+			if got := triesAgain(t, p, newID); got != again {
+				t.Errorf("it tries again: got %v, want %v", got, again)
 			}
 		})
+	}
+	for _, p := range leaders {
+		want(p, "in a new cluster", true, true)
+		want(p, "in the same cluster", false, false)
+	}
+	for _, p := range released {
+		want(p, "knows the text", false, true)
 	}
 }
 

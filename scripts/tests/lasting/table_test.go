@@ -75,8 +75,10 @@ func TestTable(t *testing.T) {
 		})
 	}
 	<-turn
-	t.Run("forbidden", func(t *testing.T) { leadersEndForAMissingPermission(t, languages) })
-	t.Run("reissued", func(t *testing.T) { leadersOutlastAnotherPrincipalsToken(t, languages) })
+	leaders, released := leadersOf(languages)
+	t.Run("forbidden", func(t *testing.T) { leadersEndForAMissingPermission(t, leaders) })
+	t.Run("reissued", func(t *testing.T) { leadersMeetAnotherPrincipalsToken(t, leaders, released) })
+	t.Run("SIGTERM", func(t *testing.T) { leadersStopAtSIGTERM(t, leaders) })
 	running.Wait()
 }
 

@@ -144,7 +144,7 @@ func (a *adapter) run(ctx context.Context, c, earlier *call) (fields, error) {
 	options = append(options, client.Slots(max(c.Slots, 1)), client.Take(max(c.Take, 1)), client.Metadata(c.Metadata))
 	switch c.Op {
 	case "connect":
-		return fields{"abilities": []string{"hooks", "nested", "busy", "slots", "lease", "list", "several"}}, a.connect(c)
+		return fields{"abilities": []string{"hooks", "nested", "busy", "slots", "lease", "list", "several", "lead"}}, a.connect(c)
 	case "hold":
 		hold := func(ctx context.Context) error {
 			return cl.Do(ctx, c.Name, func(ctx context.Context, l *client.Lease) error { return a.work(ctx, c, l) }, options...)
@@ -155,6 +155,10 @@ func (a *adapter) run(ctx context.Context, c, earlier *call) (fields, error) {
 		ended := make(chan error)
 		earlier.nested <- func(ctx context.Context) { ended <- hold(ctx) }
 		return nil, <-ended
+	case "lead":
+		election := client.NewElection(cl, c.Name, client.TTL(c.TTL.duration()), client.Holder(c.Holder))
+		err := election.Run(ctx, "", func(ctx context.Context, l *client.Lease) error { return a.work(ctx, c, l) })
+		return nil, cmp.Or(err, ctx.Err()) // Run returns nil after a stop
 	case "busy":
 		a.block(c, c.Block.duration())
 		return nil, nil
