@@ -1,4 +1,5 @@
 # What Prometheus needs to know of a cluster. Put your nodes' addresses in.
+# Add job-alerts.yaml if you export the metrics of "fencepost jobs".
 rule_files: [alerts.yaml]
 scrape_configs:
   - job_name: fencepost

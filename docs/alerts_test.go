@@ -9,6 +9,12 @@ import (
 
 // Each alert links to a section of the runbook, which names the alert.
 func TestAlertsAreInTheRunbook(t *testing.T) {
+	checkRunbookLinks(t, "../deploy/alerts.yaml")
+	checkRunbookLinks(t, "../deploy/job-alerts.yaml")
+}
+
+func checkRunbookLinks(t *testing.T, path string) {
+	t.Helper()
 	var rules struct {
 		Groups []struct {
 			Rules []struct {
@@ -19,7 +25,7 @@ func TestAlertsAreInTheRunbook(t *testing.T) {
 			}
 		}
 	}
-	if err := yaml.Unmarshal([]byte(read(t, "../deploy/alerts.yaml")), &rules); err != nil {
+	if err := yaml.Unmarshal([]byte(read(t, path)), &rules); err != nil {
 		t.Fatal(err)
 	}
 	for _, r := range rules.Groups[0].Rules {

@@ -16,21 +16,23 @@ import (
 
 // Prometheus takes our configuration. Each alert fires for its cause, and none does while a cluster is well.
 func TestAlerts(t *testing.T) {
-	var rules struct {
-		Groups []struct{ Rules []struct{ Alert string } }
-	}
-	if err := yaml.Unmarshal([]byte(checkout.Read(t, "deploy/alerts.yaml")), &rules); err != nil {
-		t.Fatal(err)
-	}
-	cases := checkout.Read(t, "deploy/alerts_test.yaml")
-	for _, r := range rules.Groups[0].Rules {
-		if !strings.Contains(cases, `alertname="`+r.Alert+`"`) && !strings.Contains(cases, "alertname: "+r.Alert+"\n") {
-			t.Errorf("alerts_test.yaml has no case for %s", r.Alert)
-		}
-	}
 	promtool(t, "check", "config", "../../../deploy/prometheus.yaml")
-	if !testing.Short() { // it evaluates days of samples
-		promtool(t, "test", "rules", "../../../deploy/alerts_test.yaml")
+	for _, name := range []string{"alerts", "job-alerts"} {
+		var rules struct {
+			Groups []struct{ Rules []struct{ Alert string } }
+		}
+		if err := yaml.Unmarshal([]byte(checkout.Read(t, "deploy/"+name+".yaml")), &rules); err != nil {
+			t.Fatal(err)
+		}
+		cases := checkout.Read(t, "deploy/"+name+"_test.yaml")
+		for _, r := range rules.Groups[0].Rules {
+			if !strings.Contains(cases, `alertname="`+r.Alert+`"`) && !strings.Contains(cases, "alertname: "+r.Alert+"\n") {
+				t.Errorf("%s_test.yaml has no case for %s", name, r.Alert)
+			}
+		}
+		if !testing.Short() { // it evaluates days of samples
+			promtool(t, "test", "rules", "../../../deploy/"+name+"_test.yaml")
+		}
 	}
 }
 

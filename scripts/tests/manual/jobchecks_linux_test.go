@@ -2,8 +2,6 @@ package manual
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -91,51 +89,22 @@ tests:
       - {series: 'fencepost_job_late_timestamp_seconds{lease="shop/workdays/a"}', values: '172800x1619 259200x4319 518400x2000'}
       - {series: 'fencepost_job_late_timestamp_seconds{lease="shop/nightly/a"}', values: '172800x7900'}
     alert_rule_test:
-      - {eval_time: 81h30m, alertname: JobIsLate, exp_alerts: [{exp_labels: {lease: shop/nightly/a}}]}
+      - eval_time: 81h30m
+        alertname: JobIsLate
+        exp_alerts: [{exp_labels: {lease: shop/nightly/a, severity: critical}, exp_annotations: {summary: shop/nightly/a is late.}}]
       - {eval_time: 33h30m, alertname: WorkdayJobHasNotSucceeded}
       - {eval_time: 57h30m, alertname: WorkdayJobHasNotSucceeded}
       - {eval_time: 81h30m, alertname: WorkdayJobHasNotSucceeded}
       - {eval_time: 98h, alertname: WorkdayJobHasNotSucceeded}
       - {eval_time: 105h30m, alertname: WorkdayJobHasNotSucceeded}
-      - {eval_time: 129h30m, alertname: WorkdayJobHasNotSucceeded, exp_alerts: [{exp_labels: {lease: shop/workdays/a}}]}
+      - eval_time: 129h30m
+        alertname: WorkdayJobHasNotSucceeded
+        exp_alerts: [{exp_labels: {lease: shop/workdays/a, severity: critical}, exp_annotations: {summary: shop/workdays/a has not succeeded today.}}]
 `
 
 func TestRecipeAlertsOnlyOnWorkingDays(t *testing.T) {
 	t.Parallel()
 	testtools.Need(t, "promtool")
 	u := recipeUser{t: t, dir: t.TempDir()}
-	rules := testdocs.Blocks(t, recipesPage, "Working days only", "yaml")[0].Text
-	for name, text := range map[string]string{"rules.yaml": rules, "test.yaml": workdayAlertTest} {
-		if err := os.WriteFile(filepath.Join(u.dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	u.want("promtool test rules test.yaml", 0, "SUCCESS")
-}
-
-// lateAlertTest is for promtool, whose clock begins at 0. Its jobs are late after two hours and after two weeks.
-const lateAlertTest = `
-rule_files: [rules.yaml]
-tests:
-  - interval: 1m
-    input_series:
-      - {series: '%[1]s{name="hourly"}', values: '7200x200'}
-      - {series: '%[1]s{name="weekly"}', values: '1209600x200'}
-    alert_rule_test:
-      - {eval_time: 2h, alertname: JobIsLate}
-      - {eval_time: 2h10m, alertname: JobIsLate, exp_alerts: [{exp_labels: {name: hourly}}]}
-`
-
-func TestRecipeAlertsOnLateJobsOfAllSchedules(t *testing.T) {
-	t.Parallel()
-	testtools.Need(t, "promtool")
-	u := newRecipeUser(t, "shop")
-	metric := u.want(`fencepost lock shop/a --once-per 1h -- true; fencepost jobs -o prometheus | grep -o '^fencepost_job_late[a-z_]*'`, 0, "late")
-	rules := testdocs.Blocks(t, monitoringPage, "A job has not succeeded", "yaml")[0].Text
-	for name, text := range map[string]string{"rules.yaml": rules, "test.yaml": fmt.Sprintf(lateAlertTest, regexp.MustCompile(`fencepost_job\w+`).FindString(metric))} {
-		if err := os.WriteFile(filepath.Join(u.dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	u.want("promtool test rules test.yaml", 0, "SUCCESS")
+	u.testRules(testdocs.Blocks(t, recipesPage, "Working days only", "yaml")[0].Text, workdayAlertTest)
 }

@@ -1,14 +1,12 @@
 package manual
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/nodes"
@@ -77,41 +75,4 @@ func TestRecipeChecksAJobByName(t *testing.T) {
 	u.want("./check-job nightly 0", 2, "no success")
 	u.want("./check-job other 26", 3, "forbidden")
 	u.want("./check-job nightly 26h", 3, "jq")
-}
-
-// alertTest is for promtool, whose clock begins at 0. Its arguments are the series of a failed and of a successful job.
-const alertTest = `
-rule_files: [rules.yaml]
-tests:
-  - interval: 1m
-    input_series: [{series: '%s', values: '%dx1800'}, {series: '%s', values: '%dx1800'}]
-    alert_rule_test:
-      - {eval_time: 25h, alertname: JobHasNotSucceeded, exp_alerts: [{exp_labels: {lease: shop/bad, name: a}}]}
-      - {eval_time: 27h, alertname: JobHasNotSucceeded, exp_alerts: [{exp_labels: {lease: shop/bad, name: a}}, {exp_labels: {lease: shop/good, name: a}}]}
-      - {eval_time: 31h, alertname: JobHasNotSucceeded, exp_alerts: [{}]}
-`
-
-func TestRecipeAlertsOnAJob(t *testing.T) {
-	t.Parallel()
-	testtools.Need(t, "promtool")
-	u := newRecipeUser(t, "shop")
-	u.want("fencepost lock shop/good --once-for monday --once-name a -- true", 0, "")
-	u.want("fencepost lock shop/bad --once-for monday --once-name a -- false", 1, "")
-	export := testdocs.Blocks(t, monitoringPage, "A job has not succeeded", "sh")[0].Text
-	var samples []any
-	for line := range strings.Lines(u.want(export+"promtool check metrics < jobs.prom; grep '^fencepost.*success' jobs.prom", 0, "")) {
-		var series string
-		var seconds int64
-		if _, err := fmt.Sscan(line, &series, &seconds); err != nil {
-			t.Fatal(err)
-		}
-		samples = append(samples, series, seconds-time.Now().Unix())
-	}
-	rules := testdocs.Blocks(t, monitoringPage, "A job has not succeeded", "yaml")[0].Text
-	for name, text := range map[string]string{"rules.yaml": rules, "test.yaml": fmt.Sprintf(alertTest, samples...)} {
-		if err := os.WriteFile(filepath.Join(u.dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	u.want("promtool test rules test.yaml", 0, "SUCCESS")
 }
