@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/testkit/testdocs"
 	"fencepost/scripts/testkit/testtools"
 )
@@ -88,10 +89,8 @@ tests:
       - {series: 'fencepost_job_last_success_timestamp_seconds{lease="shop/workdays/a"}', values: '10800x1619 97200x4319 356400x2000'}
       - {series: 'fencepost_job_late_timestamp_seconds{lease="shop/workdays/a"}', values: '172800x1619 259200x4319 518400x2000'}
       - {series: 'fencepost_job_late_timestamp_seconds{lease="shop/nightly/a"}', values: '172800x7900'}
+    promql_expr_test: [%s]
     alert_rule_test:
-      - eval_time: 81h30m
-        alertname: JobIsLate
-        exp_alerts: [{exp_labels: {lease: shop/nightly/a, severity: critical}, exp_annotations: {summary: shop/nightly/a is late.}}]
       - {eval_time: 33h30m, alertname: WorkdayJobHasNotSucceeded}
       - {eval_time: 57h30m, alertname: WorkdayJobHasNotSucceeded}
       - {eval_time: 81h30m, alertname: WorkdayJobHasNotSucceeded}
@@ -106,5 +105,9 @@ func TestRecipeAlertsOnlyOnWorkingDays(t *testing.T) {
 	t.Parallel()
 	testtools.Need(t, "promtool")
 	u := recipeUser{t: t, dir: t.TempDir()}
-	u.testRules(testdocs.Blocks(t, recipesPage, "Working days only", "yaml")[0].Text, workdayAlertTest)
+	const late = "fencepost_job_late_timestamp_seconds"
+	selector := regexp.MustCompile(`\{lease!~.*?\}`).FindString(checkout.Read(t, recipesPage))
+	shipped := strings.Replace(checkout.Read(t, "deploy/job-alerts.yaml"), late, late+selector, 1)
+	added := strings.TrimPrefix(testdocs.Blocks(t, recipesPage, "Working days only", "yaml")[0].Text, "groups:\n")
+	u.testRules(shipped+added, fmt.Sprintf(workdayAlertTest, firing("81h30m", "JobIsLate", "nightly/a")))
 }

@@ -51,7 +51,7 @@ func TestPastedCommandsStopAtARefusal(t *testing.T) {
 	t.Parallel()
 	testtools.Need(t, "bash", "curl", "jq")
 	api, proxy, env := nodeBehindProxy(t)
-	env = append(env, "KEY=mine", `lock={"ID":"mine","Who":"me"}`) // as the lines before an acquire set them
+	env = append(env, `lock={"ID":"mine","Who":"me"}`) // as the line before an acquire sets it
 	pages, err := fs.Glob(os.DirFS(checkout.Root(t)), "docs/*/*.md")
 	check(t, err)
 	rivals := map[string]uint64{}
