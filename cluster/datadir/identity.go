@@ -115,7 +115,8 @@ func ReadIdentity(path string) (Identity, error) {
 	}
 	var id Identity
 	if err := json.Unmarshal(b, &id); err != nil || id.ID == "" {
-		return Identity{}, fmt.Errorf("data directory %s has a damaged node.json", path)
+		return Identity{}, fmt.Errorf("data directory %s has a damaged node.json, so no node can start from it or be recovered from it. "+
+			"Keep a copy, and don't stop any node that still runs. Then see docs/operations/runbook.md#a-node-exits-or-does-not-start", path)
 	}
 	if id.Version == 1 {
 		return Identity{}, fmt.Errorf("data directory %s has format 1, from before fencepost 0.1.0, which this version can't open. %s", path, migrationSteps)
