@@ -49,7 +49,7 @@ func TestAMisspeltFlagOrKeyGetsASuggestion(t *testing.T) {
 	}
 }
 
-func TestAWrongIndentIsNamedInEveryYAMLFile(t *testing.T) {
+func TestAWrongSpaceIsNamedInEveryYAMLFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if out, err := runIn(t, dir, "init n1=127.0.0.1"); err != nil {
@@ -70,11 +70,18 @@ func TestAWrongIndentIsNamedInEveryYAMLFile(t *testing.T) {
 		}
 		indents := regexp.MustCompile(`(?m)^ +`)
 		line := strings.Count(string(good[:indents.FindIndex(good)[0]]), "\n") + 1
-		for indent, name := range map[string]string{"\t": "a tab", "\u00a0\u00a0": "a no-break space"} {
-			if err := os.WriteFile(path, indents.ReplaceAll(good, []byte(indent)), 0o600); err != nil {
+		colon := regexp.MustCompile(`(?m)^ *[\w-]+: `).FindIndex(good)[1] - 1
+		before, after := string(good[:colon]), string(good[colon+1:])
+		colonLine := strings.Count(before, "\n") + 1
+		for want, text := range map[string]string{
+			fmt.Sprintf("line %d is indented with a tab", line):            indents.ReplaceAllString(string(good), "\t"),
+			fmt.Sprintf("line %d is indented with a no-break space", line): indents.ReplaceAllString(string(good), "\u00a0\u00a0"),
+			fmt.Sprintf("line %d has a no-break space", colonLine):         before + "\u00a0" + after,
+			fmt.Sprintf("line %d has an invisible character", colonLine):   before + "\u200b " + after,
+		} {
+			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			want := fmt.Sprintf("line %d is indented with %s", line, name)
 			if out, err := runIn(t, dir, tt.args); err == nil || !strings.Contains(out, want) || !strings.Contains(out, filepath.Base(path)) {
 				t.Errorf("%s: want %q about %s, got %v: %s", tt.args, want, tt.file, err, out)
 			}

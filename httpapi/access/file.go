@@ -47,13 +47,14 @@ func Load(path string) (*Policy, error) {
 		return nil, fmt.Errorf("read the permissions: %w", err)
 	}
 	p := &Policy{file: parseText(string(text))}
+	parsed := []byte(asYAML11(string(text)))
 	d := newDecoder(string(text))
 	d.KnownFields(true)
 	if err := d.Decode(p); err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(text, p.file.explain(err)))
+		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(parsed, p.file.explain(err)))
 	}
 	if err := p.validate(); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(text, err))
+		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(parsed, err))
 	}
 	return p, nil
 }

@@ -1,4 +1,4 @@
-// Package yamlindent finds indents that look like spaces, but are not. Editors insert tabs, and text
+// Package yamlindent finds characters that look like spaces or like nothing, but are not. Editors insert tabs, and text
 // from a web page often has no-break spaces. The parser's error then names another cause, or another line.
 package yamlindent
 
@@ -14,7 +14,7 @@ import (
 // maxTabsTried bounds the work for a large file, which is parsed again for each line with a tab.
 const maxTabsTried = 20
 
-// Explain takes the error of reading a YAML text, and replaces it if a line has a wrong indent.
+// Explain takes the error of reading a YAML text, and names a wrong indent or an invisible character that may have caused it.
 // It never refuses a text that was read without an error. It quotes nothing, since the text may have secrets.
 func Explain(text []byte, err error) error {
 	if err == nil {
@@ -34,7 +34,7 @@ func Explain(text []byte, err error) error {
 			}
 		}
 	}
-	return err
+	return explainInvisible(strings.Join(lines, ""), err)
 }
 
 func wrongIndent(index int, with string) error {
