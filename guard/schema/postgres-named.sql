@@ -62,7 +62,11 @@ BEGIN
   EXCEPTION WHEN insufficient_privilege THEN -- the catalogue is hidden
   WHEN undefined_function THEN -- an old guard, for which only the first attempt works, and that doesn't wait
   END;
-  budget := least(budget, (SELECT min(t) FROM unnest(timeouts) t) / 5);
+  -- This session's own timeout comes last: if it is one of those above, the message can say whose it is.
+  IF current_setting('deadlock_timeout')::interval / 5 < budget THEN
+    budget := current_setting('deadlock_timeout')::interval / 5;
+    shortened := format('. deadlock_timeout = %s, which is set for the server or this session, has shortened the waits of the set-up', current_setting('deadlock_timeout'));
+  END IF;
   FOR attempt IN 1..200 LOOP
     EXIT WHEN waits = 50; -- each wait holds up the writers of a table
     IF NOT has_locks THEN

@@ -183,6 +183,37 @@ func onlyOurLoginsCount(p *shop.Shop) {
 	wantNamed("connected", true)
 }
 
+// The server is this test's own, because the setting would reach other tests.
+func TestCompatSetUpNamesTheShortestDeadlockTimeout(t *testing.T) {
+	t.Parallel()
+	p := shop.NewStore(t, guard.Postgres).EmptyDatabase(t, "shortest")
+	p.Create("a@", "(tenant int)")
+	p.SetUp(setUpOf(p))
+	p.Begin("DELETE FROM a@")
+	for _, tt := range []struct{ server, login, want string }{
+		{"1ms", "DEFAULT", "1ms, which is set for the server"},
+		{"1ms", "'900ms'", "1ms, which is set for the server"},
+		{"1ms", "'20ms'", "1ms, which is set for the server"},
+		{"30ms", "'20ms'", "20ms, which is set for login " + p.Level},
+		{"1s", "DEFAULT", ""},
+	} {
+		p.Client("ALTER SYSTEM SET deadlock_timeout = '"+tt.server+"'", "")
+		p.Client("SELECT pg_reload_conf()", "")
+		poll.Eventually(t, "the server has reloaded", func() bool {
+			return p.Number(p.Observer, "SELECT count(*) WHERE current_setting('deadlock_timeout') = '"+tt.server+"'") == 1
+		})
+		setDeadlockTimeout(p, tt.login)
+
+		err := <-startSetUp(p, "SET lock_timeout = 200;"+p.Dialect.Plain(setUpOf(p, "a@")))
+
+		p.Want(err, "lock timeout")
+		_, named, _ := strings.Cut(err.Error(), "deadlock_timeout = ")
+		if !strings.HasPrefix(named, tt.want) || tt.want == "" && named != "" {
+			t.Errorf("server %s, login %s: got %v, want %q", tt.server, tt.login, err, tt.want)
+		}
+	}
+}
+
 func loginsAreHidden(p *shop.Shop) {
 	p.Client(`\connect `+p.Database+"\nREVOKE SELECT ON pg_db_role_setting FROM PUBLIC", "")
 	p.SetUp(setUpOf(p, "a@"))
