@@ -84,6 +84,8 @@ func prepareFor(t *testing.T, page string) string {
 		return startOneNode + startDjango(t)
 	case name == "monitoring.md" || name == "http.md":
 		testtools.Need(t, "jq")
+	case name == "backups.md":
+		testtools.Need(t, "jq")
 	case name == "terraform.md":
 		return startOneNode + copyTerraform(t)
 	case name == "python.md" || name == "election.md":
