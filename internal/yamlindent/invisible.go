@@ -2,6 +2,7 @@ package yamlindent
 
 import (
 	"fmt"
+	"slices"
 	"sort"
 	"strings"
 	"unicode"
@@ -13,7 +14,10 @@ import (
 // explainInvisible names the first invisible character without which the text would mean something else.
 // One in a comment, or a no-break space between words, changes nothing.
 func explainInvisible(text string, err error) error {
-	if !utf8.ValidString(text) || !strings.ContainsFunc(text, isInvisible) {
+	if !utf8.ValidString(text) {
+		return explainEncoding(text, err)
+	}
+	if !strings.ContainsFunc(text, isInvisible) {
 		return err
 	}
 	// A character without width may be surplus, or stand in place of a space.
@@ -30,9 +34,22 @@ func explainInvisible(text string, err error) error {
 	// The character only changes a value, or the text has a second mistake. So the reader's error may have another cause.
 	repair := func(text string) string { return withoutInvisible(text, "") }
 	if found := firstThatMatters(text, repair, contents); found != "" {
-		return fmt.Errorf("%w. Note that %s", err, found)
+		return fmt.Errorf("%w (%s)", err, found)
 	}
 	return err
+}
+
+// explainEncoding names the first line that is not UTF-8, because the parser doesn't.
+func explainEncoding(text string, err error) error {
+	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") { // the parser reads UTF-16, too
+		return err
+	}
+	lines := strings.Split(text, "\n")
+	index := slices.IndexFunc(lines, func(line string) bool { return !utf8.ValidString(line) })
+	if utf8.ValidString(strings.ReplaceAll(lines[index], "\xa0", " ")) {
+		return fmt.Errorf("line %d has a no-break space (byte 0xA0), which is not UTF-8: type a plain space", index+1)
+	}
+	return fmt.Errorf("%w (line %d is not UTF-8)", err, index+1)
 }
 
 // firstThatMatters describes the first character that changes the outline of the repaired text; "": none does.

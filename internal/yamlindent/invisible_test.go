@@ -11,7 +11,7 @@ func TestExplainNamesAnInvisibleCharacterAndItsLine(t *testing.T) {
 		other   = "another cause"
 		noBreak = " has a no-break space (U+00A0)"
 		cure    = ", which YAML does not take for a space: delete it, or type a plain space"
-		note    = other + ". Note that "
+		note    = other + " ("
 	)
 	manyComments := strings.Repeat("# a\u00a0comment\n", 1000)
 	for _, tt := range []struct{ name, text, want string }{
@@ -32,11 +32,14 @@ func TestExplainNamesAnInvisibleCharacterAndItsLine(t *testing.T) {
 		{"a line separator", "a: 1 # b\u2028c\nd: 2\n", "line 1 has an invisible character (U+2028)" + cure},
 		{"a control character", "a: 1\nb: \x1b2\n", "line 2 has an invisible character (U+001B)" + cure},
 
-		{"before a colon", "a: 1\nb\u00a0: 2\n", note + "line 2" + noBreak},
-		{"after a value", "a: 1\u00a0\n", note + "line 1" + noBreak},
-		{"before a comment", "a: 1\u00a0# b\n", note + "line 1" + noBreak},
-		{"in a name", "a: 1\nb\u00adc: 2\n", note + "line 2 has an invisible character (U+00AD)"},
-		{"beside another mistake", "a:\u00a01\nb: 2\nc: @\n", note + "line 1" + noBreak},
+		{"before a colon", "a: 1\nb\u00a0: 2\n", note + "line 2" + noBreak + ")"},
+		{"after a value", "a: 1\u00a0\n", note + "line 1" + noBreak + ")"},
+		{"before a comment", "a: 1\u00a0# b\n", note + "line 1" + noBreak + ")"},
+		{"in a name", "a: 1\nb\u00adc: 2\n", note + "line 2 has an invisible character (U+00AD))"},
+		{"beside another mistake", "a:\u00a01\nb: 2\nc: @\n", note + "line 1" + noBreak + ")"},
+
+		{"Latin-1", "a: 1\nb:\xa02\n", "line 2 has a no-break space (byte 0xA0), which is not UTF-8: type a plain space"},
+		{"a letter in Latin-1", "a: 1\nb: \xe9\n", note + "line 2 is not UTF-8)"},
 
 		{"in a comment", "a: 1 # b:\u00a0c\u200b\n", other},
 		{"in quotes", "a: 'b:\u00a0c'\n", other},
