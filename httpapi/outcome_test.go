@@ -108,9 +108,11 @@ func TestP11_ARepeatedRefusalIsOfThePast(t *testing.T) {
 	late := func() *answer {
 		return a.do("POST", "/v1/leases/db/acquire", `{"holder":"late"}`, "Idempotency-Key", "mine").is(409, "lease_held")
 	}
-	late().has("detail", fmt.Sprintf("h holds it with token %d for another 10s, unless it renews", holder))
+	for range 2 {
+		late().has("detail", fmt.Sprintf("h holds it with token %d for another 10s, unless it renews", holder))
+	}
 	a.do("POST", "/v1/leases/db/release", `{"token":`+token10(holder)+`}`).is(200, "")
-	late().has("detail", "it was held when this request was decided; to try again, use a new Idempotency-Key")
+	late().has("detail", fmt.Sprintf("h held it with token %d when this request was decided; a repeat of this request gets the same answer", holder))
 }
 
 // A token is not told that its own lease has ended, if it is that of another one.

@@ -63,7 +63,7 @@ func (k Key) Expired() *problem.Error {
 	if k.made {
 		return problem.TooLateToAsk()
 	}
-	return &problem.Error{Code: wire.CodeKeyExpired, Detail: "this attempt changed nothing, and whether an earlier one did is not on record any more: look, and then ask with a new key"}
+	return &problem.Error{Code: wire.CodeKeyExpired, Detail: "this attempt changed nothing, and whether an earlier one did is not on record any more: look before you make a new request"}
 }
 
 // refusal words an outcome; nil: it is a success.
@@ -100,7 +100,7 @@ func (a asked) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {
 	case wire.CodeCancelled:
 		p.Detail = "the request was cancelled, or its client was gone for too long while it waited"
 		if o.Reason == fsmpb.Reason_REASON_RESTORED {
-			p.Detail = "a backup was restored, or the cluster recovered: all waits from before are over; ask again, under a new key"
+			p.Detail = "a backup was restored, or the cluster recovered: all waits from before are over" + sameAnswer
 		}
 	case wire.CodeLeaseLost:
 		p.Token, p.LastToken = o.Token, new(o.LastToken)
@@ -135,7 +135,11 @@ func (a asked) refusal(o *fsmpb.Outcome, waited time.Duration) *problem.Error {
 	return p
 }
 
-// describeHeld says who is in the way of an acquire.
+// sameAnswer ends a refusal that a repeat can't cure. It names no Idempotency-Key, since a client may have made that.
+const sameAnswer = "; a repeat of this request gets the same answer"
+
+// describeHeld says who is in the way of an acquire. A later attempt may be the end of a long wait, or a
+// repeat of a request that was refused long ago. Its outcome has the time that is left now.
 func describeHeld(p *problem.Error, o *fsmpb.Outcome, waited time.Duration) {
 	p.QueueLength, p.WaitedMS = new(o.QueueLength), new(document.Milliseconds(waited))
 	switch {
@@ -148,8 +152,11 @@ func describeHeld(p *problem.Error, o *fsmpb.Outcome, waited time.Duration) {
 	default:
 		p.Detail = "others wait for it and come first"
 	}
-	if o.Attempt > 1 {
-		p.Detail = "it was held when this request was decided; to try again, use a new Idempotency-Key"
+	if o.Attempt > 1 && o.GraceMs == 0 && o.ExpiresInMs == 0 {
+		p.Detail = "it was not free when this request was decided" + sameAnswer
+		if o.Token > 0 {
+			p.Detail = fmt.Sprintf("%s held it with token %d when this request was decided%s", o.Holder, o.Token, sameAnswer)
+		}
 	}
 }
 
