@@ -30,7 +30,8 @@ const termPause = time.Second
 // Run outlasts two refusals, of the campaign or from lead: [CodeTooManyRequests], and a proxy's 404 once the client
 // has reached the cluster. It logs a warning for them. With [WithoutRetry], it returns them.
 //
-// Run also returns if the cluster otherwise refuses the campaign, the client is closed, or [WithMargin] leaves nothing of the TTL.
+// Run returns any other refusal of the campaign, also one that may pass: a quota, a full queue, or a proxy's 429.
+// It also returns if the client is closed, or [WithMargin] leaves nothing of the TTL.
 // It fails if this Election already leads, or is already campaigning.
 func (e *Election) Run(ctx context.Context, value string, lead func(context.Context, *Lease) error) error {
 	if err := e.stand(); err != nil {
@@ -79,7 +80,7 @@ func (e *Election) term(ctx context.Context, value string, lead func(context.Con
 	e.lease = l
 	e.mu.Unlock()
 
-	work, cancel := e.c.workContext(ctx, l)
+	work, cancel := e.c.workContext(context.WithValue(ctx, leadInContext{}, l), l)
 	stopping := false
 	defer func() {
 		cancel(nil)
@@ -116,26 +117,30 @@ func wasInterrupted(ctx, work context.Context, l *Lease, err error) bool {
 	if isAny(unsent.endedBy, ends...) {
 		return true // it would not have been sent under a held lease either
 	}
-	return saysOnly(err, append(ends, work.Err(), context.Cause(work)))
+	return saysOnly(err, append(ends, work.Err(), context.Cause(work)), l)
 }
 
 // saysOnly is isAny for the error of a lead whose lease was lost. The loss ends the lease's context, and perhaps
 // that of lead, so a last write that has failed can match their errors, too.
-func saysOnly(err error, ends []error) bool {
+func saysOnly(err error, ends []error, l *Lease) bool {
 	if !isAny(err, ends...) {
 		return false
 	}
 	switch e := err.(type) {
 	case *OutcomeError:
 		isRead := e.Key == ""
-		return !isLost(e.endedBy) || isRead && isAny(e.endedBy, ends...)
+		return e.underLead || !isLost(e.endedBy) || isRead && isAny(e.endedBy, ends...)
 	case unsentWrite:
-		return false
+		return e.underLead
 	case interface{ Unwrap() []error }:
-		return !slices.ContainsFunc(e.Unwrap(), func(part error) bool { return !saysOnly(part, ends) })
+		return !slices.ContainsFunc(e.Unwrap(), func(part error) bool {
+			lost, ok := part.(*LostError)
+			addedByDo := ok && lost.Token != l.Token()
+			return !addedByDo && !saysOnly(part, ends, l)
+		})
 	}
 	inner := errors.Unwrap(err)
-	return !isAny(inner, ends...) || saysOnly(inner, ends)
+	return !isAny(inner, ends...) || saysOnly(inner, ends, l)
 }
 
 // marginTooLong judges the error of an endless Acquire whose context lasts. That queues again

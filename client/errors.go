@@ -148,6 +148,8 @@ type OutcomeError struct {
 	cause   error
 	waitEnd error // the error of the context, if that has cut a wait short
 	endedBy error // the cause of the context, if that has ended
+
+	underLead bool // see endedWithLead
 }
 
 // Error describes the call, its outcome and its last attempt. If the call was cancelled, or its context

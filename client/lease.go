@@ -146,6 +146,15 @@ func (l *Lease) release(ctx context.Context) (early bool, err error) {
 
 type leaseInContext struct{}
 
+// leadInContext tells the context of [Election.Run]'s lead from Lease.Context. A loss ends both with the same cause.
+type leadInContext struct{}
+
+// endedWithLead reports whether ctx comes from the context of lead, and has ended with its lease.
+func endedWithLead(ctx context.Context) bool {
+	l, ok := ctx.Value(leadInContext{}).(*Lease)
+	return ok && isLost(l.Err()) && context.Cause(ctx) == l.Err()
+}
+
 // leaseContext looks at the clocks when it is asked.
 type leaseContext struct {
 	context.Context

@@ -26,6 +26,8 @@ type writes struct {
 type unsentWrite struct {
 	end     error
 	endedBy error // the cause of the write's context, if that had ended
+
+	underLead bool // see endedWithLead
 }
 
 func (e unsentWrite) Error() string { return "not sent: " + e.end.Error() }
@@ -33,16 +35,20 @@ func (e unsentWrite) Unwrap() error { return e.end }
 
 // doUnder is do for a write that ends with its lease. l may be nil.
 func (c *Client) doUnder(ctx context.Context, l *Lease, what string, req *call.Request, document any) error {
-	if l != nil {
-		bound, done, err := l.beginWrite(ctx)
-		if err != nil {
-			return callError(what, unsentWrite{err, context.Cause(ctx)})
-		}
-		defer done()
-		ctx = bound
-		req.Check = l.mayWrite
+	if l == nil {
+		_, err := c.do(ctx, what, req, document)
+		return err
 	}
-	_, err := c.do(ctx, what, req, document)
+	bound, done, err := l.beginWrite(ctx)
+	if err != nil {
+		return callError(what, unsentWrite{err, context.Cause(ctx), endedWithLead(ctx)})
+	}
+	defer done()
+	req.Check = l.mayWrite
+	_, err = c.do(bound, what, req, document)
+	if failure, ok := err.(*OutcomeError); ok {
+		failure.underLead = endedWithLead(ctx) // bound ends with the lease, even if ctx does not
+	}
 	return err
 }
 

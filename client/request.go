@@ -35,6 +35,7 @@ func (c *Client) do(ctx context.Context, what string, req *call.Request, documen
 	err = callError(what, err)
 	if failure, ok := err.(*OutcomeError); ok {
 		failure.endedBy = context.Cause(ctx)
+		failure.underLead = endedWithLead(ctx)
 		if cutsShort(ctx, began, req.Wait) {
 			failure.waitEnd = ctx.Err()
 		}
