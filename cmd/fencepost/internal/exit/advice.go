@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"regexp"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -104,8 +105,7 @@ func adviceOn(cmd *cobra.Command, e *client.Error) string {
 		applies bool
 		advice  string
 	}{
-		{errors.Is(e, client.ErrHeld) && cmd.Flags().Changed("wait"), "Try again later, or wait longer. 'fencepost leases' shows all holders."},
-		{errors.Is(e, client.ErrHeld), "Try again later, or wait for it with --wait and a duration. 'fencepost leases' shows all holders."},
+		{errors.Is(e, client.ErrHeld), adviceOnHeld(cmd)},
 		{errors.Is(e, client.ErrLost) && e.Reason == wire.ReasonWrongLease, "Nothing was changed. Check the name of the lease, and --token as well."},
 		{errors.Is(e, client.ErrLost), "Stop the work that this lease protects. To go on, acquire the lease again, and read before you write."},
 		{errors.Is(e, client.ErrWrongLease) && e.Key == "", "Nothing was written. Use a token of the lease that you name, or name the token's lease."},
@@ -134,6 +134,27 @@ func adviceOn(cmd *cobra.Command, e *client.Error) string {
 		}
 	}
 	return ""
+}
+
+// adviceOnHeld says what to do if somebody else holds the lease. It names the lease, since the caller may not be allowed to list all.
+func adviceOnHeld(cmd *cobra.Command) string {
+	f := cmd.Flags()
+	advice := "Try again later, or wait for it with --wait and a duration."
+	if f.Changed("wait") || f.Changed("once-per") || f.Changed("once-for") { // those wait by default
+		advice = "Try again later, or wait longer."
+	}
+	if f.Changed(KeyFlag) {
+		advice += " Use a new --" + KeyFlag + " for that."
+	}
+	name := f.Arg(0)
+	if f.Lookup("wait") == nil || name == "" {
+		return advice
+	}
+	command := "fencepost leases "
+	if strings.HasPrefix(name, "-") {
+		command += "-- "
+	}
+	return advice + " To see its holders: " + command + display.Quoted(name)
 }
 
 // withoutSecrets hides credentials that an error quotes because they were typed in the wrong place:

@@ -26,12 +26,17 @@ const (
 // Number adds a flag for a whole number from least to most. Its default is what the
 // variable has.
 func Number[T int | uint64](f *pflag.FlagSet, to *T, name string, least, most T, usage string) {
-	addFlag(f, &Limited[T]{to, least, most, "a whole number in decimal digits", Decimal[T]}, *to == 0, name, usage)
+	addFlag(f, &Limited[T]{to, least, most, "a whole number in decimal digits", Decimal[T], ""}, *to == 0, name, usage)
 }
 
 // Duration is Number for a duration.
 func Duration(f *pflag.FlagSet, to *time.Duration, name string, least, most time.Duration, usage string) {
-	addFlag(f, &Limited[time.Duration]{to, least, most, "a duration such as 10s, 1m30s or 1d", wire.ParseDuration}, *to == 0, name, usage)
+	addFlag(f, &Limited[time.Duration]{to, least, most, "a duration such as 10s, 1m30s or 1d", wire.ParseDuration, ""}, *to == 0, name, usage)
+}
+
+// HintOnRefusal adds a hint to the error for a bad value of a flag from Duration.
+func HintOnRefusal(f *pflag.FlagSet, name, hint string) {
+	f.Lookup(name).Value.(*Limited[time.Duration]).hint = ". " + hint
 }
 
 func addFlag(f *pflag.FlagSet, v pflag.Value, zero bool, name, usage string) {
@@ -47,6 +52,7 @@ type Limited[T int | uint64 | time.Duration] struct {
 	Least, Most T
 	what        string
 	parse       func(string) (T, error)
+	hint        string // follows the error for a bad value
 }
 
 func (l *Limited[T]) Set(s string) error {
@@ -55,7 +61,7 @@ func (l *Limited[T]) Set(s string) error {
 	}
 	v, err := l.parse(strings.TrimRight(s, "\r\n"))
 	if err != nil || v < l.Least || v > l.Most {
-		return fmt.Errorf("must be %s, from %v to %v", l.what, l.Least, l.Most)
+		return fmt.Errorf("must be %s, from %v to %v%s", l.what, l.Least, l.Most, l.hint)
 	}
 	*l.to = v
 	return nil
@@ -81,7 +87,7 @@ func Decimal[T int | uint64](s string) (T, error) {
 
 // Wait adds a flag for a duration, or "forever".
 func Wait(f *pflag.FlagSet, to *time.Duration, name, usage string) {
-	wait := &waitValue{Limited[time.Duration]{to, 0, MaxSpan, "forever, or a duration such as 10s", wire.ParseDuration}}
+	wait := &waitValue{Limited[time.Duration]{to, 0, MaxSpan, "forever, or a duration such as 10s", wire.ParseDuration, ""}}
 	addFlag(f, wait, *to == 0, name, usage)
 }
 
