@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Union
 
 from ._arguments import check_index, check_name, path_of
-from ._cluster.calls import Call, Request
+from ._cluster.calls import Call, Expect, Request
 from ._cluster.nodes import Nodes
 from ._errors import Refused
 
@@ -54,7 +54,7 @@ class Check:
 Op = Union[Put, Delete, Check]
 
 
-async def get_document(nodes: Nodes, path: str, expect: str) -> Mapping[str, Any] | None:
+async def get_document(nodes: Nodes, path: str, expect: Expect) -> Mapping[str, Any] | None:
     """None: there is no such key or lease."""
     request = Request("GET", path, headers={"Accept": "application/json"}, expect=expect)
     await nodes.await_lookups()
@@ -67,7 +67,7 @@ async def get_document(nodes: Nodes, path: str, expect: str) -> Mapping[str, Any
 
 
 async def read(nodes: Nodes, key: str) -> Entry | None:
-    found = await get_document(nodes, path_of("kv", key), "version")
+    found = await get_document(nodes, path_of("kv", key), "value_base64")
     if found is None:
         return None
     return Entry(base64.b64decode(found.get("value_base64") or ""), found["version"], found.get("token", 0), found.get("lease", ""))
@@ -75,16 +75,20 @@ async def read(nodes: Nodes, key: str) -> Entry | None:
 
 def put(token: int, key: str, value: Value, if_version: int | None) -> Request:
     data = _bytes(value)
-    return Request("PUT", path_of("kv", key), lambda: data, _guard(token, if_version), expect="version")
+    return Request("PUT", path_of("kv", key), lambda: data, _guard(token, if_version), expect="watermark")
 
 
 def delete(token: int, key: str, if_version: int | None) -> Request:
-    return Request("DELETE", path_of("kv", key), headers=_guard(token, if_version), expect="deleted")
+    return Request("DELETE", path_of("kv", key), headers=_guard(token, if_version), expect="watermark")
+
+
+def _is_txn(answer: Mapping[str, Any]) -> bool:
+    return isinstance(answer.get("version"), int) and bool(answer.get("results"))
 
 
 def txn(token: int, ops: Sequence[Op]) -> Request:
     body = json.dumps({"token": token, "guard": "held", "ops": [_op(op) for op in ops]}).encode()
-    return Request("POST", "/v1/txn", lambda: body, expect="results")
+    return Request("POST", "/v1/txn", lambda: body, expect=_is_txn)
 
 
 def txn_by_lease(writes: Mapping[str, tuple[int, Sequence[Op]]]) -> Request:
@@ -92,7 +96,7 @@ def txn_by_lease(writes: Mapping[str, tuple[int, Sequence[Op]]]) -> Request:
     tokens = {name: token for name, (token, _) in writes.items()}
     fields = [_op(op) if isinstance(op, Check) else {**_op(op), "lease": name} for name, (_, ops) in writes.items() for op in ops]
     body = json.dumps({"tokens": tokens, "guard": "held", "ops": fields}).encode()
-    return Request("POST", "/v1/txn", lambda: body, expect="results")
+    return Request("POST", "/v1/txn", lambda: body, expect=_is_txn)
 
 
 def _guard(token: int, if_version: int | None) -> dict[str, str]:

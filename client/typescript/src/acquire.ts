@@ -130,7 +130,7 @@ export class Acquisition {
       grant = await cluster.call<Schemas["Acquired"]>({
         ...post(this.#path, this.#request),
         what,
-        expect: "token",
+        expect: "expires_in_ms",
         key,
         purpose: queues ? "wait" : "call",
         signals: [this.#signal],

@@ -15,7 +15,7 @@ import { Silence } from "./silence.js";
 import { backoffMs, now, type Signal, sleep, Stopwatch } from "./time.js";
 import { judge, type Verdict } from "./verdict.js";
 import { Warmer } from "./warmer.js";
-import { parse } from "./wire.js";
+import { type Expect, parse } from "./wire.js";
 
 /** How long a call waits for one node before it asks another. */
 export const ATTEMPT_MS = 2000;
@@ -31,8 +31,8 @@ const MIN_TURN_WAIT_MS = 10_000;
 export interface Call<T> extends Message {
   /** For errors, such as "put report". */
   what: string;
-  /** A field of the answer, by which it is told from a proxy's. Of several, one is enough. */
-  expect: keyof T | (keyof T)[];
+  /** What tells the answer from a proxy's. */
+  expect: Expect<T>;
   /** The Idempotency-Key. Default: a new one. A read or renewal has none, and its outcome is never unknown. */
   key?: string | null;
   /** They are read before each attempt, so a lease's signal reads the clock then. */

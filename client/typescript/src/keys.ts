@@ -63,7 +63,8 @@ export async function* list(cluster: Cluster, options: ListOptions): AsyncGenera
     if (after) query.set("after", wellFormed(after));
     if (values) query.set("values", "true");
     const call = { method: "GET", path: `/v1/kv?${query.toString()}`, what: "list keys", key: null } as const;
-    const page = (await cluster.call<Schemas["Keys"]>({ ...call, expect: "keys", signals: [signal] })).document;
+    const expect = (answer: object): boolean => "keys" in answer && "next" in answer;
+    const page = (await cluster.call<Schemas["Keys"]>({ ...call, expect, signals: [signal] })).document;
     for (const { value_base64, ...info } of page.keys) {
       signal?.throwIfAborted();
       yield values ? { ...info, value: Buffer.from(value_base64 ?? "", "base64") } : info;
@@ -109,7 +110,11 @@ export function sharedTxnCall(operations: readonly (Operation & { lease?: Writer
 }
 
 function transaction(request: Schemas["TxnRequest"]): Call<Schemas["Txn"]> {
-  return { ...post("/v1/txn", request), what: "transaction", expect: "results" };
+  return {
+    ...post("/v1/txn", request),
+    what: "transaction",
+    expect: ({ version, results }) => typeof version === "number" && !!results?.length,
+  };
 }
 
 function txnOp(o: Operation): Schemas["TxnOp"] {

@@ -158,7 +158,8 @@ class Batch {
         headers: { ...message.headers, ...(canWait && { "fencepost-can-wait": "true" }) },
         ...this.#retries(),
         what: "renew",
-        expect: ["results", "expires_in_ms"], // the answer may be to an earlier attempt, which had the other form
+        // The answer may be to an earlier attempt, which had the other form.
+        expect: (answer) => "expires_in_ms" in answer || answer.results?.[0]?.token !== undefined,
         hedge: this.#hedge,
         awaitsRoute: asked.length === 1, // for a batch, the proxy may only lack that path
       });

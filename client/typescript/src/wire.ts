@@ -9,11 +9,15 @@ export type Code = Problem["code"];
 export type WatchEvent = Schemas["Event"];
 export type TxnResult = Schemas["Txn"];
 
-/** Parses a JSON object. The result is undefined for anything else, and if the object has none of the fields. */
-export function parse<T extends object>(text: Buffer | string, fields: keyof T | (keyof T)[]): T | undefined {
+/** What tells a document from other JSON: a field with an uncommon name, or a test. */
+export type Expect<T> = keyof T | ((document: Partial<T>) => boolean);
+
+/** Parses a JSON object. The result is undefined for anything else, and if the object is not as expected. */
+export function parse<T extends object>(text: Buffer | string, expect: Expect<T>): T | undefined {
   try {
     const document = JSON.parse(text.toString()) as T;
-    return (Array.isArray(fields) ? fields : [fields]).some((field) => field in document) ? document : undefined;
+    const expected = typeof expect === "function" ? expect(document) : expect in document;
+    return expected ? document : undefined;
   } catch {
     return undefined;
   }

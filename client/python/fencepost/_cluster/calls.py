@@ -7,7 +7,7 @@ import math
 import os
 import random
 from collections.abc import Callable, Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple, Union
 
 from .. import _limits as limits
 from .._credentials.credentials import authorization
@@ -24,6 +24,9 @@ from .nodes import Nodes
 # The codes of status 503. Any other 503 comes from a proxy, which may have passed the request on.
 _NOT_APPLIED = ("no_leader", "shutting_down", "overloaded", "not_ready", "not_live")
 
+# What tells a node's answer from other JSON: a field with an uncommon name, or a test.
+Expect = Union[str, "Callable[[Mapping[str, Any]], bool]"]
+
 
 async def back_off(nodes: Nodes, again: bool = False) -> None:
     await nodes.driver.sleep(random.uniform(0.25, 0.5) if again else random.uniform(0.05, 0.25))
@@ -36,7 +39,7 @@ class Request:
     body: Callable[[], bytes] = bytes
     headers: Mapping[str, str] = dataclasses.field(default_factory=dict)
     key: str = dataclasses.field(default_factory=lambda: os.urandom(16).hex())  # of all attempts, so the change is made once
-    expect: str = ""  # a field that a node's answer has
+    expect: Expect = ""
     stream: bool = False  # the answer is a stream of events, and its connection stays open
     patience: float | None = None  # seconds for all
     max_attempt_seconds: float = math.inf
@@ -198,7 +201,10 @@ class Call:
             return False
         if self._request.stream:
             return response.headers.get("content-type", "").startswith("text/event-stream")
-        return not self._request.expect or self._request.expect in response.document
+        expect = self._request.expect
+        if callable(expect):
+            return expect(response.document)
+        return not expect or expect in response.document
 
     def _judge(self, address: Address, response: Response) -> None:
         """Raises if an answer that is no success ends the call."""

@@ -117,7 +117,7 @@ class Acquisition:
 
         path = path_of("leases", self._name, "acquire")
         priority = Priority.WAITER if queue else Priority.NORMAL
-        return Request("POST", path, body, expect="token", queue_until=self.end, stretch=stretch, priority=priority, awaits_route=math.isinf(self.end))
+        return Request("POST", path, body, expect="expires_in_ms", queue_until=self.end, stretch=stretch, priority=priority, awaits_route=math.isinf(self.end))
 
     async def _await_turn(self, shortage: NoDescriptor) -> bool:
         """Waits outside the queue. True: ask now whether the lease is free, or waiters for other leases could starve this one."""

@@ -14,8 +14,8 @@ import fencepost.client.internal.runtime.Log;
 import fencepost.client.internal.runtime.Stopwatch;
 import fencepost.client.internal.runtime.Threads;
 import fencepost.client.internal.runtime.Time;
-import java.util.List;
 import java.util.concurrent.Semaphore;
+import java.util.function.Predicate;
 import java.util.function.Supplier;
 
 /** One call of the API, with its retries and failover. One thread sets it up, and runs it once. */
@@ -28,7 +28,7 @@ public final class Call {
     private final Cluster cluster;
     private final String what;
     private final Request request;
-    private final List<String> expected;
+    private final Predicate<Document> expected;
     private final boolean changes;
     private long patienceMs;
     private long maxAttemptMs = Time.FOREVER;
@@ -41,7 +41,7 @@ public final class Call {
     /** Whether a clean-up has put an interrupt aside. */
     private boolean interrupted;
 
-    Call(Cluster cluster, String what, Request request, List<String> expected, boolean changes) {
+    Call(Cluster cluster, String what, Request request, Predicate<Document> expected, boolean changes) {
         this.cluster = cluster;
         this.what = what;
         this.request = request;
@@ -229,7 +229,7 @@ public final class Call {
         cluster.noteAnswer(answer);
         String leader = answer.header("fencepost-leader");
         Document document = answer.status() == 200 ? Document.parse(answer.body()) : Document.EMPTY;
-        if (expected.stream().anyMatch(document::has)) {
+        if (expected.test(document)) {
             if (request.purpose() == Purpose.RENEWAL) {
                 cluster.members().noteDigest(answer);
                 cluster.pool().renewed(attempt.node(), leader);

@@ -9,6 +9,7 @@ import fencepost.client.internal.http.Descriptors;
 import fencepost.client.internal.http.Node;
 import fencepost.client.internal.http.Purpose;
 import fencepost.client.internal.http.Request;
+import fencepost.client.internal.json.Document;
 import fencepost.client.internal.runtime.Log;
 import fencepost.client.internal.runtime.Threads;
 import java.util.List;
@@ -16,6 +17,7 @@ import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Predicate;
 
 /** What all calls of a client share. */
 public final class Cluster {
@@ -56,15 +58,25 @@ public final class Cluster {
      * Prepares a call that changes nothing, or that may be applied any number of times.
      *
      * @param what for errors, such as "get report"
-     * @param expected fields by which the answer is told from a proxy's; one is enough
+     * @param expected a field with an uncommon name, by which the answer is told from a proxy's
      */
-    public Call read(String what, Request request, String... expected) {
-        return new Call(this, what, request, List.of(expected), false);
+    public Call read(String what, Request request, String expected) {
+        return read(what, request, answer -> answer.has(expected));
+    }
+
+    /** The same, for an answer that no single field tells from a proxy's. */
+    public Call read(String what, Request request, Predicate<Document> expected) {
+        return new Call(this, what, request, expected, false);
     }
 
     /** Prepares a change, all of whose attempts carry this Idempotency-Key (C3). */
     public Call change(String what, Request request, String key, String expected) {
-        return new Call(this, what, request.header("Idempotency-Key", key), List.of(expected), true);
+        return change(what, request, key, answer -> answer.has(expected));
+    }
+
+    /** The same, for an answer that no single field tells from a proxy's. */
+    public Call change(String what, Request request, String key, Predicate<Document> expected) {
+        return new Call(this, what, request.header("Idempotency-Key", key), expected, true);
     }
 
     public static String newKey() {

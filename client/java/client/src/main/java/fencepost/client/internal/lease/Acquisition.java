@@ -136,7 +136,7 @@ final class Acquisition {
     private Grant ask(Purpose purpose) {
         String key = Cluster.newKey();
         String what = "acquire " + name;
-        Call call = cluster.change(what, Request.post(path + "/acquire", document()).purpose(purpose), key, "token");
+        Call call = cluster.change(what, Request.post(path + "/acquire", document()).purpose(purpose), key, "expires_in_ms");
         if (waitMs > 0) {
             call.logOutage();
         }

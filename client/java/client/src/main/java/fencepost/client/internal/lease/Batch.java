@@ -135,8 +135,7 @@ final class Batch {
             if (failures == 0 && shortestTtlMs >= MIN_TTL_TO_WAIT_MS && group.maxLeases() == Renewer.MAX_BATCH_LEASES) {
                 request = request.header("Fencepost-Can-Wait", "true");
             }
-            // The answer may be to an earlier attempt, which had the other form.
-            Reply reply = oneAttempt(cluster.read("renew", request, "results", "expires_in_ms"))
+            Reply reply = oneAttempt(cluster.read("renew", request, Batch::isRenewal))
                     .awaitRoute(asked.size() == 1) // for a batch, the proxy may only lack that path
                     .sender(hedge)
                     .run();
@@ -178,6 +177,11 @@ final class Batch {
             leases.add(lease);
         }
         return Request.post("/v1/renew", Json.object("leases", leases)).purpose(Purpose.RENEWAL);
+    }
+
+    /** The answer may be to an earlier attempt, which had the other form. */
+    private static boolean isRenewal(Document answer) {
+        return answer.has("expires_in_ms") || answer.objects("results").stream().anyMatch(result -> result.has("token"));
     }
 
     /** The results may be those of an earlier attempt, which had other leases. It returns false if a retry has to pause. */

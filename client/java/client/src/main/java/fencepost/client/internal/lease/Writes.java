@@ -89,7 +89,9 @@ public final class Writes {
 
     private static long transaction(Cluster cluster, Map<String, Object> document, List<HeldLease> leases) {
         Request request = Request.post("/v1/txn", document);
-        return send(cluster.change("transaction", request, Cluster.newKey(), "results"), leases).number("version");
+        Call call = cluster.change("transaction", request, Cluster.newKey(),
+                answer -> answer.number("version") > 0 && !answer.list("results").isEmpty());
+        return send(call, leases).number("version");
     }
 
     private static Document send(Call call, List<HeldLease> leases) {
