@@ -262,7 +262,7 @@ func TestFreshConnectionAfterATimeout(t *testing.T) {
 			close(allOpen)
 		}
 		<-allOpen
-		ok(`{"name":"a"}`)(w, r)
+		ok(`{"name":"a","held":false}`)(w, r)
 	}))
 	s.Config.ConnState = func(c net.Conn, state http.ConnState) {
 		if state == http.StateNew && hung.Load() > 0 { // a spare connection may be accepted late

@@ -87,7 +87,10 @@ func TestEveryCallOutlastsATokenRotation(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				g := newGated(t)
-				served := ok(`{"key":"k","restored":true}`)
+				served := ok(`{"key":"k","version":9,"restored":true}`)
+				if name == "backup" {
+					served = ok("FENCEPOST BACKUP\n")
+				}
 				g.net.set(func(w http.ResponseWriter, r *http.Request, _ http.Handler) { g.serve(w, r, served) })
 				if err := call(withoutDeadline(t), g.Client); err != nil {
 					t.Fatal(err)

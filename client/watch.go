@@ -165,7 +165,7 @@ func (w *watcher) follow(ctx context.Context, node *endpoints.Endpoint) retry.Re
 	defer disconnect(nil)
 	verifiedBy := w.caller.Credentials.Current(ctx).TLS
 	path, header := w.request()
-	resp, result := w.caller.Open(connection, node, path, header, w.stretch.Of(w.caller.Config.AttemptTimeout))
+	resp, result := w.caller.Open(connection, node, path, header, call.Events(), w.stretch.Of(w.caller.Config.AttemptTimeout))
 	if resp == nil {
 		if w.begun {
 			w.caller.AwaitRoute(&result)

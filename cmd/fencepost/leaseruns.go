@@ -88,5 +88,8 @@ func (e *environment) whoAmI(ctx context.Context, endpoint string) (caller wire.
 		return caller, errors.New(resp.Status)
 	}
 	err = json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&caller)
+	if err == nil && caller.Principal == "" && caller.Read == nil {
+		err = errors.New("answer is not the API's")
+	}
 	return caller, err
 }

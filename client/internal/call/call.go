@@ -1,17 +1,12 @@
 package call
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"reflect"
-	"strings"
 	"time"
 
 	"fencepost/client/internal/clock"
 	"fencepost/client/internal/endpoints"
-	"fencepost/client/internal/flatjson"
 	"fencepost/client/internal/idempotency"
 	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
@@ -19,7 +14,6 @@ import (
 
 // An Answer is a node's 200.
 type Answer struct {
-	Body  []byte
 	Index uint64        // of the log, that it reflects; 0: not told
 	Lag   time.Duration // of a stale read
 	Sent  clock.Instant // just before the answered attempt was sent
@@ -27,6 +21,8 @@ type Answer struct {
 	Key   string        // the call's idempotency key; "" for a read
 
 	Cluster string // its id; "": not told
+
+	document any // points to the decoded body
 }
 
 // A Failure says that a call has ended without an answer that decides it.
@@ -46,31 +42,14 @@ func withKey(err error, key string) error {
 	return err
 }
 
-// Malformed returns the Failure for an answer that is not the API's. It may come from anything between the
-// client and the node, so the outcome of a change is unknown.
+// Malformed returns the Failure for a document that can't be used. Anything between the client
+// and the node may have changed it, so the outcome of a change is unknown.
 func (a *Answer) Malformed(err error) error {
-	reason := &retry.Error{Attempts: 1, Last: fmt.Errorf("answer is not the API's: %w", err)}
+	reason := &retry.Error{Attempts: 1, Last: fmt.Errorf("answer is not the API's: %s: %w", a.URL, err)}
 	if a.Key != "" {
 		reason.Outcome = retry.MaybeApplied
 	}
 	return &Failure{reason, a.Key}
-}
-
-// decode reads the answer into a pointer to a struct.
-func (a *Answer) decode(document any) error {
-	if err := flatjson.Unmarshal(a.Body, document); err != nil {
-		return a.Malformed(err)
-	}
-	value := reflect.ValueOf(document).Elem()
-	if !value.IsZero() {
-		return nil
-	}
-	// A proxy's {} fills no field. Nor does a node's {"released":false}, but that names one.
-	field, _, _ := strings.Cut(value.Type().Field(0).Tag.Get("json"), ",")
-	if !bytes.Contains(a.Body, []byte(`"`+field+`"`)) {
-		return a.Malformed(errors.New("it has none of the expected fields"))
-	}
-	return nil
 }
 
 // A result is how an attempt has ended. answer is set if the verdict is Answered.
@@ -101,10 +80,11 @@ type call struct {
 // The error is a *Refusal, a *Failure, or says why nothing was sent.
 func (c *Caller) Do(ctx context.Context, req *Request, document any) (Answer, error) {
 	call := &call{Caller: c, req: *req, loop: c.NewLoop(req.Wait)}
+	call.req.document = document
 	answer, err := call.runOrCleanUp(ctx)
 	req.Stretch = call.req.Stretch
 	if err == nil {
-		err = answer.decode(document)
+		answer.copyTo(document)
 	}
 	// A Failure shows its key, for a retry or a cancel. The lane's next key would void that one.
 	if _, keyShown := err.(*Failure); !keyShown {

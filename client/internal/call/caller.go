@@ -10,6 +10,7 @@
 //	transfer.go  a request or response of any length: watches, backups and restores
 //
 // All of them judge a node's refusal in the same way (refusal.go), and its silence (silence.go).
+// A 200 counts only if its body is a node's (document.go).
 package call
 
 import (

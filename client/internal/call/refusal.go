@@ -88,14 +88,20 @@ func readRefusal(node *endpoints.Endpoint, resp *http.Response, body []byte) *Re
 	if r.Code != "" || r.Node != "" || resp.Request == nil {
 		return r
 	}
-	status := cmp.Or(http.StatusText(r.Status), "an answer")
+	r.Detail = cmp.Or(http.StatusText(r.Status), "an answer") + " from " + otherSender(node, resp)
+	return r
+}
+
+// otherSender says who may have sent a response that is not a node's.
+func otherSender(node *endpoints.Endpoint, resp *http.Response) string {
+	if resp.Request == nil { // the application's transport need not tell
+		return fmt.Sprintf("a proxy or other server at %s, not from fencepost", node.URL)
+	}
 	proxy := node.HTTP.Proxy(resp.Request)
 	if proxy != "" && resp.TLS == nil { // a response within TLS can't be that of https_proxy
-		r.Detail = fmt.Sprintf("%s from %s, not from fencepost; to bypass the proxy, add %s to no_proxy", status, proxy, resp.Request.URL.Hostname())
-	} else {
-		r.Detail = fmt.Sprintf("%s from a proxy or other server at %s, not from fencepost", status, resp.Request.URL.Host)
+		return fmt.Sprintf("%s, not from fencepost; to bypass the proxy, add %s to no_proxy", proxy, resp.Request.URL.Hostname())
 	}
-	return r
+	return fmt.Sprintf("a proxy or other server at %s, not from fencepost", resp.Request.URL.Host)
 }
 
 // Index returns the index of the log that a response reflects, or 0 if it does not tell.

@@ -48,6 +48,8 @@ type Request struct {
 	// without waiting, under a key of its own. So OnQueue needs a Wait, and does not go with Key.
 	OnQueue func()
 	Stretch retry.Stretch // of its timeouts; Do updates it
+
+	document any // has the type of the answer; attempts don't write to it
 }
 
 // Short describes an operation that can go on a stream. It only gets a path and headers if it doesn't.

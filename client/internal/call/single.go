@@ -2,8 +2,6 @@ package call
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 
 	"fencepost/client/internal/endpoints"
@@ -25,15 +23,14 @@ func (s *Single) Node() *endpoints.Endpoint { return s.attempt.node }
 
 // Do makes the attempt, and decodes the answer into document. Call it once.
 func (s *Single) Do(ctx context.Context, req *Request, document any) (Answer, error) {
+	req.document = document
 	s.attempt.req = req
 	s.attempt.body = req.Body
 	r := s.caller.sendPlain(ctx, &s.attempt)
 	if r.Err != nil {
 		return Answer{}, r.Err
 	}
-	if err := json.Unmarshal(r.answer.Body, document); err != nil {
-		return Answer{}, fmt.Errorf("answer is not the API's: %w", err)
-	}
+	r.answer.copyTo(document)
 	return r.answer, nil
 }
 

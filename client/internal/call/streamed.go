@@ -44,9 +44,13 @@ func (c *call) sendOnStream(ctx context.Context, node *endpoints.Endpoint) (r re
 	case err != nil:
 		return c.noAnswerOnStream(node, err), true
 	case answer.Problem == nil:
+		document, err := decode(answer.Result, c.req.document)
+		if err != nil {
+			return c.noAnswerOnStream(node, fmt.Errorf("answer is not the API's: %w", err)), true
+		}
 		c.Nodes.MarkAnswered(node, "")
 		cluster := conn.Header.Get(wire.HeaderCluster)
-		return result{answer: Answer{Body: answer.Result, Index: answer.Index, Sent: sent, URL: node.URL, Cluster: cluster}}, true
+		return result{answer: Answer{document: document, Index: answer.Index, Sent: sent, URL: node.URL, Cluster: cluster}}, true
 	case answer.Problem.Code == wire.CodeNoLeader: // the node may still forward a plain request
 		conn.Retire()
 		return result{}, false

@@ -1,14 +1,15 @@
 package call
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,9 +22,35 @@ import (
 // maxDocumentBytes bounds a refusal or a summary that ends a transfer.
 const maxDocumentBytes = 1 << 20
 
-// Open makes one attempt at a GET whose response has no limit in size or time. Only its header must arrive
+// A Format tells a node's response of any length from a proxy's page.
+type Format struct {
+	name        string
+	start       string // of the body
+	contentType string // if set, a response of this type need not be looked into
+}
+
+// Events returns the format of a watch.
+func Events() Format { return Format{"a stream of events", "retry:", wire.ContentTypeEvents} }
+
+// backup returns the format of a backup. Its content type proves nothing, since it is the default of many servers.
+func backup() Format { return Format{name: "a backup", start: "FENCEPOST"} }
+
+// matches reports whether a response has the format. It puts back what it reads of the body.
+func (f Format) matches(resp *http.Response) (bool, error) {
+	if f.contentType != "" && strings.HasPrefix(resp.Header.Get("Content-Type"), f.contentType) {
+		return true, nil
+	}
+	start, err := io.ReadAll(io.LimitReader(resp.Body, int64(len(f.start))))
+	resp.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(start), resp.Body), resp.Body}
+	return string(start) == f.start, err
+}
+
+// Open makes one attempt at a GET whose response has no limit in size or time. Only its start must arrive
 // within timeout. The response is nil unless the verdict is Answered; then the caller must close its body.
-func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string, header http.Header, timeout time.Duration) (*http.Response, retry.Result) {
+func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string, header http.Header, format Format, timeout time.Duration) (*http.Response, retry.Result) {
 	open, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(timeout, cancel)
 	defer timer.Stop()
@@ -37,11 +64,20 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 
 	resp, err := a.pool().Send(req)
 	var refusal *Refusal
-	if err == nil && resp.StatusCode != http.StatusOK {
+	var ours bool
+	switch {
+	case err != nil:
+	case resp.StatusCode != http.StatusOK:
 		refusal, err = readTransferRefusal(node, resp)
+	default:
+		ours, err = format.matches(resp)
+		if err != nil {
+			resp.Body.Close()
+			err = fmt.Errorf("read answer of %s: %w", node.URL, err)
+		}
 	}
 	inTime := timer.Stop()
-	if err == nil && refusal == nil && inTime {
+	if err == nil && ours && inTime {
 		c.Nodes.MarkAnswered(node, "")
 		resp.Body = &cancelOnClose{resp.Body, cancel}
 		return resp, retry.Result{Verdict: retry.Answered}
@@ -58,6 +94,9 @@ func (c *Caller) Open(ctx context.Context, node *endpoints.Endpoint, path string
 	}
 	if err == nil {
 		resp.Body.Close()
+		if !ours {
+			return nil, c.foreign(node, resp, errors.New("it is not "+format.name)).Result
+		}
 	}
 	if !inTime {
 		err = Overdue(node, timeout)
@@ -89,14 +128,14 @@ func readTransferRefusal(node *endpoints.Endpoint, resp *http.Response) (*Refusa
 	return readRefusal(node, resp, body), nil
 }
 
-// Download repeats Open until a node begins to send. The caller must close the body.
+// Download repeats Open until a node begins to send a backup. The caller must close the body.
 func (c *Caller) Download(ctx context.Context, path string) (*http.Response, error) {
 	loop := c.NewLoop(0)
 	loop.ReadOnly = true
 	var stretch retry.Stretch
 	var resp *http.Response
 	err := c.Retry(ctx, &loop, func(node *endpoints.Endpoint) (r retry.Result) {
-		resp, r = c.Open(ctx, node, path, nil, stretch.Of(c.Config.AttemptTimeout))
+		resp, r = c.Open(ctx, node, path, nil, backup(), stretch.Of(c.Config.AttemptTimeout))
 		stretch.After(r.Err)
 		return r
 	})
@@ -208,16 +247,17 @@ func (c *Caller) watchUpload(ctx context.Context, node *endpoints.Endpoint, body
 
 func (c *Caller) readRestored(node *endpoints.Endpoint, resp *http.Response) (*wire.Restored, retry.Result) {
 	defer resp.Body.Close()
-	restored := new(wire.Restored)
-	err := json.NewDecoder(io.LimitReader(resp.Body, maxDocumentBytes)).Decode(restored)
-	if err == nil && !restored.Restored {
-		err = errors.New("it does not confirm the restore")
-	}
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxDocumentBytes))
 	if err != nil {
-		return nil, failed(retry.Unknown, true, fmt.Errorf("answer is not the API's: %w", err)).Result
+		c.Nodes.MarkFailed(node, "")
+		return nil, failed(retry.Unknown, true, fmt.Errorf("read answer of %s: %w", node.URL, err)).Result
+	}
+	restored, err := decode(body, new(wire.Restored))
+	if err != nil {
+		return nil, c.foreign(node, resp, err).Result
 	}
 	c.Nodes.MarkAnswered(node, resp.Header.Get(wire.HeaderLeader))
-	return restored, retry.Result{Verdict: retry.Answered}
+	return restored.(*wire.Restored), retry.Result{Verdict: retry.Answered}
 }
 
 // countingReader counts what was read from it. The transport may go on reading when the exchange is over.

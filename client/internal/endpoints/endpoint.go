@@ -3,6 +3,7 @@ package endpoints
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -94,10 +95,10 @@ func (e *Endpoint) Cluster(ctx context.Context) (*Listing, error) {
 // decodeMembers decodes only the fields that the client uses, since the whole status is slow to decode.
 func decodeMembers(body []byte) (*wire.Cluster, error) {
 	var list struct {
-		ClusterID string `json:"cluster_id"`
-		Index     uint64 `json:"index"`
-		ClockMS   uint64 `json:"clock_ms"`
-		Removed   bool   `json:"removed"`
+		ClusterID *string `json:"cluster_id"`
+		Index     uint64  `json:"index"`
+		ClockMS   uint64  `json:"clock_ms"`
+		Removed   bool    `json:"removed"`
 		Nodes     []struct {
 			HTTPAddr string `json:"http_addr"`
 		} `json:"nodes"`
@@ -105,7 +106,10 @@ func decodeMembers(body []byte) (*wire.Cluster, error) {
 	if err := json.Unmarshal(body, &list); err != nil {
 		return nil, err
 	}
-	cluster := &wire.Cluster{ClusterID: list.ClusterID, Index: list.Index, ClockMS: list.ClockMS, Removed: list.Removed}
+	if list.ClusterID == nil {
+		return nil, errors.New("answer is not the API's: it has no cluster_id")
+	}
+	cluster := &wire.Cluster{ClusterID: *list.ClusterID, Index: list.Index, ClockMS: list.ClockMS, Removed: list.Removed}
 	for _, node := range list.Nodes {
 		cluster.Nodes = append(cluster.Nodes, wire.Node{HTTPAddr: node.HTTPAddr})
 	}

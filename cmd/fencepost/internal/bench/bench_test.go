@@ -56,7 +56,7 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		n.held[name], n.acquired[name] = token, time.Now()
-		json.NewEncoder(w).Encode(wire.Acquired{Token: token, PreviousToken: 999})
+		json.NewEncoder(w).Encode(wire.Acquired{Token: token, TTLMS: 10_000, PreviousToken: 999})
 	case strings.HasSuffix(path, "/release"), strings.HasSuffix(path, "/renew"):
 		var body wire.ReleaseRequest
 		err := json.NewDecoder(r.Body).Decode(&body)
@@ -70,7 +70,7 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(path, "/release") {
 			n.held[name] = 0
 		}
-		fmt.Fprint(w, `{"released":true,"token":1}`) // will do for both
+		fmt.Fprint(w, `{"released":true,"token":1,"ttl_ms":10000}`) // will do for both
 	case r.Method == http.MethodGet && strings.Contains(path, "/"+workExpiry+"/"):
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -88,7 +88,7 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		n.most = max(n.most, len(n.keys))
 		n.mu.Unlock()
 		index := fmt.Sprint(n.tokens.Add(1))
-		fmt.Fprintf(w, `{"version":%s}`, index)
+		fmt.Fprintf(w, `{"key":"k","version":%s}`, index)
 		if c, ok := n.written.Load(strings.TrimPrefix(path, "/v1/kv/")); ok {
 			c.(chan string) <- index
 		}
@@ -103,6 +103,7 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		json.NewEncoder(w).Encode(wire.Deleted{Deleted: true})
 	case path == "/v1/watch":
 		n.streams.Add(1)
+		w.Header().Set("Content-Type", wire.ContentTypeEvents)
 		c, key := make(chan string, 1), r.URL.Query().Get("prefix")
 		n.written.Store(key, c)
 		for rc := http.NewResponseController(w); rc.Flush() == nil; {
@@ -116,7 +117,7 @@ func (n *benchNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method != http.MethodGet:
 		fault("%s %s", r.Method, path)
 	default:
-		json.NewEncoder(w).Encode(wire.Key{Version: 1})
+		json.NewEncoder(w).Encode(wire.Key{Key: "k", Version: 1})
 	}
 }
 

@@ -72,7 +72,7 @@ func (k *lock) check(ctx context.Context, c *client.Client, turn *client.OnceTur
 			told = time.Now()
 			say(k.Stderr, "warning: can't read the earlier runs, still trying: %s", display.Printable(lastFailure(err).Error()))
 		}
-		// An answer that is not the API's ends a call at once.
+		// A document that can't be used ends a call at once.
 		select {
 		case <-time.After(checkAgainAfter):
 		case <-ctx.Done():

@@ -16,17 +16,17 @@ import (
 	"fencepost/client"
 )
 
-// loginPage answers every request with 200 and HTML, and counts the reads of keys.
-type loginPage struct {
+// damagedKey answers every request with a key whose value is not base64, and counts the reads of keys.
+type damagedKey struct {
 	reads   atomic.Int32
 	tooMany func()
 }
 
-func (p *loginPage) RoundTrip(r *http.Request) (*http.Response, error) {
+func (p *damagedKey) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !strings.Contains(r.URL.Path, "/leases/") && r.URL.Path != "/v1/cluster" && p.reads.Add(1) > 100 {
 		p.tooMany()
 	}
-	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader("<html>"))}, nil
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(`{"key":"job/once","version":1,"value_base64":"?"}`))}, nil
 }
 
 type printed struct {
@@ -47,7 +47,7 @@ func TestAnEndlessCheckPausesAndNamesTheCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		proxy := &loginPage{tooMany: cancel}
+		proxy := &damagedKey{tooMany: cancel}
 		c, err := client.New([]string{"http://n1"}, client.WithTransport(proxy))
 		if err != nil {
 			t.Fatal(err)

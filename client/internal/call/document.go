@@ -1,0 +1,105 @@
+package call
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"reflect"
+
+	"fencepost/client/internal/endpoints"
+	"fencepost/client/internal/flatjson"
+	"fencepost/client/internal/retry"
+	"fencepost/httpapi/wire"
+)
+
+// decode reads a body into a new document of the type that like points to, since attempts may overlap.
+// An error says that the body is not a node's. Headers can't tell that, because a proxy may strip them.
+func decode(body []byte, like any) (any, error) {
+	document := reflect.New(reflect.TypeOf(like).Elem()).Interface()
+	if err := flatjson.Unmarshal(body, document); err != nil {
+		return nil, err
+	}
+	if !isComplete(document, body) {
+		return nil, errors.New("it lacks the expected fields")
+	}
+	return document, nil
+}
+
+// copyTo stores the answer's document where the caller wants it.
+func (a *Answer) copyTo(document any) {
+	reflect.ValueOf(document).Elem().Set(reflect.ValueOf(a.document).Elem())
+}
+
+// isComplete reports whether a document has the fields that tell it from other JSON. Nodes of all versions
+// send them. A common name such as "version" or "results" is not enough by itself.
+func isComplete(document any, body []byte) bool {
+	switch d := document.(type) {
+	case *wire.Acquired:
+		return d.Token > 0 && (d.TTLMS > 0 || d.ExpiresInMS > 0)
+	case *wire.Renewed:
+		return d.Token > 0 && (d.TTLMS > 0 || d.ExpiresInMS > 0)
+	case *wire.RenewedMany:
+		return len(d.Results) > 0 && d.Results[0].Token > 0
+	case *wire.Released:
+		return d.Released || hasFields(body, "released")
+	case *wire.Cancelled:
+		return d.Cancelled || hasFields(body, "cancelled")
+	case *wire.Lease:
+		return d.Held || hasFields(body, "held")
+	case *wire.Leases:
+		return len(d.Leases) > 0 && d.Leases[0].LastToken > 0 || hasFields(body, "leases", "next")
+	case *wire.Key:
+		return d.Key != "" && (d.Version > 0 || d.ValueBase64 != nil)
+	case *wire.Keys:
+		return len(d.Keys) > 0 && d.Keys[0].Key != "" || hasFields(body, "keys", "next")
+	case *wire.Put:
+		return d.Key != "" && d.Version > 0
+	case *wire.Deleted, *wire.Fenced:
+		return hasFields(body, "key", "watermark")
+	case *wire.Txn:
+		return d.Version > 0 && len(d.Results) > 0
+	case *wire.DeletedPrefix:
+		return hasFields(body, "count", "as_of")
+	case *wire.Unblocked:
+		return hasFields(body, "count", "leases")
+	case *wire.History, *wire.Refusals:
+		return hasFields(body, "refusals")
+	case *wire.Cluster:
+		return hasFields(body, "cluster_id", "nodes")
+	case *wire.Caller:
+		return hasFields(body, "principal", "acquire")
+	case *wire.Transferred:
+		return hasFields(body, "leader")
+	case *wire.Joined:
+		return hasFields(body, "joined")
+	case *wire.MemberRemoved:
+		return hasFields(body, "removed")
+	case *wire.BackupSaved:
+		return hasFields(body, "recorded")
+	case *wire.Restored:
+		return d.Restored
+	}
+	return false
+}
+
+// hasFields reports whether a JSON object has all the fields. It parses the body again, so frequent answers avoid it.
+func hasFields(body []byte, names ...string) bool {
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(body, &fields); err != nil {
+		return false
+	}
+	for _, name := range names {
+		if fields[name] == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// foreign judges a 200 that is not a node's, and moves on from its endpoint. A proxy may have passed
+// the request on, so the outcome of a change is unknown. The error does not quote the body, which may show our credentials.
+func (c *Caller) foreign(node *endpoints.Endpoint, resp *http.Response, why error) result {
+	c.Nodes.MarkFailed(node, "")
+	return failed(retry.Unknown, true, fmt.Errorf("answer is not the API's (%v): status 200 from %s", why, otherSender(node, resp)))
+}
