@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"fencepost/client"
 	"fencepost/httpapi/wire"
 )
 
@@ -21,7 +20,7 @@ func TestAdviceOnAHeldLeaseFitsTheCommand(t *testing.T) {
 	})
 	const hint = " To see its holders: fencepost leases team/job\n"
 	for line, want := range map[string]string{
-		"lock team/job -- true":                   "wait for it with --wait and a duration." + hint,
+		"lock team/job -- true":                   "or wait longer." + hint,
 		"lock team/job --wait 1s -- true":         "or wait longer." + hint,
 		"lock team/job --once-per 1m -- true":     "or wait longer." + hint,
 		"acquire team/job":                        "wait for it with --wait and a duration." + hint,
@@ -32,17 +31,6 @@ func TestAdviceOnAHeldLeaseFitsTheCommand(t *testing.T) {
 		if !strings.HasSuffix(stderr, want) {
 			t.Errorf("%s: got %q, want it to end with %q", line, stderr, want)
 		}
-	}
-}
-
-func TestAdviceAfterTheDefaultWaitOfOnceFor(t *testing.T) {
-	t.Parallel()
-	cmd := newLockCommand(&environment{})
-	if err := cmd.ParseFlags([]string{"job", "--once-for", "may"}); err != nil {
-		t.Fatal(err)
-	}
-	if got := explained(cmd, &client.Error{Code: wire.CodeLeaseHeld}); !strings.Contains(got, "or wait longer.") {
-		t.Errorf("got %q", got)
 	}
 }
 

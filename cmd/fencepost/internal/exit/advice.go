@@ -139,15 +139,16 @@ func adviceOn(cmd *cobra.Command, e *client.Error) string {
 // adviceOnHeld says what to do if somebody else holds the lease. It names the lease, since the caller may not be allowed to list all.
 func adviceOnHeld(cmd *cobra.Command) string {
 	f := cmd.Flags()
+	wait := f.Lookup("wait")
 	advice := "Try again later, or wait for it with --wait and a duration."
-	if f.Changed("wait") || f.Changed("once-per") || f.Changed("once-for") { // those wait by default
+	if wait != nil && (wait.Changed || wait.DefValue != "") { // lock waits by default
 		advice = "Try again later, or wait longer."
 	}
 	if f.Changed(KeyFlag) {
 		advice += " Use a new --" + KeyFlag + " for that."
 	}
 	name := f.Arg(0)
-	if f.Lookup("wait") == nil || name == "" {
+	if wait == nil || name == "" {
 		return advice
 	}
 	command := "fencepost leases "
