@@ -1,0 +1,139 @@
+package fencepost.clienttest;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.client.Fencepost;
+import fencepost.client.Lease;
+import fencepost.client.LeaseLostException;
+import fencepost.client.OutcomeUnknownException;
+import fencepost.client.RefusedException;
+import fencepost.client.UnavailableException;
+import java.io.IOException;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
+
+/** The call for a leader. The conformance suite has its plain interrupts. */
+@Timeout(120)
+class LeadTest extends NodeTest {
+    private final AtomicInteger terms = new AtomicInteger();
+
+    private static RefusedException refused(int status, String code) {
+        return new RefusedException(status + " " + code + ": the token belongs to another principal", status, code);
+    }
+
+    static List<Exception> passing() {
+        return List.of(new LeaseLostException("other", 1, "deadline", null), new UnavailableException("unavailable", null),
+                new OutcomeUnknownException("unknown", null), refused(429, "too_many_requests"), refused(409, "token_not_issued"),
+                refused(404, null));
+    }
+
+    static List<Exception> lasting() {
+        return List.of(new IOException("mine"), refused(403, "forbidden"), refused(404, "not_found"), refused(403, null));
+    }
+
+    private int failOnce(Exception error) throws Exception {
+        return lease().lead(lease -> {
+            if (terms.incrementAndGet() == 1) {
+                throw error;
+            }
+            return terms.get();
+        });
+    }
+
+    private Fencepost newClient(String endpoint) {
+        return Fencepost.builder().endpoints(endpoint).build();
+    }
+
+    private static void inAnotherThread(Runnable task) {
+        CompletableFuture.runAsync(task, work -> new Thread(work).start()).join();
+    }
+
+    @ParameterizedTest
+    @MethodSource("passing")
+    void anErrorThatMayPassLeadsToAnotherTerm(Exception error) throws Exception {
+        assertEquals(2, failOnce(error));
+        awaitFree();
+    }
+
+    @ParameterizedTest
+    @MethodSource("lasting")
+    void anyOtherErrorPassesThrough(Exception error) {
+        assertSame(error, assertThrows(Exception.class, () -> failOnce(error)));
+        awaitFree();
+    }
+
+    @Test
+    void workThatReturnsAfterALossRunsAgain() {
+        int result = lease().lead(lease -> {
+            if (terms.incrementAndGet() == 1) {
+                inAnotherThread(() -> NODE.revoke(name));
+                Await.interrupt();
+            }
+            return terms.get();
+        });
+        assertEquals(2, result);
+        assertFalse(Thread.interrupted());
+    }
+
+    @Test
+    void anErrorAfterAnInterruptPassesThrough() {
+        assertThrows(OutcomeUnknownException.class, () -> lease().lead(lease -> {
+            Thread.currentThread().interrupt();
+            throw new OutcomeUnknownException("the last write", null);
+        }));
+        assertTrue(Thread.interrupted());
+        awaitFree();
+    }
+
+    @Test
+    void closingTheClientEndsWorkThatOnlyBlocks() {
+        Fencepost closing = newClient(NODE.endpoint());
+        LeaseLostException loss = assertThrows(LeaseLostException.class, () -> closing.lease(name).ttl(LONG_TTL).lead(lease -> {
+            inAnotherThread(closing::close);
+            Thread.sleep(Await.LIMIT.toMillis());
+            return null;
+        }));
+        assertEquals("closed", loss.reason());
+        awaitFree();
+    }
+
+    @Test
+    void closingTheClientEndsTheWait() {
+        Fencepost closing = newClient(NODE.endpoint());
+        try (Lease rival = lease().acquire()) {
+            new Thread(() -> {
+                Await.until("the candidate waits", () -> queueLength() == 1);
+                closing.close();
+            }).start();
+            assertThrows(IllegalStateException.class, () -> closing.lease(rival.name()).lead(lease -> terms.incrementAndGet()));
+            Await.until("the queue is empty", () -> queueLength() == 0);
+        }
+        assertEquals(0, terms.get());
+    }
+
+    @Test
+    void underItsOwnLeaseItLeavesALossToTheOuterCall() {
+        assertThrows(LeaseLostException.class, () -> lease().interruptOnLoss(false).run(outer -> lease().lead(inner -> {
+            throw inner.reportStale(new IOException("stale"));
+        })));
+    }
+
+    @Test
+    void aNewClusterIsToldByItsIdAndGetsNoRelease() throws IOException {
+        try (ReplacedCluster cluster = new ReplacedCluster(); Fencepost fp = newClient(cluster.endpoint())) {
+            RefusedException refused = assertThrows(RefusedException.class,
+                    () -> fp.lease("job").ttl(LONG_TTL).lead(lease -> lease.put("k", "v")));
+            assertEquals("wrong_lease", refused.code().orElseThrow());
+            assertEquals(List.of("acquire", "k", "acquire", "k", "release"), cluster.changes);
+        }
+    }
+}
