@@ -3,6 +3,7 @@
 package lasting
 
 import (
+	"errors"
 	"regexp"
 	"strings"
 	"syscall"
@@ -60,8 +61,9 @@ func leadersStopAtSIGTERM(t *testing.T, leaders []program) {
 			}
 		})
 	}
-	if _, err := connect(token).Get(bounded(t), "billing/progress"); err != nil {
-		t.Errorf("reading the leader's state: %v", err)
+	_, err = connect(token).Get(bounded(t), "billing/never-written")
+	if !errors.Is(err, client.ErrNotFound) {
+		t.Errorf("reading the leader's state: got %v, want not_found", err)
 	}
 }
 
