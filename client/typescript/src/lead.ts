@@ -15,7 +15,6 @@ const MAX_PAUSE_MS = 1000;
 export async function campaign<T>(renewer: Renewer, name: string, options: LeadOptions, work: Work<T>): Promise<T> {
   const { cluster } = renewer;
   for (;;) {
-    options.signal?.throwIfAborted();
     let replaced = false;
     try {
       return await hold(renewer, name, { ...options, waitMs: Infinity }, async (lease, signal) => {
@@ -29,7 +28,7 @@ export async function campaign<T>(renewer: Renewer, name: string, options: LeadO
       if (options.signal?.aborted || !mayPass(cluster, error, replaced)) throw error;
       cluster.settings.log.warn(`the candidate for ${name} tries again: ${describe(error)}`);
     }
-    await sleep(MAX_PAUSE_MS * (0.5 + Math.random() / 2), options.signal);
+    await sleep(MAX_PAUSE_MS * (0.5 + Math.random() / 2), options.signal); // after an abort, hold throws and sends nothing
   }
 }
 
