@@ -48,6 +48,7 @@
 //	registration.go      keeping this node's record up to date
 //	members.go           who is in the cluster; joining it; promotion
 //	remove.go            leaving it, and how a node finds out
+//	replaced.go          stopping when a recovery has replaced the cluster
 //	memberlists.go       finding a node whose member list differs from the leader's
 //	peers.go             what the peer monitor (internal/peers) gets from a node
 //	addresses.go         what is wrong with this node's own addresses

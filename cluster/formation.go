@@ -56,6 +56,11 @@ type PeerStatus struct {
 	// Voters are those of Members that have a vote, and RaftAddrs their addresses by id. Both are nil up to version 0.4.0.
 	Voters    []string          `json:"voters,omitempty"`
 	RaftAddrs map[string]string `json:"raft_addrs,omitempty"`
+	// FormerClusterID and FormerID say which member of which cluster a recovery has made the node of.
+	FormerClusterID string `json:"former_cluster_id,omitempty"`
+	FormerID        string `json:"former_id,omitempty"`
+	// ReplacedBy is as in Status.
+	ReplacedBy string `json:"replaced_by,omitempty"`
 }
 
 const (
@@ -82,6 +87,7 @@ func (rp *reporter) PeerStatus() PeerStatus {
 		Name: id.Name, ID: id.ID, RaftAddr: rp.cfg.advertiseRaft(), HTTPAddr: rp.cfg.HTTPAddr,
 		ClusterID: id.ClusterID, Index: s.Index, LastContactMS: s.LastContact.Milliseconds(),
 		Unfit: verdict.notTakeOver != "", Removed: s.Removed, Permissions: rp.cfg.Permissions(), Condition: rp.conditionWithProblems(),
+		FormerClusterID: rp.identity.formerClusterID, FormerID: rp.identity.formerID, ReplacedBy: s.ReplacedBy,
 	}
 	if s.Removed {
 		return f
@@ -89,6 +95,10 @@ func (rp *reporter) PeerStatus() PeerStatus {
 	f.Boot, f.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.monitor.LeaderCheck())
 	mb := rp.life.member.Load()
 	f.Problem = cmp.Or(rp.files.problem(), verdict.problem, rp.copies.notices.get(id.ID), slowDiskProblem(mb), verdict.abstention)
+	if s.ReplacedBy != "" {
+		f.Problem = rp.life.whyStopped().Error()
+		f.Unfit = true
+	}
 	for _, m := range id.Bootstrap {
 		f.Members = append(f.Members, m.ID)
 	}
@@ -213,7 +223,7 @@ func (rg *registrar) formOnce(ctx context.Context) (id datadir.Identity, why str
 func (n *Node) PeerURLs() []string { return n.registrar.PeerURLs() }
 
 func (rg *registrar) PeerURLs() []string {
-	if rg.identity.get().ClusterID == "" || rg.life.removed.Load() || rg.life.closing.Load() {
+	if rg.identity.get().ClusterID == "" || rg.life.stopped() || rg.life.closing.Load() {
 		return nil
 	}
 	urls := rg.rememberedURLs()
@@ -230,12 +240,19 @@ func (rg *registrar) PeerURLs() []string {
 // rememberedURLs are the configured peers, and then the members that the data directory knows.
 func (rg *registrar) rememberedURLs() []string {
 	urls := slices.Clone(rg.cfg.Peers)
-	for _, url := range rg.identity.get().Known {
-		_, address, _ := strings.Cut(url, "://")
-		url = rg.cfg.url(address) // as it is now, if that was changed in between
+	for _, url := range rg.cfg.knownURLs(rg.identity.get()) {
 		if !slices.Contains(urls, url) {
 			urls = append(urls, url)
 		}
+	}
+	return urls
+}
+
+// knownURLs are those of the members that a data directory knows, with the scheme that is in use now.
+func (c *Config) knownURLs(id datadir.Identity) (urls []string) {
+	for _, url := range id.Known {
+		_, address, _ := strings.Cut(url, "://")
+		urls = append(urls, c.url(address))
 	}
 	return urls
 }

@@ -16,10 +16,28 @@ import (
 
 // lifecycle is how far a node has come between its start and its end.
 type lifecycle struct {
-	member  atomic.Pointer[member] // nil until it is of a cluster
-	removed atomic.Bool            // the cluster does not have it any more, for good
-	closing atomic.Bool            // no new work
-	closed  context.Context
+	member   atomic.Pointer[member]        // nil until it is of a cluster
+	replaced atomic.Pointer[replacedError] // nil unless a recovery has replaced its cluster
+	removed  atomic.Bool                   // the cluster does not have it any more, for good
+	closing  atomic.Bool                   // no new work
+	closed   context.Context
+
+	serving     context.Context // ends with closed, or once replaced is set
+	stopServing context.CancelFunc
+}
+
+// stopped says that the node takes no part in its cluster any more, though its process runs.
+func (l *lifecycle) stopped() bool { return l.whyStopped() != nil }
+
+// whyStopped is what a stopped node answers requests with, or nil.
+func (l *lifecycle) whyStopped() error {
+	if why := l.replaced.Load(); why != nil {
+		return why
+	}
+	if l.removed.Load() {
+		return errRemovedSelf
+	}
+	return nil
 }
 
 // leadsNode says that this node leads in a term, and the other one is a member.
@@ -34,7 +52,7 @@ func (l *lifecycle) leadsNode(term uint64, other raft.ServerID) bool {
 
 func (l *lifecycle) knowsLeader() bool {
 	mb := l.member.Load()
-	if mb == nil || l.removed.Load() {
+	if mb == nil || l.stopped() {
 		return false
 	}
 	_, id := mb.raft.LeaderWithID()
@@ -53,6 +71,9 @@ type identity struct {
 	dir *datadir.Dir // nil in simulations
 	mu  sync.Mutex   // guards id
 	id  datadir.Identity
+
+	// formerClusterID and formerID say which member a recovered node was. They are set before it starts.
+	formerClusterID, formerID string
 
 	saving sync.Mutex // held by update, so that no change overwrites another
 }

@@ -333,7 +333,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			f, err := ro.peers.ask(ctx, url)
 			if err != nil || f.ID != node.Id || f.Removed {
 				_, list[i].Unfit = errors.AsType[*tls.CertificateVerificationError](err)
-				list[i].Problem = cmp.Or(list[i].Problem, apiProblem(mb, node, f, err))
+				list[i].Problem = cmp.Or(list[i].Problem, apiProblem(mb, status.ClusterID, node, f, err), ro.otherClusterProblem(node.Id, f))
 				if list[i].Unfit && list[i].Problem == "" {
 					list[i].Problem = "the other nodes refuse its certificate (" + whyNoAnswer("", err) + "). Replace it, which needs no restart"
 				}
@@ -356,12 +356,15 @@ func (ro *roster) Members(ctx context.Context) []Member {
 }
 
 // apiProblem explains a member that takes this leader's entries, while its API doesn't answer; "": it takes none.
-func apiProblem(mb *member, node *fsmpb.Node, answer PeerStatus, err error) string {
+func apiProblem(mb *member, clusterID string, node *fsmpb.Node, answer PeerStatus, err error) string {
 	if !mb.healthy(node.Id) || !mb.transport.Replicates(raft.ServerID(node.Id), activeWithin) || errors.Is(err, context.Canceled) {
 		return ""
 	}
 	if err == nil {
 		err = fmt.Errorf("node %s answers there", answer.Name)
+		if answer.ClusterID != "" && answer.ClusterID != clusterID {
+			err = fmt.Errorf("node %.64s of another cluster, %.64s, answers there", answer.Name, answer.ClusterID)
+		}
 	}
 	return fmt.Sprintf("it takes part in Raft, but its API does not answer at %s (%v). Check its --advertise-http and the firewall, and that large packets get through", node.HttpAddr, err)
 }

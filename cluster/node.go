@@ -90,6 +90,7 @@ func Open(cfg Config) (*Node, error) {
 		dir.Close()
 		return nil, err
 	}
+	n.identity.formerClusterID, n.identity.formerID = recoveredFrom(dir, n.identity.id)
 	record := n.machine.History.Open(n.identity.id.ClusterID == "")
 	n.wg.Go(func() { record(n.life.closed) })
 	n.start()
@@ -116,6 +117,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n := &Node{cfg: settings.withFittedTimeouts(), metrics: newMetrics(), identity: &identity{}, life: &lifecycle{}}
 	cfg, id, life := &n.cfg, n.identity, n.life
 	life.closed, n.close = context.WithCancel(context.Background())
+	life.serving, life.stopServing = context.WithCancel(life.closed)
 	n.closeOnce = sync.OnceValue(n.shutDown)
 	lead := newLeadership(life, cfg.LeaderLease)
 	var waiting *waits.Waits // made last: it needs the machine and the proposer, which both tell it of decisions
@@ -148,6 +150,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.report.rule = n.rule
 	n.locator = newLocator(cfg, life, n.copies)
 	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout())}
+	n.peers.OnStatus = n.report.noteAnswer
 	n.monitor = peers.NewMonitor(peers.Config{
 		Client: n.peers.Client, View: n.report.peerView, URLs: n.PeerURLs, Log: cfg.Logger,
 		Probe: n.locator.probeMember, ProbeVoter: n.locator.probeVoter, Locate: n.locator.locateMember,
@@ -306,30 +309,31 @@ func (n *Node) run(p *parts) error {
 // startLeadingLoops starts what follows elections, does a leader's work, and makes a leader give way.
 func (n *Node) startLeadingLoops(mb *member) {
 	work := &leaderWork{cfg: &n.cfg, machine: n.machine, lead: n.lead, rule: n.rule, proposer: n.proposer, waits: n.waits, tendMembers: n.members.tendMembers}
-	n.wg.Go(func() { mb.backoff.Run(n.life.closed) })
+	n.wg.Go(func() { mb.backoff.Run(n.life.serving) })
 	n.wg.Go(func() { n.report.logElectionProblems(n.life.closed) })
 	n.wg.Go(func() { work.followLeadership(n.life.closed, mb) })
-	n.wg.Go(func() { work.watchCommits(n.life.closed, mb, n.identity.get().ID) })
-	n.wg.Go(func() { n.transfers.yieldWhenDue(n.life.closed, mb) })
+	n.wg.Go(func() { work.watchCommits(n.life.serving, mb, n.identity.get().ID) })
+	n.wg.Go(func() { n.transfers.yieldWhenDue(n.life.serving, mb) })
 }
 
 // startMembershipLoops starts what keeps track of who the members are, and where.
 func (n *Node) startMembershipLoops(mb *member) {
-	n.wg.Go(func() { n.locator.forgetOutdated(n.life.closed, mb) })
-	n.wg.Go(func() { n.roster.checkOwnList(n.life.closed, mb) })
-	n.wg.Go(func() { n.copies.askWitnesses(n.life.closed, mb, n.peers.ShortTimeout) })
+	n.wg.Go(func() { n.locator.forgetOutdated(n.life.serving, mb) })
+	n.wg.Go(func() { n.roster.checkOwnList(n.life.serving, mb) })
+	n.wg.Go(func() { n.copies.askWitnesses(n.life.serving, mb, n.peers.ShortTimeout) })
+	n.wg.Go(func() { n.stopIfReplaced(n.life.serving, mb) })
 	if n.identity.dir != nil {
-		n.wg.Go(func() { n.registrar.register(n.life.closed, mb) })
+		n.wg.Go(func() { n.registrar.register(n.life.serving, mb) })
 	}
 }
 
 // startStorageLoops starts what compacts the log, reports lost files and a slow disk, and retries a full one.
 func (n *Node) startStorageLoops(mb *member) {
 	compaction := &compactor{cfg: &n.cfg, machine: n.machine, metrics: n.metrics, propose: n.proposer.propose}
-	n.wg.Go(func() { compaction.compact(n.life.closed, mb) })
-	n.wg.Go(func() { n.report.files.watch(n.life.closed, mb) })
+	n.wg.Go(func() { compaction.compact(n.life.serving, mb) })
+	n.wg.Go(func() { n.report.files.watch(n.life.serving, mb) })
 	n.wg.Go(func() { logSlowDisk(n.life.closed, mb, n.cfg.Logger) })
-	n.wg.Go(func() { mb.retryFullDisk(n.life.closed) })
+	n.wg.Go(func() { mb.retryFullDisk(n.life.serving) })
 }
 
 // Close hands leadership over if it can, ends what is in flight as unknown, and

@@ -31,7 +31,7 @@ func (n *Node) Problems() []string {
 func (rp *reporter) electionProblems() []string {
 	mb := rp.life.member.Load()
 	isCopy := rp.copies.Abstains() != nil // Member.Problem says so
-	if isCopy || mb == nil || rp.life.knowsLeader() || rp.life.removed.Load() {
+	if isCopy || mb == nil || rp.life.knowsLeader() || rp.life.stopped() {
 		return nil
 	}
 	electionTime := max(electionExpected, electionsExpected*rp.cfg.Election)

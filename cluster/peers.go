@@ -23,7 +23,7 @@ func (n *Node) PeerMonitor() *peers.Monitor { return n.monitor }
 
 // peerView is what the monitor needs to know of this node.
 func (rp *reporter) peerView() peers.View {
-	if rp.life.removed.Load() || rp.life.closing.Load() {
+	if rp.life.stopped() || rp.life.closing.Load() {
 		return peers.View{}
 	}
 	s := rp.Status()

@@ -72,7 +72,7 @@ func (q *proposer) mayPropose(c *fsmpb.Command) error {
 		return ErrShuttingDown
 	}
 	mb := q.life.member.Load()
-	if mb == nil || q.lead.reading.Load() == nil {
+	if mb == nil || q.lead.reading.Load() == nil || q.life.stopped() {
 		return ErrNoLeader
 	}
 	return q.understoodByAll(mb, c)
@@ -156,7 +156,7 @@ func (q *proposer) await(ctx context.Context, received time.Time, done <-chan ba
 		return Reply[*fsmpb.Outcome]{Outcome: v.Outcome, Index: v.Index, Waited: max(0, v.Stamped.Sub(received))}, nil
 	case <-ctx.Done():
 		return none, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
-	case <-q.life.closed.Done():
+	case <-q.life.serving.Done(): // Raft's shutdown leaves some proposals without a verdict
 		return none, fmt.Errorf("%w: the node is going down", ErrOutcomeUnknown)
 	}
 }

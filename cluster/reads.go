@@ -29,8 +29,8 @@ func (n *Node) Read(ctx context.Context, stale bool, see func(*fsm.State)) (Read
 	if !stale {
 		return n.reader.read(ctx, see)
 	}
-	if n.life.removed.Load() {
-		return ReadInfo{}, errRemovedSelf
+	if err := n.life.whyStopped(); err != nil {
+		return ReadInfo{}, err
 	}
 	lag := n.report.lag() // first: the state can only get newer
 	info := n.reader.look(see)

@@ -77,8 +77,12 @@ func (rg *registrar) registerOnce(ctx context.Context, mb *member) error {
 	return nil
 }
 
-// rememberOthers stores the addresses of the other members.
+// rememberOthers stores the addresses of the other members. Until the node has caught up, those in
+// its state may be older than the stored ones.
 func (rg *registrar) rememberOthers() {
+	if !rg.report.caughtUp() || rg.life.replaced.Load() != nil {
+		return
+	}
 	id := rg.identity.get()
 	var known []string
 	for _, m := range rg.machine.Members() {

@@ -162,7 +162,7 @@ func (n *Node) Correct(ctx context.Context, node *fsmpb.Node) error {
 }
 
 func (ms *membership) correct(ctx context.Context, mb *member, node *fsmpb.Node) error {
-	if ms.life.removed.Load() {
+	if ms.life.stopped() {
 		return ErrNoLeader
 	}
 	if _, ok := mb.server(node.Id); ok {

@@ -219,6 +219,9 @@ func (n *Node) RenewWith(ctx context.Context, rs []*fsmpb.Renewal, options Renew
 	if n.life.closing.Load() {
 		return none, ErrShuttingDown
 	}
+	if why := n.life.replaced.Load(); why != nil {
+		return none, why
+	}
 	answer := Reply[[]*fsmpb.Outcome]{Outcome: make([]*fsmpb.Outcome, len(rs))}
 	call := &renewCall{}
 	later := false // a token is above this node's index: a newer leader may have issued it

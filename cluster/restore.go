@@ -240,6 +240,9 @@ func (rs *restores) Backup() (*backup.Backup, error) {
 	if rs.life.closing.Load() {
 		return nil, ErrShuttingDown
 	}
+	if why := rs.life.replaced.Load(); why != nil { // after a restart, it may have applied only its snapshot
+		return nil, why
+	}
 	id := rs.identity.get().ClusterID
 	if id == "" {
 		return nil, ErrNoLeader // it is of no cluster yet

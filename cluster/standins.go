@@ -77,6 +77,6 @@ func OpenOn(cfg Config, s StandIns) (*Node, error) {
 		return nil, errors.Join(err, n.Close(), p.close())
 	}
 	mb := n.life.member.Load()
-	n.wg.Go(func() { n.registrar.register(n.life.closed, mb) })
+	n.wg.Go(func() { n.registrar.register(n.life.serving, mb) })
 	return n, nil
 }

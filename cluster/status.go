@@ -53,6 +53,9 @@ type Status struct {
 	// Removed says that the cluster does not have this node any more. It answers
 	// nothing from its data, and must be wiped to join again.
 	Removed bool
+	// ReplacedBy is the id of the cluster that a recovery has put in the place of this node's. The node
+	// then answers nothing from its data until it restarts, and Ready says why.
+	ReplacedBy string
 }
 
 // Member is a node of the cluster as the leader sees it.
@@ -97,7 +100,11 @@ func (rp *reporter) Status() Status {
 	id := rp.identity.get()
 	s := Status{Name: id.Name, ID: id.ID, ClusterID: id.ClusterID, Index: rp.machine.Index.Load(), ClockMS: rp.machine.Clock.Load(), Watchers: rp.machine.Feed.Watchers()}
 	mb := rp.life.member.Load()
-	if s.Removed = rp.life.removed.Load(); s.Removed || mb == nil {
+	s.Removed = rp.life.removed.Load()
+	if why := rp.life.replaced.Load(); why != nil {
+		s.ReplacedBy = why.cluster
+	}
+	if s.Removed || s.ReplacedBy != "" || mb == nil {
 		s.LastContact = time.Since(rp.started)
 		return s
 	}
@@ -229,8 +236,8 @@ func (rp *reporter) Ready() error {
 	switch s := rp.Status(); {
 	case rp.life.closing.Load():
 		return ErrShuttingDown
-	case s.Removed:
-		return errRemovedSelf
+	case rp.life.stopped():
+		return rp.life.whyStopped()
 	case mb == nil:
 		if why := rp.unresolved.Load(); why != nil {
 			return fmt.Errorf("waiting for a name to resolve: %w", *why)

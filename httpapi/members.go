@@ -24,6 +24,9 @@ func (m members) status(x *exchange) error {
 	ctx := x.r.Context()
 	// Every client in use asks for the members. Waiting for a dead peer, they would fill admission control.
 	if x.r.Header.Get(wire.HeaderPrefer) == wire.PreferMinimal {
+		if x.status.ReplacedBy != "" { // a client must neither stay here, nor adopt the old members
+			return cluster.ErrNoLeader
+		}
 		ctx = cluster.WithoutProbes(ctx)
 		x.setMembers(m.forwarder.MembersDigest()) // before the list is read, so that it is never the newer one
 	}

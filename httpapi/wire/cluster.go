@@ -20,6 +20,8 @@ type Cluster struct {
 	FloorLease *FloorLease `json:"floor_lease,omitzero"`
 	// The cluster no longer has the node that answers, so nothing else here is current.
 	Removed bool `json:"removed,omitzero"`
+	// The id of the cluster that a recovery has put in the place of this one. The node that answers has stopped serving.
+	ReplacedBy string `json:"replaced_by,omitzero"`
 	// The limits of each node that answers.
 	Limits []Limit `json:"limits,omitzero"`
 	// Files that a node could not reload. Absent if all nodes that answer use their files as they are on disk.

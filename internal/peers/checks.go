@@ -68,7 +68,7 @@ func (f *findings) at(url string) result { return f.results[check{askStatus, url
 // answering returns the URLs at which nodes of this cluster answer, in order.
 func (f *findings) answering() (urls []string) {
 	for c, r := range f.results {
-		if c.kind == askStatus && r.ok() && r.status.ClusterID == f.ClusterID && !r.status.Removed {
+		if c.kind == askStatus && r.ok() && r.status.ClusterID == f.ClusterID && !r.status.Removed && r.status.ReplacedBy == "" {
 			urls = append(urls, c.target)
 		}
 	}

@@ -32,6 +32,9 @@ const (
 // It is safe for concurrent use.
 type Client struct {
 	*pool
+	// OnStatus, if set before the first call, is given each answer of Status. It must not block.
+	OnStatus func(url string, s Status)
+
 	sign    func(*http.Request)
 	timeout time.Duration
 
@@ -105,14 +108,18 @@ func (c *Client) get(ctx context.Context, base, path string, header http.Header)
 
 // Status is what this package reads of a node's description of itself, which is a cluster.PeerStatus.
 type Status struct {
-	Name          string       `json:"name"`
-	ID            string       `json:"id"`
-	RaftAddr      string       `json:"raft_addr"`
-	HTTPAddr      string       `json:"http_addr"`
-	ClusterID     string       `json:"cluster_id"`
-	LastContactMS int64        `json:"last_contact_ms"`
-	Removed       bool         `json:"removed"`
-	LeaderCheck   *LeaderCheck `json:"leader_check"`
+	Name            string       `json:"name"`
+	ID              string       `json:"id"`
+	RaftAddr        string       `json:"raft_addr"`
+	HTTPAddr        string       `json:"http_addr"`
+	ClusterID       string       `json:"cluster_id"`
+	LastContactMS   int64        `json:"last_contact_ms"`
+	Removed         bool         `json:"removed"`
+	LeaderCheck     *LeaderCheck `json:"leader_check"`
+	Problem         string       `json:"problem"`
+	FormerClusterID string       `json:"former_cluster_id"`
+	FormerID        string       `json:"former_id"`
+	ReplacedBy      string       `json:"replaced_by"`
 
 	LeaderURL string `json:"-"` // "": it knows no leader
 	Document  []byte `json:"-"` // the whole description
@@ -127,6 +134,9 @@ func (c *Client) Status(ctx context.Context, base string) (Status, error) {
 	switch {
 	case err == nil:
 		c.noteLatency(host, time.Since(began))
+		if c.OnStatus != nil {
+			c.OnStatus(base, s)
+		}
 	case ctx.Err() != nil: // the caller has given up, which says nothing about the node
 		return s, err
 	default:

@@ -138,6 +138,10 @@ func (f *findings) memberProblem(m Member, err error) string {
 		m.Name = f.at(urls[0]).status.Name
 	}
 	switch {
+	case f.replacedProblem(m) != "":
+		return m.Name + ": " + f.replacedProblem(m)
+	case len(urls) == 0 && f.otherClusterAt(m) != "":
+		return m.Name + ": " + f.otherClusterAt(m)
 	case errors.Is(err, ErrStaleCopy):
 		return fmt.Sprintf("%s does not answer at its recorded Raft address %s, and %v. Bring back the real %s, or enough other members", m.Name, m.RaftAddr, err, m.Name)
 	case len(urls) > 0:

@@ -890,6 +890,8 @@ export interface components {
             floor_lease?: components["schemas"]["FloorLease"];
             /** @description The cluster no longer has the node that answers, so nothing else here is current. */
             removed?: boolean;
+            /** @description The id of the cluster that a recovery has put in the place of this one. The node that answers has stopped serving. */
+            replaced_by?: string;
             /** @description The limits of each node that answers. */
             limits?: components["schemas"]["Limit"][];
             /** @description Files that a node could not reload. Absent if all nodes that answer use their files as they are on disk. */

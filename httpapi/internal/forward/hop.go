@@ -28,7 +28,7 @@ func relays(h http.Header) bool {
 
 // route is the way to the leader for a node with this status.
 func (f *Forwarder) route(s cluster.Status) peers.Route {
-	if s.Removed {
+	if s.Removed || s.ReplacedBy != "" {
 		return peers.Direct(s.LeaderURL)
 	}
 	return f.monitor.Route(s.LeaderURL)

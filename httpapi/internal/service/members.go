@@ -130,7 +130,7 @@ func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*
 	if err != nil {
 		return r, err
 	}
-	all := &wire.Cluster{ClusterID: own.ClusterID, Term: own.Term, Removed: own.Removed, Nodes: make([]wire.Node, 0, len(members))}
+	all := &wire.Cluster{ClusterID: own.ClusterID, Term: own.Term, Removed: own.Removed, ReplacedBy: own.ReplacedBy, Nodes: make([]wire.Node, 0, len(members))}
 	info, err := m.Node.Read(ctx, true, func(s *fsm.State) {
 		all.ClockMS, all.Floor, all.FloorLease = s.ClockMS(), s.Floor(), nil
 		all.Notes = append(stateNotes(s, time.Now()), diskNotes(members, s.Counts().DataBytes)...)
@@ -138,7 +138,7 @@ func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*
 			all.FloorLease = &wire.FloorLease{Name: l.Name, Token: l.Holders[0].Token, Watermarks: watermarks}
 		}
 	})
-	if err != nil && !own.Removed { // then there is nothing to tell but that
+	if err != nil && !own.Removed && own.ReplacedBy == "" { // then there is nothing to tell but that
 		return r, err
 	}
 	all.Index = info.Index
@@ -158,8 +158,8 @@ func (m *Members) Status(ctx context.Context, c *Caller, stale bool) (r Result[*
 			Healthy: n.Healthy, AppliedIndex: n.AppliedIndex, LastContactMS: document.Milliseconds(n.LastContact), Version: n.Version,
 			Permissions: n.Permissions,
 		})
-		if n.Problem != "" {
-			all.Problems = append(slices.Clip(all.Problems), n.Name+": "+n.Problem)
+		if line := n.Name + ": " + n.Problem; n.Problem != "" && !slices.Contains(all.Problems, line) { // it may also be why there is no leader
+			all.Problems = append(slices.Clip(all.Problems), line)
 		}
 		if n.ID == own.ID {
 			n.Condition = m.withUsages(n.Condition)
