@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"net/http"
 	"os"
@@ -49,6 +50,13 @@ The last table shows each limit for the node where it is fullest.`,
 			if err != nil {
 				return err
 			}
+			if s.ReplacedBy != "" {
+				var notice string
+				s, notice = env.successorStatus(ctx, s)
+				if env.output != outputJSON {
+					fmt.Fprint(env.stdout, notice)
+				}
+			}
 			if s.Removed {
 				var gone string
 				if s, gone = env.stillMembers(ctx, s); gone != "" && env.output != outputJSON {
@@ -90,23 +98,47 @@ func (e *environment) warnOfOwnCertificate() {
 func (e *environment) stillMembers(ctx context.Context, removed *wire.Cluster) (s *wire.Cluster, gone string) {
 	s = removed
 	var urls []string
-	opts, err := e.clientOptions()
-	if err != nil {
-		return s, "" // which the client that brought s would have met
-	}
-	for _, url := range e.endpoints {
-		c, err := client.New([]string{url}, append(opts, client.WithoutRetry(), client.WithLogger(slog.New(slog.DiscardHandler)))...)
-		if err != nil {
-			continue
-		}
-		if got, err := c.Cluster(ctx); err == nil && got.Removed {
+	for url, got := range e.eachStatus(ctx) {
+		if got.Removed {
 			urls = append(urls, url)
-		} else if err == nil && s.Removed {
+		} else if s.Removed {
 			s = got
 		}
-		c.Close()
 	}
 	return s, "REMOVED: " + cmp.Or(strings.Join(urls, ", "), "a node") + " was removed from its cluster. Stop it, or wipe its data directory, and it joins again as a new member."
+}
+
+// successorStatus looks among the endpoints for the cluster that has replaced a node's. If it finds that,
+// it returns its status, and a notice about the old nodes. Otherwise it returns the old node's status.
+func (e *environment) successorStatus(ctx context.Context, old *wire.Cluster) (s *wire.Cluster, notice string) {
+	for _, got := range e.eachStatus(ctx) {
+		if got.ClusterID == old.ReplacedBy && !got.Removed {
+			return got, status.ReplacedNotice(old)
+		}
+	}
+	return old, ""
+}
+
+// eachStatus asks the endpoints one by one, and leaves out those that don't answer.
+func (e *environment) eachStatus(ctx context.Context) iter.Seq2[string, *wire.Cluster] {
+	return func(yield func(string, *wire.Cluster) bool) {
+		opts, err := e.clientOptions()
+		if err != nil {
+			return // the caller's own client would have met it
+		}
+		opts = append(opts, client.WithoutRetry(), client.WithLogger(slog.New(slog.DiscardHandler)))
+		for _, url := range e.endpoints {
+			c, err := client.New([]string{url}, opts...)
+			if err != nil {
+				continue
+			}
+			got, err := c.Cluster(ctx)
+			c.Close()
+			if err == nil && !yield(url, got) {
+				return
+			}
+		}
+	}
 }
 
 // needMember fails if all endpoints that answer were removed. They answer like nodes in an election,

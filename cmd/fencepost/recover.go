@@ -30,7 +30,7 @@ func newRecoverCommand(env *environment) *cobra.Command {
 
 This is the last resort: writes that this node does not have are lost. Before you run it:
 
-  1. Stop all nodes that are left.
+  1. Stop all nodes that are left, and block those that you can't stop.
   2. Choose the one with the newest log ('fencepost debug log' shows the last entry).
   3. Copy its data directory.
 
@@ -105,7 +105,7 @@ func printRecovery(w io.Writer, r *recovery.Report) {
 	fmt.Fprintf(w, "becomes              %s of cluster %s\n", r.ID, r.ClusterID)
 	fmt.Fprintf(w, "recovered to         index %d\n", r.RecoveredTo)
 	if r.Committed < r.RecoveredTo {
-		fmt.Fprintf(w, "surely committed to  index %d; what is behind counts as if it were\n", r.Committed)
+		fmt.Fprintf(w, "surely committed to  index %d; later entries are kept, although they may not have been committed\n", r.Committed)
 	}
 	if r.Ignored > 0 {
 		fmt.Fprintf(w, "left out             %d entries that surely were not committed\n", r.Ignored)
@@ -124,7 +124,15 @@ func printRecovery(w io.Writer, r *recovery.Report) {
 		fmt.Fprintf(w, ", and asked for graces of up to %s", display.Millis(r.LongestGraceMS))
 	}
 	fmt.Fprint(w, ";\nlonger if a lease with a longer TTL was granted in what is lost. Leases of which this\nnode knows are kept from others for that time. Before others use what checks no token\nand was leased in what is lost, wait for it.\n")
+	fmt.Fprint(w, recoveryWarning)
 }
+
+const recoveryWarning = `
+WARNING: starting this node at its usual address can stop a cluster that still works. Its
+former members stop serving when they find it there. Don't rely on that: you must still stop
+or block all old nodes. For a drill, recover a copy, and start it at other addresses, without
+the node's usual configuration: see docs/operations/recovery.md#rehearse-a-recovery.
+`
 
 func printAfterRecovery(w io.Writer, r *recovery.Report, dir string) {
 	fmt.Fprintf(w, "\nRecovered. %s/recovery.json keeps what is said above.\n", strings.TrimSuffix(dir, "/"))

@@ -151,3 +151,28 @@ func TestNoNodeIsRestartedWhileFilesAreGone(t *testing.T) {
 		t.Errorf("systemctl %s", got)
 	}
 }
+
+func TestANodeOfAReplacedClusterIsNotRestarted(t *testing.T) {
+	s := newSite(t, 2)
+	s.push(Options{}, exit.Done)
+	old := s.start("n1")
+	survivor := s.start("n2")
+	poll.Eventually(t, "the cluster has formed", func() bool {
+		out, _ := exec.Command(testtools.Program(t), "cluster", "status", "--config", s.here("admin/fencepost.yaml")).CombinedOutput()
+		return strings.Contains(string(out), "2 of 2 voters are up")
+	})
+	must(0, survivor.Kill())
+	if out, err := exec.Command(testtools.Program(t), "recover", "--data-dir", s.on("n2", "data"), "--yes").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	s.start("n2")
+	poll.Eventually(t, "n1 has stopped", func() bool { return strings.Contains(old.Logs(), "has stopped serving") })
+	config := s.here("nodes/n1/fencepost.yaml")
+	write(config, read(config)+"  max-leases: 5000\n")
+
+	s.push(Options{Restart: true}, exit.Unavailable, "n1: was not restarted: n1 reports that node n1 has stopped serving")
+
+	if got := read(s.on("n1", "systemctl-calls")); got != "" {
+		t.Errorf("systemctl %s", got)
+	}
+}

@@ -65,7 +65,7 @@ func (p *push) restartNodes(ctx context.Context) {
 			continue
 		case stopped == nil:
 			notReady := p.awaitOthers(ctx, n)
-			stopped = cmp.Or(p.checkFiles(ctx), notReady)
+			stopped = cmp.Or(p.checkRestartable(ctx), notReady)
 		}
 		if stopped != nil {
 			n.unitFailure = fmt.Errorf("was not restarted: %w", stopped)
@@ -78,14 +78,15 @@ func (p *push) restartNodes(ctx context.Context) {
 	}
 }
 
-// checkFiles returns an error if a node says that its files are gone: its memory may have the only copy of the data.
-func (p *push) checkFiles(ctx context.Context) error {
+// checkRestartable returns an error if a node says that its files are gone: its memory may have the only copy of the data.
+// It also does if a node's cluster was replaced, which would serve again after the restart.
+func (p *push) checkRestartable(ctx context.Context) error {
 	for _, n := range p.where(func(n *node) bool { return n.running }) {
 		status, _, err := n.askStatus(ctx)
 		if err != nil {
 			status = n.status // its last answer, if any
 		}
-		if status != nil && strings.HasPrefix(status.Problem, "files of its data directory are gone") {
+		if status != nil && (status.ReplacedBy != "" || strings.HasPrefix(status.Problem, "files of its data directory are gone")) {
 			return fmt.Errorf("%s reports that %s", n.Name, status.Problem)
 		}
 	}

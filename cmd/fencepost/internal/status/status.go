@@ -54,6 +54,15 @@ func Print(w io.Writer, s *wire.Cluster) error {
 	return printLimits(w, s)
 }
 
+// ReplacedNotice goes before the status of a cluster, if an endpoint belongs to the one that it has replaced.
+func ReplacedNotice(old *wire.Cluster) string {
+	notice := fmt.Sprintf("REPLACED: some endpoints are nodes of the old cluster %s\n", old.ClusterID)
+	for _, problem := range old.Problems {
+		notice += display.Printable("PROBLEM: "+problem+".") + "\n"
+	}
+	return notice + "\nThe new cluster:\n"
+}
+
 // otherPermissions names the nodes whose permissions are not the leader's. An old file on one node
 // lets in whoever has an old token.
 func otherPermissions(s *wire.Cluster) string {
@@ -94,6 +103,9 @@ func answers(n wire.Node) bool { return n.Healthy || n.AppliedIndex > 0 || n.Las
 
 // Health says how many more nodes may fail, and whether there is a majority.
 func Health(s *wire.Cluster) (text string, quorum bool) {
+	if s.ReplacedBy != "" {
+		return fmt.Sprintf("REPLACED: this node of cluster %s has stopped serving", s.ClusterID), false
+	}
 	if len(s.Nodes) == 0 && len(s.Problems) > 0 {
 		return "STARTING: this node has no cluster yet", false
 	}
