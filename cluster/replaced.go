@@ -78,7 +78,9 @@ func (rp *reporter) isAtFormerAddress(mb *member, url string, answer peers.Statu
 		return false
 	}
 	if rp.caughtUp() {
-		return url == rp.recordedURL(answer.FormerID)
+		if recorded := rp.recordedURL(answer.FormerID); recorded != "" { // a new cluster has none yet
+			return url == recorded
+		}
 	}
 	// After a restart the state has no records, or those of an old snapshot. Raft's configuration has the
 	// member's latest Raft address, and the data directory has the latest URLs, though without ids.
