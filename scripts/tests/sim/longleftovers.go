@@ -13,6 +13,9 @@ import (
 // retention, and a margin for slow clocks.
 const idleBound = managedTTL + retention + 90*time.Second
 
+// recordOverheadBytes is what the data quota counts for each record, beside its texts and its value.
+const recordOverheadBytes = 64
+
 // leftovers waits, without load or faults, until no node has anything but what the promises keep.
 func (l *longRun) leftovers() *check.Verdict {
 	v := &check.Verdict{Name: "P5, P6, P11 an idle cluster keeps only what it has promised"}
@@ -42,17 +45,22 @@ func (l *longRun) leftovers() *check.Verdict {
 // its acquire, and the records of the keys that its own or newer tokens have deleted.
 func (l *longRun) unpromised(s *fsm.State) (all []string) {
 	got := s.Counts()
-	want := fsm.Counts{Keys: got.Keys, Records: got.Keys, DataBytes: got.DataBytes}
+	records, _ := s.Keys("", "", got.Keys+1)
+	want := fsm.Counts{Keys: len(records)}
 	if l.held != nil {
 		want.Leases = 1
 		want.Held = 1
 		want.Requests = 1
-		want.Records += l.keptRecords(s)
+		records = append(records, l.keptRecords(s)...)
 		for _, key := range l.held.deleted {
 			if _, ok := s.Key(key); !ok {
 				all = append(all, "has lost the record of "+key)
 			}
 		}
+	}
+	want.Records = len(records)
+	for _, k := range records {
+		want.DataBytes += uint64(len(k.Key)+len(k.Value)+len(k.ContentType)+len(k.Lease)) + recordOverheadBytes
 	}
 	if got != want {
 		all = append(all, fmt.Sprintf("has %+v, want %+v", got, want))
@@ -60,13 +68,13 @@ func (l *longRun) unpromised(s *fsm.State) (all []string) {
 	return all
 }
 
-// keptRecords counts the deleted keys whose record the held lease justifies: by their watermark, or
+// keptRecords returns the deleted keys whose record the held lease justifies: by their watermark, or
 // because an admin has deleted them under a newer token of their owner (P16).
-func (l *longRun) keptRecords(s *fsm.State) (n int) {
+func (l *longRun) keptRecords(s *fsm.State) (kept []*fsm.Key) {
 	for key := range l.log.writtenKeys() {
 		if k, ok := s.Key(key); ok && !k.Present && (k.Watermark >= l.held.token || k.Lease == managedLease) {
-			n++
+			kept = append(kept, k)
 		}
 	}
-	return n
+	return kept
 }
