@@ -162,7 +162,7 @@ func passStream(w http.ResponseWriter, q *Request, resp *http.Response) error {
 
 func notForwarded(unknown bool) error {
 	if unknown {
-		return problem.New(wire.CodeOutcomeUnknown, "the connection to the leader broke: repeat it with the same Idempotency-Key to learn what became of it")
+		return problem.New(wire.CodeOutcomeUnknown, "the connection to the leader broke, so the change may have been applied")
 	}
 	return problem.New(wire.CodeNoLeader, errUnreached.Error())
 }

@@ -50,7 +50,7 @@ func Of(err error, mutation bool) error {
 	unknown := errors.Is(err, cluster.ErrOutcomeUnknown) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 	switch {
 	case unknown && mutation:
-		return New(wire.CodeOutcomeUnknown, "repeat it with the same Idempotency-Key to learn what became of it")
+		return New(wire.CodeOutcomeUnknown, "the change may have been applied") // a client's user can't follow advice about the key
 	case unknown:
 		return New(wire.CodeOverloaded, "the read did not end in time")
 	case errors.As(err, &older):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"fencepost/httpapi/wire"
@@ -19,6 +20,13 @@ func TestP10_OnlyAMutationIsUnknown(t *testing.T) {
 	}
 	if other := errors.New("other"); Of(other, true) != other {
 		t.Error("an unforeseen error has got a code")
+	}
+}
+
+// The clients quote the detail to users who have never seen the key.
+func TestAnUnknownOutcomeGivesNoAdviceAboutTheKey(t *testing.T) {
+	if text := Of(context.Canceled, true).Error(); strings.Contains(text, "Key") {
+		t.Errorf("got %q", text)
 	}
 }
 

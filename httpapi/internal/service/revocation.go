@@ -173,5 +173,5 @@ func (w *Wait) Explain(err error) error {
 		return err
 	}
 	w.caller.auditRefusal(lapsed.Detail)
-	return problem.New(wire.CodeOutcomeUnknown, lapsed.Detail+", and repeat the request with the same Idempotency-Key")
+	return problem.New(wire.CodeOutcomeUnknown, lapsed.Detail+". The acquire may still have its place, or the lease")
 }
