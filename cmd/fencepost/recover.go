@@ -136,6 +136,7 @@ the node's usual configuration: see docs/operations/recovery.md#rehearse-a-recov
 
 func printAfterRecovery(w io.Writer, r *recovery.Report, dir string) {
 	fmt.Fprintf(w, "\nRecovered. %s/recovery.json keeps what is said above.\n", strings.TrimSuffix(dir, "/"))
+	fmt.Fprintln(w, "For a drill or a backup of a copy, skip these steps: they replace the real cluster.")
 	fmt.Fprintf(w, "1. Start %s as before. It is a cluster of one.\n", r.Node)
 	others := cmp.Or(strings.Join(r.Others, " and "), "the former nodes")
 	fmt.Fprintf(w, "2. Wipe the data directories of %s before you start them: they join as new members.\n", others)

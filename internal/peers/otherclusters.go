@@ -33,11 +33,11 @@ func (f *findings) otherClusterAt(m Member) string {
 	return ""
 }
 
-// replacedProblem is what a member says that has stopped, because this cluster was replaced; "": it has not.
+// replacedProblem quotes a member that has stopped, because this cluster was replaced; "": it has not.
 func (f *findings) replacedProblem(m Member) string {
 	for c, r := range f.results {
 		if c.kind == askStatus && r.ok() && r.status.ID == m.ID && r.status.ReplacedBy != "" {
-			return r.status.Problem
+			return r.status.Name + ": " + r.status.Problem
 		}
 	}
 	return ""

@@ -139,7 +139,7 @@ func (f *findings) memberProblem(m Member, err error) string {
 	}
 	switch {
 	case f.replacedProblem(m) != "":
-		return m.Name + ": " + f.replacedProblem(m)
+		return f.replacedProblem(m)
 	case len(urls) == 0 && f.otherClusterAt(m) != "":
 		return m.Name + ": " + f.otherClusterAt(m)
 	case errors.Is(err, ErrStaleCopy):

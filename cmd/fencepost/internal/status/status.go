@@ -19,7 +19,7 @@ func Print(w io.Writer, s *wire.Cluster) error {
 	for _, line := range slices.Concat(statusWarnings(s), absentHints(s)) {
 		fmt.Fprintln(w, display.Printable(line))
 	}
-	if len(s.Nodes) == 0 {
+	if len(s.Nodes) == 0 || s.ReplacedBy != "" { // its index of 0 would suggest that it has no data
 		return nil
 	}
 	fmt.Fprintf(w, "cluster %s, leader %s, term %d, index %d, floor %d\n\n", s.ClusterID, cmp.Or(s.Leader, "none"), s.Term, s.Index, s.Floor)
