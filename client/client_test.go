@@ -394,7 +394,7 @@ func TestRequests(t *testing.T) {
 			return err
 		}, `POST /v1/leases/a/renew token= guard= lease= match= none= body={"token":7,"ttl_ms":2}`},
 	} {
-		n := newNode(t, ok(`{"key":"k","version":9,"watermark":5,"name":"a","token":7,"ttl_ms":2,"leases":[],"next":""}`))
+		n := newNode(t, ok(`{"key":"k","name":"a","leases":[]}`))
 		if err := tt.do(t.Context(), newClient(t, []string{n.URL}, WithBearerToken("s3cret"))); err != nil {
 			t.Errorf("%s: %v", tt.want, err)
 			continue

@@ -21,6 +21,8 @@ var foreignBodies = map[string]string{
 	"an empty object": "{}",
 	"our names":       `{"name":"gateway","key":"k","token":7,"count":0,"results":[],"keys":[],"nodes":[]}`,
 	"names as values": `{"status":["released","cancelled","held","leader","joined","removed","recorded"],"version":2}`,
+	"only a name":     `{"name":"gateway"}`,
+	"a release":       `{"name":"gateway","version":"1.2.0"}`,
 	"another type":    `{"next":"page2","released":"2026-01-01"}`,
 }
 
@@ -109,6 +111,32 @@ func callBehind(t *testing.T, kind kindOfCall, f fault, faulty ...string) (*netw
 	c, network := connect(t, nodes)
 	network.set(f, faulty...)
 	return network, kind.do(within(t, 3*time.Second), c, w)
+}
+
+func TestAFakeNodeMayLeaveFieldsOut(t *testing.T) {
+	answers := map[string]string{
+		"grant":          `{"token":7}`,
+		"renew":          `{"expires_in_ms":10000}`,
+		"put":            `{"version":8}`,
+		"delete":         `{"deleted":true}`,
+		"txn":            `{"version":8,"results":null}`,
+		"get":            `{"value_base64":"aGk=","version":3}`,
+		"list no keys":   `{"keys":[]}`,
+		"list no leases": `{"leases":[]}`,
+		"cluster":        `{"leader":"n1","nodes":[]}`,
+		"fence":          `{"token":7,"key":"k","version":7,"released":true}`,
+	}
+	for _, kind := range kindsOfCall() {
+		body, ok := answers[kind.name]
+		if !ok {
+			continue
+		}
+		bubble.Test(t, func(t *testing.T) {
+			if _, err := callBehind(t, kind, saysOK(body), "n1", "n2", "n3"); err != nil {
+				t.Errorf("%s gets %s: %v", kind.name, body, err)
+			}
+		})
+	}
 }
 
 func TestEveryCallMovesOnFromA200ThatIsNotANodes(t *testing.T) {

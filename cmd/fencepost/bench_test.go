@@ -21,7 +21,7 @@ func TestBenchPrintsItsCells(t *testing.T) {
 		case strings.HasSuffix(r.URL.Path, "/renew"):
 			problemAnswer(wire.Problem{Code: wire.CodeOverloaded})(w, r)
 		default:
-			jsonAnswer(map[string]any{"token": 7, "ttl_ms": 10000, "key": "k", "watermark": 7, "version": 7, "deleted": true, "released": true})(w, r) // will do for all calls
+			jsonAnswer(map[string]any{"token": 7, "version": 7, "deleted": true, "released": true})(w, r) // will do for all calls
 		}
 	}))
 	leader = n.Listener.Addr().String()

@@ -88,7 +88,7 @@ class KeyPages:
 
     async def next(self) -> list[KeyInfo]:
         query = urllib.parse.urlencode({name: value for name, value in self._query.items() if value})
-        page = await get_document(self._nodes, "/v1/kv?" + query, lambda answer: "keys" in answer and "next" in answer) or {}
+        page = await get_document(self._nodes, "/v1/kv?" + query, lambda answer: "keys" in answer and ("next" in answer or len(answer) == 1)) or {}
         self._query["after"] = page.get("next", "")
         self.more = bool(self._query["after"])
         return [self._key(found) for found in page.get("keys") or ()]

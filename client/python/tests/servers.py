@@ -115,7 +115,7 @@ class Node:
                 self.rfile.read(int(self.headers.get("Content-Length", 0)))
                 verb = self.path.split("/")[-1]
                 node.asked.append(verb)
-                well = {"token": 7, "expires_in_ms": 10_000, "released": True, "cancelled": True, "version": 8, "watermark": 7}
+                well = {"token": 7, "expires_in_ms": 10_000, "released": True, "cancelled": True, "version": 8}
                 status, text = answer(verb) or (200, json.dumps(well))
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(text)))

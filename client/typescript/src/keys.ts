@@ -63,7 +63,7 @@ export async function* list(cluster: Cluster, options: ListOptions): AsyncGenera
     if (after) query.set("after", wellFormed(after));
     if (values) query.set("values", "true");
     const call = { method: "GET", path: `/v1/kv?${query.toString()}`, what: "list keys", key: null } as const;
-    const expect = (answer: object): boolean => "keys" in answer && "next" in answer;
+    const expect = (answer: object): boolean => "keys" in answer && ("next" in answer || Object.keys(answer).length === 1);
     const page = (await cluster.call<Schemas["Keys"]>({ ...call, expect, signals: [signal] })).document;
     for (const { value_base64, ...info } of page.keys) {
       signal?.throwIfAborted();
@@ -113,7 +113,8 @@ function transaction(request: Schemas["TxnRequest"]): Call<Schemas["Txn"]> {
   return {
     ...post("/v1/txn", request),
     what: "transaction",
-    expect: ({ version, results }) => typeof version === "number" && !!results?.length,
+    expect: ({ version, results, ...others }) =>
+      typeof version === "number" && results !== undefined && (!!results?.length || Object.keys(others).length === 0),
   };
 }
 

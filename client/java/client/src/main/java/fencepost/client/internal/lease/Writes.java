@@ -89,9 +89,12 @@ public final class Writes {
 
     private static long transaction(Cluster cluster, Map<String, Object> document, List<HeldLease> leases) {
         Request request = Request.post("/v1/txn", document);
-        Call call = cluster.change("transaction", request, Cluster.newKey(),
-                answer -> answer.number("version") > 0 && !answer.list("results").isEmpty());
+        Call call = cluster.change("transaction", request, Cluster.newKey(), Writes::isTransaction);
         return send(call, leases).number("version");
+    }
+
+    private static boolean isTransaction(Document answer) {
+        return answer.has("results") && answer.number("version") > 0 && (!answer.list("results").isEmpty() || answer.fields().size() == 2);
     }
 
     private static Document send(Call call, List<HeldLease> leases) {

@@ -37,7 +37,7 @@ public final class Reads {
         String after = "";
         do {
             Request request = Request.of("GET", after.isEmpty() ? path : path + "&after=" + Names.escape(after));
-            Document page = cluster.read("list keys", request, answer -> answer.has("keys") && answer.has("next")).run().document();
+            Document page = cluster.read("list keys", request, Reads::isPage).run().document();
             page.objects("keys").forEach(key -> keys.add(keyInfo(key)));
             after = page.text("next");
         } while (!after.isEmpty());
@@ -51,8 +51,13 @@ public final class Reads {
                 lease.number("queue_length"), lease.number("last_token")));
     }
 
+    private static boolean isPage(Document answer) {
+        return answer.has("keys") && (answer.has("next") || answer.fields().size() == 1);
+    }
+
     public static ClusterStatus status(Cluster cluster, long timeoutMs) {
-        Call call = cluster.read("get the cluster's status", Request.of("GET", "/v1/cluster"), "cluster_id");
+        Call call = cluster.read("get the cluster's status", Request.of("GET", "/v1/cluster"),
+                answer -> answer.has("cluster_id") || answer.has("nodes") && answer.has("leader"));
         Stopwatch began = Stopwatch.start();
         // The patience ends first, so that the error has the cause, unless an attempt is hanging just then.
         call.patience(timeoutMs / 2).stopWhen(() -> began.elapsedMs() < timeoutMs
