@@ -24,8 +24,11 @@ const (
 	// ConnUnits may be in flight on one connection, and NodeUnits on all together. Beyond that, a
 	// connection is not read. But each is read up to its even share of NodeUnits, and for one operation
 	// at least, so that none keeps out the others.
+	//
+	// Each operation has a goroutine, whose stack the collector scans, so a greater NodeUnits slows a flooded node.
+	// With a lower one, callers of distant nodes time out in their sockets, where they would have got a refusal.
 	ConnUnits = wire.MaxStreamUnits
-	NodeUnits = 8192
+	NodeUnits = 4096
 	// MaxStarting is how many lines of all connections are being parsed, or have a worker that has not run
 	// yet. Go's scheduler serves goroutines in turn, so each of these delays Raft's heartbeats. The
 	// other operations in flight are parked, or have been admitted.
