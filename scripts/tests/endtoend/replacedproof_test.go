@@ -78,6 +78,9 @@ func TestADrillAtOtherAddressesStopsNobody(t *testing.T) {
 			case "the node's Raft address":
 				drill.Flags = append(drill.Flags, "--advertise-raft", original.Raft)
 			}
+			if advertises != "the node's Raft address" { // these need no stored URLs to be told from the node
+				forgetMembers(t, c.Nodes[0])
+			}
 			for _, n := range c.Nodes {
 				n.SetPeers(append(c.URLs(), drill.URL()))
 			}
