@@ -214,6 +214,7 @@ type HistoryGap = wire.Gap
 //     watermarks
 //   - FloorLease *[FloorLease]: the lease that keeps Floor from rising, if any
 //   - Removed bool: the answering node is no longer a member, so the other fields are out of date
+//   - ReplacedBy string: the cluster that a recovery has put in the place of this one, whose node no longer serves
 //   - Limits []NodeLimit: how close the nodes are to their limits
 //   - RejectedFiles []RejectedFile: configuration that nodes could not reload
 //   - Problems []string: what is wrong and what to do, for people
