@@ -113,6 +113,7 @@ func TestADrillAtAFormerAddressStopsNobody(t *testing.T) {
 	c.Terminate(c.Nodes...)
 	drill, drillCluster := addDrill(c, moved)
 	drill.HTTP, moved.HTTP = moved.HTTP, drill.HTTP
+	drill.Flags = append(drill.Flags, "--advertise-raft", moved.Raft)
 	for _, n := range c.Nodes {
 		n.Flags = append(n.Flags, "--snapshot-entries", "100000")
 	}

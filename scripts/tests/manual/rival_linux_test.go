@@ -65,6 +65,9 @@ func TestPastedCommandsStopAtARefusal(t *testing.T) {
 				continue
 			}
 			name := strings.Join(found[1:], "")
+			if strings.HasPrefix(name, "-") {
+				continue // a loop over names from a file, whose own test has a rival
+			}
 			if rivals[name] == 0 {
 				rivals[name] = api.Acquire(name, time.Hour)
 			}
