@@ -182,13 +182,13 @@ func TestLocksOfTwoVersionsShareALateJob(t *testing.T) {
 		c.wantJob(v, `shared +failed`)
 
 		succeed(v)
-		c.wantLateAt(false)
+		c.wantLateAt(v.has(v090))
 		wantSkip(current)
 		succeed(current)
 		awaitLate()
 		mustFail(t, lock(v, "1s", "false"), 1, "")
 		c.wantJob(current, `shared +failed`)
-		c.wantLateAt(false) // a release keeps only the fields that it knows
+		c.wantLateAt(v.has(v090)) // a release keeps only the fields that it knows
 		succeed(current)
 		c.wantLateAt(true)
 	})
