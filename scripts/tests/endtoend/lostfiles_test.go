@@ -145,12 +145,9 @@ func TestNodesWhoseFilesAreGoneSaySoAndGiveABackup(t *testing.T) {
 	wantRestores(t, backup, "k", "only in memory")
 }
 
-func TestTruncatedFilesCountAsGone(t *testing.T) {
-	t.Parallel()
-	c := startCompacting(t)
-	token := c.API.Acquire("job", time.Hour)
-	cutLogs(c, token, c.Nodes...)
-	truncate := func(n *nodes.Node, pattern string) {
+func truncateFiles(t *testing.T, n *nodes.Node) {
+	t.Helper()
+	for _, pattern := range []string{"raft.journal*", "snapshots/*/state.bin"} {
 		paths, _ := filepath.Glob(filepath.Join(n.Dir, pattern))
 		for _, path := range paths {
 			if err := os.Truncate(path, 0); err != nil {
@@ -158,20 +155,64 @@ func TestTruncatedFilesCountAsGone(t *testing.T) {
 			}
 		}
 	}
+}
 
-	for _, n := range c.Nodes {
-		truncate(n, "raft.journal*")
-		truncate(n, "snapshots/*/state.bin")
+func downloadBackup(t *testing.T, n *nodes.Node) (path string) {
+	t.Helper()
+	download := n.Do("GET", "/v1/snapshot?consistency=stale", "")
+	nodes.Expect(t, "backup", download, 200, "", "")
+	path = filepath.Join(t.TempDir(), "backup")
+	if err := os.WriteFile(path, download.Raw, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// The leader keeps its files, or it would exit as in the next test.
+func TestTruncatedFilesCountAsGone(t *testing.T) {
+	t.Parallel()
+	c := startCompacting(t)
+	token := c.API.Acquire("job", time.Hour)
+	cutLogs(c, token, c.Nodes...)
+	followers := c.Followers()
+
+	for _, n := range followers {
+		truncateFiles(t, n)
 	}
 	fillJournalFiles(c, token, 2)
-	nodes.Expect(t, "write", c.API.Put("k", token, "only in memory"), 200, "", "")
 
-	for _, n := range c.Nodes {
+	for _, n := range followers {
 		awaitStatus(c, "", "ATTENTION: 3 of 3", n.Name+": "+filesAreGone+" (raft.journal*, the newest snapshot)")
 	}
-	backup := filepath.Join(t.TempDir(), "backup")
-	cli.JSON(t, new(backupInfo), "snapshot", "save", backup, "--endpoints", c.Endpoints())
-	wantRestores(t, backup, "k", "only in memory")
+}
+
+// A leader's Raft reads the oldest entry every ten seconds. The last node has no quorum, so it never leads.
+func TestLeadersWithTruncatedFilesExitAndTheLastNodeGivesABackup(t *testing.T) {
+	t.Parallel()
+	c := nodes.Start(t, nodes.Config{Program: testtools.Program(t), Flags: nodes.StableFlags()})
+	token := c.API.Acquire("job", time.Hour)
+	fillJournalFiles(c, token, 1) // the oldest entry leaves the memory
+	nodes.Expect(t, "write", c.API.Put("k", token, "only in memory"), 200, "", "")
+	for _, n := range c.Nodes {
+		c.API.AwaitKey(n, "k", "only in memory")
+		n.AllowExit()
+	}
+
+	for _, n := range c.Nodes {
+		truncateFiles(t, n)
+	}
+
+	var running []*nodes.Node
+	poll.Eventually(t, "two nodes have exited", func() bool {
+		running = slices.DeleteFunc(slices.Clone(c.Nodes), func(n *nodes.Node) bool { return !n.Running() })
+		return len(running) == 1
+	})
+	for _, n := range c.Nodes {
+		if n != running[0] && !strings.Contains(n.Logs(), "the log cannot be read") {
+			t.Errorf("%s has exited for another reason:\n%s", n.Name, n.LogTail())
+		}
+	}
+	wantRestores(t, downloadBackup(t, running[0]), "k", "only in memory")
 }
 
 // Under systemd or in a container, a node may not be allowed to make its directory again.
@@ -196,13 +237,7 @@ func TestANodeThatCanMakeNoFileKeepsItsMemory(t *testing.T) {
 		_, out, _ := cli.Run(t, "", "cluster", "status", "--endpoints", n.URL())
 		return strings.Contains(out, filesAreGone)
 	})
-	download := n.Do("GET", "/v1/snapshot?consistency=stale", "")
-	nodes.Expect(t, "backup", download, 200, "", "")
-	backup := filepath.Join(t.TempDir(), "backup")
-	if err := os.WriteFile(backup, download.Raw, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	wantRestores(t, backup, "k", "only in memory")
+	wantRestores(t, downloadBackup(t, n), "k", "only in memory")
 }
 
 // These are the runbook's steps.
