@@ -38,7 +38,9 @@ func foreignEndpoint(do faultproxy.Action) func(*scene) {
 			bad.Landed(s)
 		}
 		a := s.connect().needs("lease", "list")
-		name, key, from := s.name("job"), s.name("k"), s.index()
+		name := s.name("job")
+		key := s.name("k")
+		from := s.index()
 		var lease *call
 		meets(acquires, func() {
 			lease = a.ask(name, time.Hour, forever)
