@@ -120,7 +120,7 @@ func TestAFakeNodeMayLeaveFieldsOut(t *testing.T) {
 		"put":            `{"version":8}`,
 		"delete":         `{"deleted":true}`,
 		"txn":            `{"version":8,"results":null}`,
-		"get":            `{"value_base64":"aGk=","version":3}`,
+		"get":            `{"value_base64":"aGk=","name":"k"}`,
 		"list no keys":   `{"keys":[]}`,
 		"list no leases": `{"leases":[]}`,
 		"cluster":        `{"leader":"n1","nodes":[]}`,

@@ -52,7 +52,7 @@ func isComplete(document any, body []byte) bool {
 	case *wire.Leases:
 		return len(d.Leases) > 0 && d.Leases[0].LastToken > 0 || hasFields(body, "leases", "next")
 	case *wire.Key:
-		return d.Key != "" && (d.Version > 0 || d.ValueBase64 != nil)
+		return d.Key != "" && d.Version > 0 || d.ValueBase64 != nil
 	case *wire.Keys:
 		return len(d.Keys) > 0 && d.Keys[0].Key != "" || hasFields(body, "keys", "next")
 	case *wire.Put:

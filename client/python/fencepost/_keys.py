@@ -66,10 +66,20 @@ async def get_document(nodes: Nodes, path: str, expect: Expect) -> Mapping[str, 
         raise
 
 
-def _is_key(answer: Mapping[str, Any]) -> bool:
-    """Other JSON has a version, too. A test's fake node may send no more than that, or one answer for all calls."""
+def _is_ours(answer: Mapping[str, Any], *fields: str) -> bool:
+    """Whether an answer has an uncommon name of the API, or only these fields. A test's fake node may leave some out."""
     uncommon = answer.keys() & {"watermark", "value_base64", "expires_in_ms"}
-    return isinstance(answer.get("version"), int) and (bool(uncommon) or answer.keys() <= {"key", "version", "token", "lease"})
+    return bool(uncommon) or answer.keys() <= set(fields)
+
+
+def _is_key(answer: Mapping[str, Any]) -> bool:
+    return isinstance(answer.get("version"), int) and _is_ours(answer, "key", "version", "token", "lease", "content_type")
+
+
+def is_page(answer: Mapping[str, Any]) -> bool:
+    keys = answer.get("keys")
+    has_key = isinstance(keys, list) and any(isinstance(found, dict) and "key" in found for found in keys)
+    return "keys" in answer and ("next" in answer or has_key or _is_ours(answer, "keys"))
 
 
 async def read(nodes: Nodes, key: str) -> Entry | None:
@@ -89,7 +99,8 @@ def delete(token: int, key: str, if_version: int | None) -> Request:
 
 
 def _is_txn(answer: Mapping[str, Any]) -> bool:
-    return "results" in answer and isinstance(answer.get("version"), int) and (bool(answer["results"]) or len(answer) == 2)
+    complete = isinstance(answer.get("version"), int) and bool(answer.get("results"))
+    return "results" in answer and (complete or _is_ours(answer, "version", "results"))
 
 
 def txn(token: int, ops: Sequence[Op]) -> Request:

@@ -10,7 +10,7 @@ from typing import Any
 
 from ._arguments import path_of
 from ._cluster.nodes import Nodes
-from ._keys import get_document
+from ._keys import get_document, is_page
 
 _PAGE_SIZE = 1000  # the most that a node allows
 
@@ -88,7 +88,7 @@ class KeyPages:
 
     async def next(self) -> list[KeyInfo]:
         query = urllib.parse.urlencode({name: value for name, value in self._query.items() if value})
-        page = await get_document(self._nodes, "/v1/kv?" + query, lambda answer: "keys" in answer and ("next" in answer or len(answer) == 1)) or {}
+        page = await get_document(self._nodes, "/v1/kv?" + query, is_page) or {}
         self._query["after"] = page.get("next", "")
         self.more = bool(self._query["after"])
         return [self._key(found) for found in page.get("keys") or ()]

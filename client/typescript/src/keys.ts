@@ -1,6 +1,6 @@
 import { type Call, type Cluster, post } from "./cluster.js";
 import { refusedAs } from "./errors.js";
-import { escape, type Schemas, wellFormed } from "./wire.js";
+import { escape, isOurs, type Schemas, wellFormed } from "./wire.js";
 
 /** Bytes, or text that is stored as UTF-8. */
 export type Value = Uint8Array | string;
@@ -63,8 +63,7 @@ export async function* list(cluster: Cluster, options: ListOptions): AsyncGenera
     if (after) query.set("after", wellFormed(after));
     if (values) query.set("values", "true");
     const call = { method: "GET", path: `/v1/kv?${query.toString()}`, what: "list keys", key: null } as const;
-    const expect = (answer: object): boolean => "keys" in answer && ("next" in answer || Object.keys(answer).length === 1);
-    const page = (await cluster.call<Schemas["Keys"]>({ ...call, expect, signals: [signal] })).document;
+    const page = (await cluster.call<Schemas["Keys"]>({ ...call, expect: isPage, signals: [signal] })).document;
     for (const { value_base64, ...info } of page.keys) {
       signal?.throwIfAborted();
       yield values ? { ...info, value: Buffer.from(value_base64 ?? "", "base64") } : info;
@@ -110,12 +109,17 @@ export function sharedTxnCall(operations: readonly (Operation & { lease?: Writer
 }
 
 function transaction(request: Schemas["TxnRequest"]): Call<Schemas["Txn"]> {
-  return {
-    ...post("/v1/txn", request),
-    what: "transaction",
-    expect: ({ version, results, ...others }) =>
-      typeof version === "number" && results !== undefined && (!!results?.length || Object.keys(others).length === 0),
-  };
+  return { ...post("/v1/txn", request), what: "transaction", expect: isTransaction };
+}
+
+function isTransaction(answer: Partial<Schemas["Txn"]>): boolean {
+  const complete = typeof answer.version === "number" && !!answer.results?.length;
+  return "results" in answer && (complete || isOurs(answer, ["version", "results"]));
+}
+
+function isPage(answer: Partial<Schemas["Keys"]>): boolean {
+  const hasKey = answer.keys?.[0]?.key !== undefined;
+  return "keys" in answer && ("next" in answer || hasKey || isOurs(answer, ["keys"]));
 }
 
 function txnOp(o: Operation): Schemas["TxnOp"] {

@@ -12,6 +12,12 @@ export type TxnResult = Schemas["Txn"];
 /** What tells a document from other JSON: a field with an uncommon name, or a test. */
 export type Expect<T> = keyof T | ((document: Partial<T>) => boolean);
 
+/** Whether an answer has an uncommon name of the API, or only these fields. A test's fake node may leave some out. */
+export function isOurs(answer: object, fields: readonly string[]): boolean {
+  const uncommon = ["watermark", "value_base64", "expires_in_ms"].some((name) => name in answer);
+  return uncommon || Object.keys(answer).every((name) => fields.includes(name));
+}
+
 /** Parses a JSON object. The result is undefined for anything else, and if the object is not as expected. */
 export function parse<T extends object>(text: Buffer | string, expect: Expect<T>): T | undefined {
   try {

@@ -94,6 +94,7 @@ func cases() []testCase {
 		{"C2 a page at every endpoint", onlyForeignEndpoints(maintenancePage)},
 		{"C2 an empty body at every endpoint", onlyForeignEndpoints(emptySuccess)},
 		{"C2 other JSON at every endpoint", onlyForeignEndpoints(lookalike)},
+		{"C2 a fake node leaves fields out", fakeNode},
 		{"C2 a proxy strips our headers", strippedHeaders},
 		{"C2 an ingress loses its route", ingressLosesItsRoute},
 		{"C2 an ingress that never had a route", ingressThatNeverHadARoute},

@@ -106,6 +106,28 @@ func onlyForeignEndpoints(do faultproxy.Action) func(*scene) {
 	}
 }
 
+// fakeNode checks answers that a user's test may send in place of a node's.
+func fakeNode(s *scene) {
+	const forAllCalls = `{"token":7,"expires_in_ms":10000,"released":true,"version":8,"watermark":7,"results":[],"keys":[]}`
+	a := s.connect(impatient()).needs("list")
+	lease := a.hold(s.name("job"), time.Hour)
+	answered := func(match faultproxy.Match, body string, send func() *call) {
+		fake := s.proxy.Inject(match, func(x *exchange) { replyOK(x, "application/json", body) })
+		defer fake.Remove()
+		send().want("ok")
+		fake.Landed(s)
+	}
+	for _, body := range []string{forAllCalls, `{"results":[{"op":"put","key":"k","version":8}]}`} {
+		answered(txns, body, func() *call {
+			return lease.about("txn", fields{"ops": []client.TxnOp{client.PutOp(s.name("k"), []byte("v"))}})
+		})
+	}
+	for _, body := range []string{forAllCalls, `{"keys":[]}`, `{"keys":[],"next":null}`, `{"keys":[{"key":"k","version":8,"token":7,"size":1}],"count":1}`} {
+		answered(faultproxy.PathEndsWith("/v1/kv"), body, func() *call { return a.send("list", fields{"prefix": "k"}) })
+	}
+	lease.finish()
+}
+
 // A node's answer counts without our headers, and with any value in it.
 func strippedHeaders(s *scene) {
 	stripped := s.proxy.Inject(func(x *exchange) bool { return !watches(x) }, func(x *exchange) {

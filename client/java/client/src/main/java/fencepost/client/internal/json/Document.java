@@ -31,6 +31,12 @@ public record Document(Map<?, ?> fields) {
         return fields.get(name) != null;
     }
 
+    /** Whether it has an uncommon name of the API, or only these fields. A test's fake node may leave some out. */
+    public boolean isOurs(String... names) {
+        boolean uncommon = has("watermark") || has("value_base64") || has("expires_in_ms");
+        return uncommon || List.of(names).containsAll(fields.keySet());
+    }
+
     public String text(String name) {
         return fields.get(name) instanceof String text ? text : "";
     }

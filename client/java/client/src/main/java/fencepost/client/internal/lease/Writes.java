@@ -94,7 +94,8 @@ public final class Writes {
     }
 
     private static boolean isTransaction(Document answer) {
-        return answer.has("results") && answer.number("version") > 0 && (!answer.list("results").isEmpty() || answer.fields().size() == 2);
+        boolean complete = answer.number("version") > 0 && !answer.list("results").isEmpty();
+        return answer.has("results") && (complete || answer.isOurs("version", "results"));
     }
 
     private static Document send(Call call, List<HeldLease> leases) {

@@ -52,12 +52,17 @@ public final class Reads {
     }
 
     private static boolean isPage(Document answer) {
-        return answer.has("keys") && (answer.has("next") || answer.fields().size() == 1);
+        boolean hasKey = answer.objects("keys").stream().anyMatch(key -> key.has("key"));
+        return answer.has("keys") && (answer.has("next") || hasKey || answer.isOurs("keys", "next"));
+    }
+
+    private static boolean isStatus(Document answer) {
+        boolean abridged = answer.has("leader") || answer.isOurs("nodes", "term", "index", "clock_ms", "floor");
+        return answer.has("cluster_id") || answer.has("nodes") && abridged;
     }
 
     public static ClusterStatus status(Cluster cluster, long timeoutMs) {
-        Call call = cluster.read("get the cluster's status", Request.of("GET", "/v1/cluster"),
-                answer -> answer.has("cluster_id") || answer.has("nodes") && answer.has("leader"));
+        Call call = cluster.read("get the cluster's status", Request.of("GET", "/v1/cluster"), Reads::isStatus);
         Stopwatch began = Stopwatch.start();
         // The patience ends first, so that the error has the cause, unless an attempt is hanging just then.
         call.patience(timeoutMs / 2).stopWhen(() -> began.elapsedMs() < timeoutMs
