@@ -41,8 +41,9 @@ var (
 	v070    = &version{name: "9af102d", commit: "9af102d0386c948348b97713369704b934c26e47", logFormat: 4}
 	v080    = &version{name: "97f872a", commit: "97f872ad0d80e3f96e81bca72f86ef737a83fda0", logFormat: 4}
 	v090    = &version{name: "7555699", commit: "755569972fb132a720028f6166be28efbbb2f7f8", logFormat: 4}
+	v0100   = &version{name: "9d19616", commit: "9d196166dd367bdb7f1acc01e3e266795c2bd6e3", logFormat: 4}
 	// releases are upgraded node by node. The oldest comes first.
-	releases = []*version{v010, v020, v030, v040, v050, v060, v070, v080, v090}
+	releases = []*version{v010, v020, v030, v040, v050, v060, v070, v080, v090, v0100}
 	older    = append([]*version{format1}, releases...)
 	current  = &version{name: "current"}
 )

@@ -43,6 +43,7 @@ var chartReleases = []chartRelease{
 	{"0.7.0", "0.7.0", "9af102d0386c948348b97713369704b934c26e47"},
 	{"0.8.0", "0.8.0", "97f872ad0d80e3f96e81bca72f86ef737a83fda0"},
 	{"0.9.0", "0.9.0", "755569972fb132a720028f6166be28efbbb2f7f8"},
+	{"0.10.0", "0.10.0", "9d196166dd367bdb7f1acc01e3e266795c2bd6e3"},
 }
 
 // scenario names the upgrade from this release, and its namespace.
