@@ -90,7 +90,7 @@ func Open(cfg Config) (*Node, error) {
 		dir.Close()
 		return nil, err
 	}
-	n.identity.formerClusterID, n.identity.formerID = recoveredFrom(dir, n.identity.id)
+	n.identity.formerClusterID, n.identity.formerID = recoveredFrom(dir, n.identity.id, n.cfg.Logger)
 	record := n.machine.History.Open(n.identity.id.ClusterID == "")
 	n.wg.Go(func() { record(n.life.closed) })
 	n.start()
@@ -150,7 +150,7 @@ func newNode(settings Config, network http.RoundTripper) *Node {
 	n.report.rule = n.rule
 	n.locator = newLocator(cfg, life, n.copies)
 	n.peers = peerAPI{peers.NewClient(network, cfg.HTTPTLS, cfg.SignRequest, cfg.peerTimeout())}
-	n.peers.OnStatus = n.report.noteAnswer
+	n.peers.OnStatus = n.report.stopServingIfReplaced
 	n.monitor = peers.NewMonitor(peers.Config{
 		Client: n.peers.Client, View: n.report.peerView, URLs: n.PeerURLs, Log: cfg.Logger,
 		Probe: n.locator.probeMember, ProbeVoter: n.locator.probeVoter, Locate: n.locator.locateMember,
@@ -321,7 +321,7 @@ func (n *Node) startMembershipLoops(mb *member) {
 	n.wg.Go(func() { n.locator.forgetOutdated(n.life.serving, mb) })
 	n.wg.Go(func() { n.roster.checkOwnList(n.life.serving, mb) })
 	n.wg.Go(func() { n.copies.askWitnesses(n.life.serving, mb, n.peers.ShortTimeout) })
-	n.wg.Go(func() { n.stopIfReplaced(n.life.serving, mb) })
+	n.wg.Go(func() { n.stopRaftIfReplaced(n.life.serving, mb) })
 	if n.identity.dir != nil {
 		n.wg.Go(func() { n.registrar.register(n.life.serving, mb) })
 	}

@@ -3,10 +3,13 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/hashicorp/go-hclog"
 
 	"fencepost/cluster/datadir"
 	"fencepost/cluster/recovery"
@@ -14,7 +17,7 @@ import (
 )
 
 // A recovery makes a new cluster of one member, but the other members may come back and serve, too.
-// So a recovered node says in its PeerStatus which member of which cluster it was. A node of that cluster
+// So a recovered node says in its PeerStatus which member of which cluster it was. A voter of that cluster
 // stops serving when it gets this answer from that member's recorded address.
 //
 // The address is what tells a recovery from a drill, which recovers a copy elsewhere. Nothing is
@@ -39,28 +42,62 @@ func (e *replacedError) Error() string {
 func (e *replacedError) Unwrap() error { return ErrNoLeader }
 
 // recoveredFrom returns the cluster and the member that a recovery has made this node of, or nothing.
-func recoveredFrom(dir *datadir.Dir, id datadir.Identity) (clusterID, memberID string) {
+// A node that knew of its removal has replaced nothing: its cluster went on without it.
+func recoveredFrom(dir *datadir.Dir, id datadir.Identity, log hclog.Logger) (clusterID, memberID string) {
 	path := dir.File("recovery.json")
-	info, err := os.Stat(path)
-	if err != nil || !info.Mode().IsRegular() || info.Size() > maxReportBytes {
+	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
 		return "", ""
 	}
-	content, err := os.ReadFile(path)
+	report, err := readRecoveryReport(path)
 	if err != nil {
+		log.Warn("the report of a recovery can't be read, so the nodes of the old cluster won't stop by themselves. "+
+			"Make sure that they are stopped or emptied, and then delete the file", "file", path, "error", err)
 		return "", ""
 	}
-	var report recovery.Report
-	if json.Unmarshal(content, &report) != nil || report.ClusterID != id.ClusterID || report.ID != id.ID {
-		return "", "" // damaged, or left over from an earlier identity
+	isLeftOver := report.ClusterID != id.ClusterID || report.ID != id.ID // from an earlier identity
+	if isLeftOver || report.Removed {
+		return "", ""
 	}
 	return report.FormerClusterID, report.FormerID
 }
 
-// noteAnswer looks for proof of a recovery in the answer from a URL. It does not block.
-func (rp *reporter) noteAnswer(url string, answer peers.Status) {
+// recoveryReport is the content of recovery.json.
+type recoveryReport struct {
+	recovery.Report
+	Removed bool `json:"removed"` // absent up to version 0.10.0
+}
+
+func readRecoveryReport(path string) (report recoveryReport, err error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return report, err
+	}
+	if !info.Mode().IsRegular() || info.Size() > maxReportBytes {
+		return report, errors.New("it is not a regular file, or is too large")
+	}
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return report, err
+	}
+	if err := json.Unmarshal(content, &report); err != nil {
+		return report, err
+	}
+	if slices.Contains([]string{report.ClusterID, report.ID, report.FormerClusterID, report.FormerID}, "") {
+		return report, errors.New("an id is missing")
+	}
+	return report, nil
+}
+
+// stopServingIfReplaced looks for proof of a recovery in the answer from a URL. It does not block.
+func (rp *reporter) stopServingIfReplaced(url string, answer peers.Status) {
 	id := rp.identity.get()
 	mb := rp.life.member.Load()
 	if mb == nil || rp.life.stopped() || answer.FormerClusterID != id.ClusterID {
+		return
+	}
+	// A joining node passes through member lists of the past. It can't lead without a vote, so it may wait.
+	// This check comes first, so that the next one sees no older list.
+	if !mb.votes(id.ID) {
 		return
 	}
 	if !rp.isAtFormerAddress(mb, strings.TrimSuffix(url, "/"), answer) {
@@ -94,9 +131,9 @@ func (rp *reporter) isAtFormerAddress(mb *member, url string, answer peers.Statu
 	return slices.Contains(known, url)
 }
 
-// stopIfReplaced waits for proof of a recovery, and then stops Raft, so that the node neither votes nor
+// stopRaftIfReplaced waits for proof of a recovery, and then stops Raft, so that the node neither votes nor
 // changes its data. The process keeps running, to tell why.
-func (n *Node) stopIfReplaced(ctx context.Context, mb *member) {
+func (n *Node) stopRaftIfReplaced(ctx context.Context, mb *member) {
 	<-ctx.Done()
 	why := n.life.replaced.Load()
 	if why == nil {

@@ -106,8 +106,13 @@ func (r *Recovery) checkSnapshot(draft string) error {
 	return nil
 }
 
+// writeReport writes the file from which the node learns, at each start, whom it has replaced (cluster/replaced.go).
 func (r *Recovery) writeReport(path string) error {
-	b, err := json.MarshalIndent(r.report, "", "  ")
+	stored := struct {
+		Report
+		Removed bool `json:"removed,omitempty"`
+	}{r.report, r.removed}
+	b, err := json.MarshalIndent(stored, "", "  ")
 	if err != nil {
 		return err
 	}

@@ -31,6 +31,8 @@ type Recovery struct {
 	term   uint64           // Raft's
 	addr   string           // for Raft
 
+	removed bool // the node knew that its cluster had removed it
+
 	after func(step string) error // tests: what fails behind a step
 }
 
@@ -155,6 +157,7 @@ func (r *Recovery) replay() error {
 	r.report = Report{Node: info.Node, FormerClusterID: info.ClusterID, FormerID: info.ID, Committed: info.Committed, Ignored: r.log.Ignored, Tail: info.Tail}
 	id, err := datadir.ReadIdentity(r.dir.Path)
 	r.report.Copy = id.Copy
+	r.removed = id.Removed
 	return err
 }
 

@@ -1,9 +1,11 @@
 package sim
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -114,5 +116,94 @@ func TestAnAnswerThatIsNoProofStopsNobody(t *testing.T) {
 			stop()
 		}
 		w.commit(t)
+	})
+}
+
+// The joiner is slowed down, and asks all the members that it sees, as a status does.
+func TestAJoinerIsNotStoppedByAFormerMember(t *testing.T) {
+	setUp := func(w *world) { w.config.SnapshotEntries = 1 << 20 } // the joiner gets the whole log
+	for _, restarts := range []bool{false, true} {
+		inQuietWorld(t, Options{Seed: 1, Nodes: 5}, setUp, func(t *testing.T, w *world) {
+			w.calm()
+			leader := w.awaitCalm()
+			former, joiner := w.others(leader)[0], w.others(leader)[1]
+			for range 2000 {
+				w.commit(t)
+			}
+			former.crash()
+			if !w.remove(t.Context(), former) {
+				t.Fatal("the removal was refused")
+			}
+			stop := w.answerAsRecovered(former, "sim", former.id)
+			defer stop()
+			seesFormer := func() bool {
+				p := joiner.up.Load()
+				if p == nil {
+					return false
+				}
+				members, _ := p.node.Members(t.Context())
+				return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == former.id && m.Problem != "" })
+			}
+
+			joiner.lose()
+			w.net.link(leader.name, joiner.name).slow(100 * time.Millisecond)
+			ctx, cancel := context.WithTimeout(t.Context(), replaceBound)
+			defer cancel()
+			var joining sync.WaitGroup
+			joining.Go(func() { w.rejoin(ctx, joiner) })
+			w.expect(reportBound, "the joiner has asked the former member", seesFormer)
+			if restarts {
+				joiner.crash()
+				w.must(joiner.start())
+				w.expect(reportBound, "the restarted joiner has asked the former member", seesFormer)
+			}
+			joining.Wait()
+
+			w.expect(reportBound, "the joiner is ready", func() bool { return notReady(joiner) == "" })
+		})
+	}
+}
+
+// Only the joiner reaches the recovered node, which is still a member.
+func TestAJoinerOfAReplacedClusterStopsOnceItVotes(t *testing.T) {
+	inCalmWorld(t, Options{Seed: 1, Nodes: 5}, func(t *testing.T, w *world, leader *host) {
+		survivor, joiner := w.others(leader)[0], w.others(leader)[1]
+		survivor.crash()
+		joiner.lose()
+		for _, h := range w.others(survivor) {
+			if h != joiner {
+				w.net.link(h.name, survivor.name).cut()
+			}
+		}
+		stop := w.answerAsRecovered(survivor, "sim", survivor.id)
+		defer stop()
+
+		ctx, cancel := context.WithTimeout(t.Context(), replaceBound)
+		defer cancel()
+		w.rejoin(ctx, joiner)
+
+		w.expect(reportBound, "the joiner has stopped", func() bool {
+			_, _ = joiner.up.Load().node.Members(t.Context()) // a follower asks the other followers only for a status
+			return isReplaced(joiner)
+		})
+	})
+}
+
+func TestALaggingVoterOfAReplacedClusterStops(t *testing.T) {
+	inCalmWorld(t, Options{Seed: 1, Nodes: 5}, func(t *testing.T, w *world, leader *host) {
+		survivor, lagging := w.others(leader)[0], w.others(leader)[1]
+		lagging.crash()
+		for range 1000 {
+			w.commit(t)
+		}
+		for _, h := range w.hosts {
+			h.crash()
+		}
+		stop := w.answerAsRecovered(survivor, "sim", survivor.id)
+		defer stop()
+
+		w.must(lagging.start())
+
+		w.expect(reportBound, "it has stopped without a leader", func() bool { return isReplaced(lagging) })
 	})
 }
