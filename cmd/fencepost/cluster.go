@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -37,8 +38,9 @@ func newStatusCommand(env *environment) *cobra.Command {
 
 The first line says how many more nodes may fail. Only nodes count that are up and
 have caught up with the leader. The command exits with 0 if a majority of the voters
-is ready, and with 3 if not (NO QUORUM, or STARTING before a new cluster has formed),
-so a script can use it as a health check.
+is ready, and with 3 if not (NO QUORUM, NO LEADER, or STARTING before a new cluster
+has formed), so a script can use it as a health check. REPLACED exits with 3, too,
+unless another endpoint shows a cluster that serves.
 
 It begins with ATTENTION instead of OK if a limit is reached, if a certificate or a CA is
 about to expire, or if a node has rejected its changed permissions or TLS files. The next
@@ -50,17 +52,21 @@ The last table shows each limit for the node where it is fullest.`,
 			if err != nil {
 				return err
 			}
-			if s.ReplacedBy != "" {
-				var notice string
-				s, notice = env.successorStatus(ctx, s)
-				if env.output != outputJSON {
-					fmt.Fprint(env.stdout, notice)
-				}
-			}
 			if s.Removed {
 				var gone string
 				if s, gone = env.stillMembers(ctx, s); gone != "" && env.output != outputJSON {
 					fmt.Fprintln(env.stdout, gone)
+				}
+			}
+			if stopped := s; stopped.ReplacedBy != "" {
+				s = env.clusterInsteadOf(ctx, stopped)
+				switch {
+				case s.ClusterID == stopped.ClusterID:
+					status.AddProblems(s, stopped.Problems)
+				case env.output == outputJSON:
+					status.AddProblems(s, status.ReplacedProblems(stopped))
+				default:
+					fmt.Fprint(env.stdout, status.ReplacedNotice(stopped))
 				}
 			}
 			env.warnOfOwnCertificate()
@@ -93,7 +99,7 @@ func (e *environment) warnOfOwnCertificate() {
 	}
 }
 
-// stillMembers asks the endpoints one by one, since one of them is a node that was
+// stillMembers asks each endpoint, since one of them is a node that was
 // removed: the status is of the first that was not, and gone names the others.
 func (e *environment) stillMembers(ctx context.Context, removed *wire.Cluster) (s *wire.Cluster, gone string) {
 	s = removed
@@ -108,18 +114,24 @@ func (e *environment) stillMembers(ctx context.Context, removed *wire.Cluster) (
 	return s, "REMOVED: " + cmp.Or(strings.Join(urls, ", "), "a node") + " was removed from its cluster. Stop it, or wipe its data directory, and it joins again as a new member."
 }
 
-// successorStatus looks among the endpoints for the cluster that has replaced a node's. If it finds that,
-// it returns its status, and a notice about the old nodes. Otherwise it returns the old node's status.
-func (e *environment) successorStatus(ctx context.Context, old *wire.Cluster) (s *wire.Cluster, notice string) {
+// clusterInsteadOf returns the status to show if a node has stopped for a recovery. That is the status of
+// its own cluster if that still serves, or else of the new cluster, or else the stopped node's.
+func (e *environment) clusterInsteadOf(ctx context.Context, stopped *wire.Cluster) *wire.Cluster {
+	shown := stopped
 	for _, got := range e.eachStatus(ctx) {
-		if got.ClusterID == old.ReplacedBy && !got.Removed {
-			return got, status.ReplacedNotice(old)
+		switch {
+		case got.Removed:
+		case got.ClusterID == stopped.ClusterID && status.Serves(got):
+			return got
+		case got.ClusterID == stopped.ReplacedBy && shown == stopped:
+			shown = got
 		}
 	}
-	return old, ""
+	return shown
 }
 
-// eachStatus asks the endpoints one by one, and leaves out those that don't answer.
+// eachStatus yields the endpoints' answers in their order, and leaves out those that give none.
+// It asks all at once, so that a silent endpoint doesn't use up the others' time.
 func (e *environment) eachStatus(ctx context.Context) iter.Seq2[string, *wire.Cluster] {
 	return func(yield func(string, *wire.Cluster) bool) {
 		opts, err := e.clientOptions()
@@ -127,18 +139,35 @@ func (e *environment) eachStatus(ctx context.Context) iter.Seq2[string, *wire.Cl
 			return // the caller's own client would have met it
 		}
 		opts = append(opts, client.WithoutRetry(), client.WithLogger(slog.New(slog.DiscardHandler)))
-		for _, url := range e.endpoints {
-			c, err := client.New([]string{url}, opts...)
-			if err != nil {
-				continue
-			}
-			got, err := c.Cluster(ctx)
-			c.Close()
-			if err == nil && !yield(url, got) {
+		var asking sync.WaitGroup
+		defer asking.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		answers := make([]chan *wire.Cluster, len(e.endpoints))
+		for i, url := range e.endpoints {
+			answers[i] = make(chan *wire.Cluster, 1)
+			asking.Go(func() { answers[i] <- statusAt(ctx, url, opts) })
+		}
+		for i, url := range e.endpoints {
+			if got := <-answers[i]; got != nil && !yield(url, got) {
 				return
 			}
 		}
 	}
+}
+
+// statusAt returns the answer of one endpoint, or nil.
+func statusAt(ctx context.Context, url string, opts []client.Option) *wire.Cluster {
+	c, err := client.New([]string{url}, opts...)
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+	got, err := c.Cluster(ctx)
+	if err != nil {
+		return nil
+	}
+	return got
 }
 
 // needMember fails if all endpoints that answer were removed. They answer like nodes in an election,

@@ -22,6 +22,8 @@ import (
 const (
 	replacedCause = "has stopped serving, because a recovery has replaced its cluster"
 	oldNodesPage  = "docs/operations/runbook.md#old-nodes-have-come-back"
+
+	unreadableReport = "the report of a recovery can't be read"
 )
 
 var harmfulAdvice = regexp.MustCompile(`(?i)wipe|empty|delete|remove|start it`)
@@ -145,6 +147,11 @@ func TestAnOldMajorityThatBootsStops(t *testing.T) {
 			status, code := asAdmin(c, c.Nodes, "cluster", "status")
 			if code != cli.ExitDone || !strings.Contains(status, replacedCause) || !strings.Contains(status, "OK: 1 of 1 voters") {
 				t.Errorf("the status with all endpoints exits with %d:\n%s", code, status)
+			}
+			asJSON, code := statusAsJSON(c, c.Nodes)
+			problems := strings.Join(asJSON.Problems, "\n")
+			if code != cli.ExitDone || asJSON.ClusterID != newCluster || !strings.HasPrefix(problems, "REPLACED") || !strings.Contains(problems, replacedCause) {
+				t.Errorf("as JSON, it exits with %d: %+v", code, asJSON)
 			}
 			if out, _ := asAdmin(c, old, "acquire", "other", "--timeout=3s"); !strings.Contains(out, replacedCause) {
 				t.Errorf("with the old endpoints alone: %s", out)

@@ -189,6 +189,8 @@ func TestAnotherClusterAtAMembersAddressIsReported(t *testing.T) {
 	for what, write := range map[string]func() error{
 		"missing":     func() error { return nil },
 		"cut short":   func() error { return os.WriteFile(report, whole[:len(whole)/2], 0o600) },
+		"without ids": func() error { return os.WriteFile(report, []byte("{}"), 0o600) },
+		"a dead link": func() error { return os.Symlink("nowhere", report) },
 		"a directory": func() error { return os.Mkdir(report, 0o700) },
 		"of another cluster": func() error {
 			return os.WriteFile(report, []byte(strings.Replace(string(whole), otherCluster, "other", 1)), 0o600)
@@ -204,12 +206,20 @@ func TestAnotherClusterAtAMembersAddressIsReported(t *testing.T) {
 		if err := write(); err != nil {
 			t.Fatal(err)
 		}
+		warnedBefore := strings.Count(member.Logs(), unreadableReport)
 		c.Restart(member)
 		status := awaitProblem(c, rest[0], problem)
 		if !strings.HasPrefix(status, "DEGRADED") || strings.Contains(status, "does not answer") || !strings.Contains(status, oldNodesPage) {
 			t.Errorf("the status:\n%s", status)
 		}
 		c.Terminate(member)
+		wantWarnings := 1
+		if what == "missing" || strings.HasPrefix(what, "of another") {
+			wantWarnings = 0
+		}
+		if got := strings.Count(member.Logs(), unreadableReport) - warnedBefore; got != wantWarnings {
+			t.Errorf("%d warnings, want %d", got, wantWarnings)
+		}
 	}
 	c.Launch(member)
 	awaitMemberProblem(c, rest[0], member)

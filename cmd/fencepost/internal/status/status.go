@@ -56,11 +56,35 @@ func Print(w io.Writer, s *wire.Cluster) error {
 
 // ReplacedNotice goes before the status of a cluster, if an endpoint belongs to the one that it has replaced.
 func ReplacedNotice(old *wire.Cluster) string {
-	notice := fmt.Sprintf("REPLACED: some endpoints are nodes of the old cluster %s\n", old.ClusterID)
+	notice := replacedHeading(old) + "\n"
 	for _, problem := range old.Problems {
 		notice += display.Printable("PROBLEM: "+problem+".") + "\n"
 	}
 	return notice + "\nThe new cluster:\n"
+}
+
+// ReplacedProblems is ReplacedNotice for JSON.
+func ReplacedProblems(old *wire.Cluster) []string {
+	return append([]string{replacedHeading(old)}, old.Problems...)
+}
+
+func replacedHeading(old *wire.Cluster) string {
+	return "REPLACED: some endpoints are nodes of the old cluster " + old.ClusterID
+}
+
+// AddProblems appends those that a status doesn't have yet.
+func AddProblems(s *wire.Cluster, problems []string) {
+	for _, problem := range problems {
+		if !slices.Contains(s.Problems, problem) {
+			s.Problems = append(s.Problems, problem)
+		}
+	}
+}
+
+// Serves reports whether a cluster has a leader and a quorum.
+func Serves(s *wire.Cluster) bool {
+	_, quorum := Health(s)
+	return quorum && s.Leader != ""
 }
 
 // otherPermissions names the nodes whose permissions are not the leader's. An old file on one node
