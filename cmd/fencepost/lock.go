@@ -132,9 +132,10 @@ recorded in the key NAME/once. The command finds the start of its period, or the
 FENCEPOST_PERIOD. To forget all runs: fencepost lock NAME -- fencepost kv delete NAME/once
 
 The record says how the command ended, and 'fencepost jobs' shows that. A command that can't
-start is recorded as a failed run, if the job is due and its lease is free. A lock that finds
-the lease held for that tries again for up to six seconds, whatever its --wait. Libraries
-don't, so with a --wait under 10s, lock pauses for five seconds before it takes the lease.
+start is recorded as a failed run, if the job is due and its lease is free. To record that
+failure, lock holds the lease for a moment. Another lock that meets it retries for up to six
+seconds, whatever its --wait. Client libraries don't retry. So if --wait is under 10s, the
+failing lock first lets them go ahead for five seconds.
 
 Jobs that share a lease need a record each: with --once-name JOB, it is NAME/once/JOB. A new
 name starts an empty record, so give it to the new job, not the existing one.`
@@ -150,17 +151,26 @@ The command can use the terminal with any redirection. It can't be suspended: af
 it goes on. A script without #! is run by /bin/sh.
 
 If the lease can't be renewed, the job gets TERM, and KILL before anybody else can get
-the lease. If fencepost itself is killed, the kernel kills the command (Linux only).
-After the machine has slept, the lease is renewed at once, if it has not run out.
+the lease. After the machine has slept, the lease is renewed at once, if it has not run out.
+
+On Linux, lock has a second child, job-watcher. If lock is killed, the watcher kills the job
+at once. If lock is stopped (kill -STOP, or a debugger), it kills the job before the lease
+can expire. It knows the job's processes by their parents, their group, and a number that
+lock sets as their 'ulimit -x', a limit that Linux ignores. If the watcher can't start, or
+dies, lock warns and the job goes on. As PID 1, lock has no watcher: the kernel ends the job
+with it.
 
 If nobody reads standard error, lock goes on, and queues up to 1,024 messages of its own.
 After the release, it waits up to two seconds for the reader.
 
-Some processes can't be stopped in time: those of another user (sudo), grandchildren after
-a kill -9 of fencepost, and all of them while fencepost is stopped (kill -STOP) or the
-machine is asleep. A virtual machine that is paused may not even notice the time that has
-passed. Only the token can keep these from doing damage, so write everything that matters
-with it.`
+Write everything that matters with the token, because a job can still outlive its lease:
+
+  - lock and its watcher are both killed or stopped, or lock is killed just as the job starts;
+  - the lease is released by force while lock is stopped, or lock is stopped as PID 1;
+  - the machine is paused or asleep;
+  - lock may not signal a process, as under sudo;
+  - a process has left the command's group, lost its parent, and had its limits reset,
+    as su does.`
 
 // checkOnce refuses flags that don't go together, and loads the zone.
 func checkOnce(f *pflag.FlagSet, k *lock.Config, zone string) (err error) {

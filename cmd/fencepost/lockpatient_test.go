@@ -36,6 +36,7 @@ func readClockFile() time.Time {
 
 // init is the main function of that program. No test can be, because the arguments must begin with "lock".
 func init() {
+	lock.RunWatcher()
 	if os.Getenv(patientVariable) == "" {
 		return
 	}

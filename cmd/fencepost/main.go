@@ -13,9 +13,12 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"fencepost/cmd/fencepost/internal/lock"
 )
 
 func main() {
+	lock.RunWatcher()
 	ends := []os.Signal{syscall.SIGTERM}
 	if !signal.Ignored(os.Interrupt) { // as it is for what a script runs in the background
 		ends = append(ends, os.Interrupt)

@@ -23,6 +23,7 @@ const maxKillRounds = 100
 type group struct {
 	id        int
 	tree      *processTree            // nil: descendants outside the process group can't be found
+	watcher   *watcher                // nil: there is none
 	terminal  *terminal               // nil: we have no controlling terminal
 	suspended <-chan os.Signal        // the job control signals that would have stopped us
 	crashing  <-chan os.Signal        // the signals that would have ended us, and left grandchildren running
@@ -33,9 +34,9 @@ type group struct {
 
 // startGroup starts a command in a group of its own, with our stdin, stdout and
 // stderr. It may be used once in a process: all children are reaped.
-func startGroup(path string, argv, env []string) (*group, error) {
+func startGroup(path string, argv, env []string, w *watcher) (*group, error) {
 	g := &group{
-		tree: adoptOrphans(), terminal: openControllingTerminal(),
+		tree: adoptOrphans(), watcher: w, terminal: openControllingTerminal(),
 		suspended: catchSuspension(), crashing: catchSignals(crashSignals()...),
 		exited: make(chan syscall.WaitStatus, 1), stopped: make(chan syscall.Signal, 1),
 	}
@@ -47,13 +48,16 @@ func startGroup(path string, argv, env []string) (*group, error) {
 		// The kernel's "parent" whose death kills the command is this thread, so
 		// it must live, and do nothing else, until the command has ended.
 		runtime.LockOSThread()
-		p, err := startProgram(path, argv, attr)
+		var p *os.Process
+		var err error
+		w.markJob(func() { p, err = startProgram(path, argv, attr) })
 		if err != nil {
 			started <- err
 			return
 		}
 		g.id = p.Pid
 		p.Release() // we wait ourselves, to see it stop and to reap orphans
+		w.start(g.id, g.tree)
 		started <- nil
 		g.reap()
 	}()
@@ -96,7 +100,7 @@ func firstLine(path string) (line string, readable bool) {
 	return line, true
 }
 
-// reap waits for the command. Others that it sees are orphans from below it.
+// reap waits for the command. Others that it sees are orphans from below it, and the watcher.
 func (g *group) reap() {
 	for {
 		var s syscall.WaitStatus
@@ -107,6 +111,9 @@ func (g *group) reap() {
 			g.exited <- syscall.WaitStatus(exit.Refused << 8)
 			return
 		case pid != g.id:
+			if !s.Stopped() {
+				g.watcher.reaped(pid, s)
+			}
 		case s.Stopped():
 			select {
 			case g.stopped <- s.StopSignal():
@@ -192,12 +199,32 @@ func (g *group) stuck() bool {
 }
 
 // empty says whether nothing of the job is left; for after the command itself has
-// been reaped. Orphans are ours to reap, or they would be in the group for ever.
+// been reaped. It dismisses a watcher that has nothing left to watch.
 func (g *group) empty() bool {
-	pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
-	for pid > 0 || err == syscall.EINTR {
-		pid, err = syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
-	}
+	childless := g.reapOrphans()
 	g.over = g.over || syscall.Kill(-g.id, 0) == syscall.ESRCH
-	return g.over && (err == syscall.ECHILD || g.tree.onlyInherited())
+	if !g.over {
+		return false
+	}
+	if g.watcher.isRunning() {
+		if len(g.tree.descendants()) > 0 {
+			return false
+		}
+		g.watcher.dismiss()
+		childless = g.reapOrphans() // /proc may hide the processes of other users
+	}
+	return childless || g.tree.onlyInherited()
+}
+
+// reapOrphans reaps those that have ended, or they would be in the group for ever.
+func (g *group) reapOrphans() (childless bool) {
+	for {
+		var s syscall.WaitStatus
+		pid, err := syscall.Wait4(-1, &s, syscall.WNOHANG, nil)
+		if pid > 0 {
+			g.watcher.reaped(pid, s)
+		} else if err != syscall.EINTR {
+			return err == syscall.ECHILD
+		}
+	}
 }

@@ -1,5 +1,6 @@
 // Package lock runs a command while it holds a lease, and kills the command before anybody
 // else can get that lease. It forwards signals, and shares the terminal with the command.
+// On Linux, a second process kills the command if this one can't: see watcher_linux.go.
 package lock
 
 import (

@@ -52,7 +52,8 @@ func TestTheJobIsAllDescendantsButTheInheritedOnes(t *testing.T) {
 		return processInfo{processID: processID{pid: pid}, parent: parent, session: session, name: name}
 	}
 	all := []processInfo{process(10, 1, 5, "fencepost"), process(11, 10, 5, "tee"), process(12, 1, 5, "stranger")}
-	tree := newProcessTree(10, func() []processInfo { return all })
+	tree := &processTree{self: 10, list: func() []processInfo { return all }}
+	tree.noteInherited()
 	if !tree.onlyInherited() {
 		t.Errorf("before the job has started, it has %v", tree.descendants())
 	}

@@ -25,7 +25,16 @@ func adoptOrphans() *processTree {
 	if self, _ := os.Readlink("/proc/self"); err != nil || self != strconv.Itoa(os.Getpid()) {
 		return nil
 	}
-	return newProcessTree(os.Getpid(), listProcesses)
+	t := &processTree{self: os.Getpid(), list: listProcesses}
+	if hasChildren() { // a listing takes long on a big machine
+		t.noteInherited()
+	}
+	return t
+}
+
+func hasChildren() bool {
+	var info unix.Siginfo
+	return unix.Waitid(unix.P_ALL, 0, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT|unix.WALL, nil) != unix.ECHILD
 }
 
 func listProcesses() []processInfo {
@@ -36,12 +45,16 @@ func listProcesses() []processInfo {
 		if err != nil {
 			continue
 		}
-		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat") // empty if the process has ended
-		if p, ok := parseProcessStat(pid, stat); ok {
+		if p, ok := readProcess(pid); ok {
 			all = append(all, p)
 		}
 	}
 	return all
+}
+
+func readProcess(pid int) (p processInfo, ok bool) {
+	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat") // empty if the process has ended
+	return parseProcessStat(pid, stat)
 }
 
 // parseProcessStat reads "pid (name) state parent group session ...", as in proc_pid_stat(5).

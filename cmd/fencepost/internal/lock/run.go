@@ -33,6 +33,7 @@ type lock struct {
 	Config
 	path    string // of the program
 	signals chan os.Signal
+	renewed chan struct{} // for the watcher; it has room for one
 
 	// These are only for a command that runs once.
 	period      string           // that it runs for
@@ -44,7 +45,7 @@ type lock struct {
 // Run acquires the lease, runs the command and releases the lease. Its error has the exit code
 // (see package exit). It may be used once in a process: all children are reaped.
 func Run(ctx context.Context, cfg Config) (err error) {
-	k := &lock{Config: cfg, limits: noteLimitsOf(ctx)}
+	k := &lock{Config: cfg, renewed: make(chan struct{}, 1), limits: noteLimitsOf(ctx)}
 	// A "." in PATH counts, as it does for the shell.
 	if k.path, err = exec.LookPath(k.Argv[0]); err != nil && !errors.Is(err, exec.ErrDot) {
 		err = cannotRun(withShellHint(err, k.Argv)) // before we wait for the lease in vain
@@ -54,7 +55,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	// A standby may start before its cluster does.
-	c, err := k.Connect(client.WithConnectTimeout(client.Forever), client.WithLogger(newClientLog(k.Stderr)))
+	hooks := client.WithHooks(client.Hooks{Renewed: k.noteRenewal})
+	c, err := k.Connect(client.WithConnectTimeout(client.Forever), client.WithLogger(newClientLog(k.Stderr)), hooks)
 	if err != nil {
 		return err
 	}
@@ -68,6 +70,13 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	return k.hold(l, nil)
+}
+
+func (k *lock) noteRenewal(*client.Lease) {
+	select {
+	case k.renewed <- struct{}{}:
+	default:
+	}
 }
 
 // acquire waits for the lease, or for a signal to end.
@@ -144,7 +153,8 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 		return exit.With(ExitNotAcquired, fmt.Errorf("the command was not started: %w", err))
 	}
 	began := k.now()
-	g, err := startGroup(k.path, k.Argv, k.environ(l))
+	w := newWatcher(l, k.renewed, k.progress())
+	g, err := startGroup(k.path, k.Argv, k.environ(l), w)
 	if err != nil {
 		err = cannotRun(err)
 		k.describe(rundetails.Details{NotStarted: reasonOf(err)})
@@ -157,11 +167,15 @@ func (k *lock) hold(l *client.Lease, record func() error) error {
 	status, lost := h.run()
 	k.describe(ending(began, k.now(), status))
 	left := h.finish(status.Exited() && lost == nil)
+	w.dismiss()
 	g.terminal.takeBack(status)
 	result := exitOf(status)
 	recording := record != nil && result == nil && lost == nil
 	if lost == nil {
 		lost = h.lostNow()
+	}
+	if lost == nil && status.Signaled() && w.hasFired() { // the answer to a renewal was waiting for us
+		lost = fmt.Errorf("lease %s (token %d) ran out while lock was stopped, so the job got KILL", k.Name, l.Token())
 	}
 	if recording {
 		result = record()

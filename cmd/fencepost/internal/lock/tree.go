@@ -10,6 +10,7 @@ type processTree struct {
 	// inherited are the descendants that we had before the job started, such as the tee
 	// of "exec > >(tee log)". They and their children are not part of the job.
 	inherited map[processID]bool
+	watcher   processID // our child, and not part of the job either
 }
 
 // A processID stays unique when the kernel reuses the pid.
@@ -31,12 +32,12 @@ type descendant struct {
 	supervised bool // it runs under a nested lock, which forwards signals to it
 }
 
-func newProcessTree(self int, list func() []processInfo) *processTree {
-	t := &processTree{self: self, list: list, inherited: map[processID]bool{}}
+// noteInherited is for before the job starts.
+func (t *processTree) noteInherited() {
+	t.inherited = map[processID]bool{}
 	for _, p := range t.descendants() {
 		t.inherited[p.processID] = true
 	}
-	return t
 }
 
 // descendants lists the job's processes, parents first, with those that are not yet reaped.
@@ -49,7 +50,7 @@ func (t *processTree) descendants() []descendant {
 	for _, p := range t.list() {
 		if p.pid == t.self {
 			self = p
-		} else if !t.inherited[p.processID] {
+		} else if !t.inherited[p.processID] && p.processID != t.watcher {
 			children[p.parent] = append(children[p.parent], p)
 		}
 	}

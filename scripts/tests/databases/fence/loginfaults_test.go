@@ -172,6 +172,7 @@ func replaceWriters(d database, flags string, rounds int) string {
 			old.Signal(syscall.SIGSTOP)
 			syscall.Kill(-old.group, syscall.SIGSTOP)
 		default:
+			old.KillWatcher()
 			old.Signal(syscall.SIGKILL)
 		}
 		var next *cli.Lock

@@ -112,6 +112,7 @@ func replaceHolders(s site, flags string, program []string, rounds int) (late in
 			old.Signal(syscall.SIGSTOP)
 			s.Want(syscall.Kill(-old.group, syscall.SIGSTOP), "")
 		} else {
+			old.KillWatcher()
 			old.Signal(syscall.SIGKILL)
 		}
 		s.cluster.API.Release(s.Table, uint64(old.token))
@@ -134,7 +135,7 @@ func replaceHolders(s site, flags string, program []string, rounds int) (late in
 	return late
 }
 
-// A job is a program under lock. It is a grandchild, which outlives a kill -9 of lock.
+// A job is a program under lock. It is a grandchild, which outlives a kill -9 of lock and its watcher.
 type job struct {
 	*cli.Lock
 	group, token, rowsBefore int

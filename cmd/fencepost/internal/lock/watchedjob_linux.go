@@ -1,0 +1,136 @@
+package lock
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// pidfdSignalProcessGroup is PIDFD_SIGNAL_PROCESS_GROUP of pidfd_send_signal(2), which Linux has since 6.9.
+const pidfdSignalProcessGroup = 1 << 2
+
+// A watchedJob is a job as its watcher knows it. The watcher is not the job's ancestor, and may act
+// hours after it last looked. So it trusts no bare id of a process or a group, which may be a stranger's by then.
+type watchedJob struct {
+	command processID
+	session int // of lock, and so of its caller
+	mark    jobMark
+
+	group     int                // a pidfd of the command, and so of its process group; -1: none
+	known     map[processID]bool // processes that were seen to be the job's
+	childList string             // the command's children, as /proc last listed them
+}
+
+func (j *watchedJob) openGroup() {
+	j.known = map[processID]bool{j.command: true}
+	j.group = -1
+	fd, err := unix.PidfdOpen(j.command.pid, 0)
+	if err == nil && j.command.exists() { // else the pid may have been reused
+		j.group = fd
+	}
+}
+
+// signalGroup says whether it has reached the command's process group. It can't reach a later one of the same id.
+func (j *watchedJob) signalGroup(s unix.Signal) bool {
+	return unix.PidfdSendSignal(j.group, s, nil, pidfdSignalProcessGroup) == nil
+}
+
+// noteChildren remembers the command's children, which become orphans the moment that lock dies.
+// That is for those without the mark, such as the child of su, which resets all limits.
+func (j *watchedJob) noteChildren() {
+	list, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", j.command.pid))
+	if string(list) == j.childList {
+		return
+	}
+	j.childList = string(list)
+	maps.DeleteFunc(j.known, func(id processID, _ bool) bool { return !id.exists() })
+	for field := range strings.FieldsSeq(j.childList) {
+		pid, _ := strconv.Atoi(field)
+		p, ok := readProcess(pid)
+		if ok && p.parent == j.command.pid && j.command.exists() {
+			j.known[p.processID] = true
+		}
+	}
+}
+
+// kill sends KILL to the job's processes, and then to those that they forked meanwhile.
+func (j *watchedJob) kill() {
+	killed := map[processID]bool{}
+	for range maxKillRounds {
+		// Listed first, while they still have their parents.
+		all := listProcesses()
+		found := j.find(all, j.mark.isOn, j.signalGroup(0))
+		j.signalGroup(unix.SIGKILL)
+		before := len(killed)
+		for _, p := range found {
+			if !killed[p.processID] {
+				killed[p.processID] = true
+				j.known[p.processID] = true
+				p.kill()
+			}
+		}
+		if len(killed) == before {
+			return
+		}
+	}
+}
+
+// find returns the job's processes among all. The oldest come first, so that no script goes on to its next step.
+// groupLasts says that the command's process group still exists.
+//
+// It leaves out the watcher of a nested lock, which has to kill that lock's job.
+func (j *watchedJob) find(all []processInfo, isMarked func(pid int) bool, groupLasts bool) []processInfo {
+	candidates := slices.DeleteFunc(slices.Clone(all), func(p processInfo) bool {
+		return p.started < j.command.started || p.name == watcherName
+	})
+	pids := map[int]bool{}
+	sessions := map[int]bool{} // that the job has made: nobody else can join them
+	var found []processInfo
+	add := func(p processInfo) {
+		found = append(found, p)
+		pids[p.pid] = true
+		sessions[p.session] = p.session != j.session && p.session > 0 // a dying process shows -1
+		groupLasts = groupLasts || p.group == j.command.pid
+	}
+	for _, p := range candidates {
+		if j.known[p.processID] || isMarked(p.pid) {
+			add(p)
+		}
+	}
+	for before := -1; len(found) > before; {
+		before = len(found)
+		for _, p := range candidates {
+			related := pids[p.parent] || sessions[p.session] || groupLasts && p.group == j.command.pid
+			if related && !pids[p.pid] {
+				add(p)
+			}
+		}
+	}
+	slices.SortFunc(found, func(a, b processInfo) int {
+		return cmp.Or(cmp.Compare(a.started, b.started), cmp.Compare(a.pid, b.pid))
+	})
+	return found
+}
+
+func (id processID) exists() bool {
+	p, ok := readProcess(id.pid)
+	return ok && p.processID == id
+}
+
+// kill sends KILL to this process, and to no later one with its pid.
+func (id processID) kill() {
+	p, err := os.FindProcess(id.pid) // this takes a pidfd, if the kernel has them
+	if err != nil {
+		return
+	}
+	defer p.Release()
+	if id.exists() {
+		p.Kill() // nobody is left to hear of a process that we may not signal
+	}
+}
