@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -136,6 +137,32 @@ func TestAFakeNodeMayLeaveFieldsOut(t *testing.T) {
 				t.Errorf("%s gets %s: %v", kind.name, body, err)
 			}
 		})
+	}
+}
+
+func TestAFakeNodeMayAnswerOnlyAPutWithTheFieldsOfAKey(t *testing.T) {
+	for body, isPut := range map[string]bool{
+		`{"version":8,"token":7}`:                               true,
+		`{"version":8,"value_base64":"aGk="}`:                   true,
+		`{"version":8,"content_type":"text/plain","lease":"a"}`: true,
+		`{"token":7,"lease":"a"}`:                               false,
+		`{"version":null,"token":7}`:                            false,
+		`{"version":8,"token":7,"ok":true}`:                     false,
+	} {
+		for _, kind := range kindsOfCall() {
+			if !slices.Contains([]string{"put", "grant", "renew", "release"}, kind.name) {
+				continue
+			}
+			bubble.Test(t, func(t *testing.T) {
+				want := ErrUnknown
+				if isPut && kind.name == "put" {
+					want = nil
+				}
+				if _, err := callBehind(t, kind, saysOK(body)); !errors.Is(err, want) {
+					t.Errorf("%s gets %s: got %v, want %v", kind.name, body, err, want)
+				}
+			})
+		}
 	}
 }
 

@@ -95,8 +95,12 @@ func isAbridged(document any, body []byte) bool {
 	if grant, ok := document.(*wire.Acquired); ok && grant.Token == 0 {
 		return false
 	}
+	kind := reflect.TypeOf(document).Elem()
+	if put, ok := document.(*wire.Put); ok && put.Version > 0 {
+		kind = reflect.TypeFor[wire.Key]() // a fake may answer a put as it answers a get
+	}
 	own := 0
-	for field := range reflect.TypeOf(document).Elem().Fields() {
+	for field := range kind.Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		if fields[name] != nil {
 			own++
@@ -106,8 +110,8 @@ func isAbridged(document any, body []byte) bool {
 		return own > 1 || own == 1 && fields["name"] == nil
 	}
 	uncommon := []string{"cancelled", "expires_in_ms", "leases", "released", "restored", "ttl_ms", "watermark"}
-	isOurs := func(name string) bool { return fields[name] != nil && fields[name][0] != '"' } // none of them is a text
-	return own > 0 && slices.ContainsFunc(uncommon, isOurs)
+	isPresent := func(name string) bool { return fields[name] != nil && fields[name][0] != '"' } // none of them is a text
+	return own > 0 && slices.ContainsFunc(uncommon, isPresent)
 }
 
 // hasFields reports whether a JSON object has all the fields. It parses the body again, so frequent answers avoid it.
