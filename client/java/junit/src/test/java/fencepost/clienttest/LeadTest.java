@@ -12,13 +12,19 @@ import fencepost.client.LeaseLostException;
 import fencepost.client.OutcomeUnknownException;
 import fencepost.client.RefusedException;
 import fencepost.client.UnavailableException;
+import fencepost.client.Work;
 import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.net.SocketException;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.EnumSource;
 import org.junit.jupiter.params.provider.MethodSource;
 
 /** The call for a leader. The conformance suite has its plain interrupts. */
@@ -82,6 +88,82 @@ class LeadTest extends NodeTest {
         });
         assertEquals(2, result);
         assertFalse(Thread.interrupted());
+    }
+
+    /** Reads a socket that never gets data. Meanwhile, another thread runs the task. */
+    private static int readDuring(Runnable task) throws IOException {
+        try (ServerSocket server = new ServerSocket(0, 1, InetAddress.getLoopbackAddress());
+                Socket socket = new Socket(server.getInetAddress(), server.getLocalPort())) {
+            new Thread(task).start();
+            return socket.getInputStream().read();
+        }
+    }
+
+    private static int readDuringLoss(Lease lease) throws IOException {
+        return readDuring(() -> NODE.revoke(lease.name()));
+    }
+
+    private void assertLeadsAgain(Work<Integer, Exception> firstTerm) throws Exception {
+        ThreadKind.VIRTUAL.run(() -> {
+            int last = lease().lead(lease -> terms.incrementAndGet() == 1 ? firstTerm.call(lease) : terms.get());
+            assertEquals(2, last);
+            assertFalse(Thread.interrupted());
+        });
+    }
+
+    @Test
+    void aSocketThatALossHasClosedLeadsToAnotherTerm() throws Exception {
+        assertLeadsAgain(LeadTest::readDuringLoss);
+    }
+
+    @Test
+    void soDoesItsErrorAsACause() throws Exception {
+        assertLeadsAgain(lease -> {
+            throw new IllegalStateException(new IOException(assertThrows(SocketException.class, () -> readDuringLoss(lease))));
+        });
+    }
+
+    @Test
+    void soDoesTheLossOfAnInnerLease() throws Exception {
+        assertLeadsAgain(lease -> lease(name + "/inner").call(LeadTest::readDuringLoss));
+    }
+
+    @Test
+    void otherCallsThrowTheErrorOfThatSocket() throws Exception {
+        ThreadKind.VIRTUAL.run(() -> {
+            assertThrows(SocketException.class, () -> lease().call(LeadTest::readDuringLoss));
+            assertThrows(SocketException.class, () -> lease(name + "/job").onceFor("run").call(LeadTest::readDuringLoss));
+        });
+    }
+
+    @Test
+    void aSocketThatAStopHasClosedEndsTheCall() throws Exception {
+        ThreadKind.VIRTUAL.run(() -> {
+            assertThrows(SocketException.class, () -> lease().lead(lease -> readDuring(Thread.currentThread()::interrupt)));
+            assertTrue(Thread.interrupted());
+            Fencepost closing = newClient(NODE.endpoint());
+            assertThrows(SocketException.class, () -> closing.lease(name).ttl(LONG_TTL).lead(lease -> readDuring(closing::close)));
+        });
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void aSocketsErrorWithoutOurInterruptPassesThrough(ThreadKind kind) throws Exception {
+        kind.run(() -> assertThrows(SocketException.class, () -> lease().interruptOnLoss(false).lead(lease -> {
+            assertEquals(1, terms.incrementAndGet());
+            NODE.revoke(name);
+            throw new SocketException("Connection reset");
+        })));
+    }
+
+    @Test
+    void ourInterruptClosesNoSocketOfAPlatformThread() {
+        assertThrows(SocketException.class, () -> lease().lead(lease -> {
+            assertEquals(1, terms.incrementAndGet());
+            inAnotherThread(() -> NODE.revoke(name));
+            Await.interrupt();
+            throw new SocketException("Connection reset");
+        }));
     }
 
     @Test

@@ -14,7 +14,7 @@ import fencepost.client.internal.runtime.Threads;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 
-/** Runs work under a lease, and waits for the lease again after a loss or an error that may pass. */
+/** Runs work under a lease, and waits for the lease again after a loss or a temporary error. */
 final class Campaign {
     /** The longest pause between terms. The next one may fail at once, too. */
     private static final long MAX_PAUSE_MS = 1000;
@@ -33,8 +33,8 @@ final class Campaign {
                         replaced.set(endIfReplaced(cluster, lease));
                     }
                 });
-            } catch (FencepostException error) {
-                if (Threads.interrupted() || cluster.closed() || !mayPass(cluster, error, replaced.get())) {
+            } catch (Throwable error) {
+                if (Threads.interrupted() || cluster.closed() || !shouldRetry(cluster, error, replaced.get())) {
                     throw error;
                 }
                 cluster.log().warn("the candidate for " + name + " tries again: " + Log.describe(error));
@@ -53,7 +53,10 @@ final class Campaign {
         return replaced;
     }
 
-    private static boolean mayPass(Cluster cluster, FencepostException error, boolean replaced) {
+    private static boolean shouldRetry(Cluster cluster, Throwable error, boolean replaced) {
+        if (Interrupter.closedSocketOf(error)) {
+            return true;
+        }
         if (error instanceof RefusedException refused) {
             String code = refused.code().orElse("");
             return replaced || code.equals("token_not_issued") || code.equals("too_many_requests") || cluster.awaitsRoute(refused);

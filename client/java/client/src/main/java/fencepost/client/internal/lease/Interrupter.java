@@ -5,9 +5,13 @@ import fencepost.client.LeaseLostException;
 import fencepost.client.Work;
 import fencepost.client.internal.runtime.Threads;
 import java.io.InterruptedIOException;
+import java.net.SocketException;
 import java.net.SocketTimeoutException;
 import java.nio.channels.ClosedByInterruptException;
+import java.util.Collections;
 import java.util.Objects;
+import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.stream.Stream;
 
@@ -19,6 +23,11 @@ final class Interrupter implements Runnable {
 
     /** It is set while the thread runs work under any lease. */
     private static final ThreadLocal<Flag> FLAG = new ThreadLocal<>();
+    /**
+     * The socket errors that have ended work on a virtual thread after our interrupt, which closes a socket there.
+     * They pass through a call unchanged, so only this set tells a leader that a loss has caused them.
+     */
+    private static final Set<Throwable> CLOSED_SOCKETS = Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
     /** The interrupt flag of a thread. Nested work shares it, or one lease's interrupt would pass for the program's. */
     private static final class Flag {
@@ -114,17 +123,30 @@ final class Interrupter implements Runnable {
 
     /** Throws the loss in place of an exception that our interrupt has caused. Any other passes through, and names the loss. */
     private void explain(Throwable thrown, LeaseLostException loss) {
-        if (end() && isInterruption(thrown)) {
+        boolean interrupted = end();
+        if (interrupted && isInterruption(thrown)) {
             loss.addSuppressed(thrown);
             throw loss;
+        }
+        if (interrupted && Threads.isVirtual()) {
+            causes(thrown).filter(SocketException.class::isInstance).forEach(CLOSED_SOCKETS::add);
         }
         if (!(thrown instanceof LeaseLostException other && other.token() == loss.token()) && thrown != loss.getCause()) {
             thrown.addSuppressed(loss);
         }
     }
 
+    /** Returns whether an exception, or one of its causes, is that of a socket which the interrupt for any lease has closed. */
+    static boolean closedSocketOf(Throwable thrown) {
+        return causes(thrown).anyMatch(cause -> cause instanceof SocketException && CLOSED_SOCKETS.contains(cause));
+    }
+
+    private static Stream<Throwable> causes(Throwable thrown) {
+        return Stream.iterate(thrown, Objects::nonNull, Throwable::getCause).limit(MAX_CAUSES);
+    }
+
     private static boolean isInterruption(Throwable thrown) {
-        return Stream.iterate(thrown, Objects::nonNull, Throwable::getCause).limit(MAX_CAUSES).anyMatch(cause ->
+        return causes(thrown).anyMatch(cause ->
                 cause instanceof InterruptedException || cause instanceof CallInterruptedException
                         || cause instanceof ClosedByInterruptException
                         || cause instanceof InterruptedIOException && !(cause instanceof SocketTimeoutException));

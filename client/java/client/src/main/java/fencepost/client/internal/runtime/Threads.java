@@ -66,6 +66,15 @@ public final class Threads {
         return Thread.currentThread().isInterrupted();
     }
 
+    /** Returns whether the current thread is virtual. Java 17 has neither such threads nor the method. */
+    public static boolean isVirtual() {
+        try {
+            return (boolean) Thread.class.getMethod("isVirtual").invoke(Thread.currentThread());
+        } catch (ReflectiveOperationException e) {
+            return false;
+        }
+    }
+
     private static ScheduledThreadPoolExecutor newTimer() {
         ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, named("timer"));
         timer.setKeepAliveTime(IDLE_SECONDS, TimeUnit.SECONDS);
