@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,6 +34,7 @@ type Client struct {
 
 // New returns a client for the nodes at these base URLs, such as https://10.0.0.1:7001 or
 // https://proxy/fencepost. The default scheme is http. One string may hold several URLs, separated by commas.
+// If you give TLS settings or an https URL, New logs a warning that names the URLs without TLS.
 //
 // New does not connect. The first call goes to the first URL. Each address of a DNS name counts as a node.
 // While the client is in use, it also learns the other members of the cluster, and uses those that it
@@ -71,6 +73,7 @@ func newCaller(urls []string, config config) (*call.Caller, error) {
 	if err != nil {
 		return nil, err
 	}
+	warnOfClearText(bases, config)
 	tasks := background.New()
 	nodes := endpoints.NewSet(bases, transport.Config{Credentials: source, TLS: config.credentials.TLS, Custom: config.transport, Wrapper: wrapper}, tasks)
 	return &call.Caller{
@@ -84,8 +87,29 @@ func newCaller(urls []string, config config) (*call.Caller, error) {
 	}, nil
 }
 
+// warnOfClearText names the endpoints without TLS, if the other settings show that the program wants TLS.
+// A token alone does not show that, since a sidecar may encrypt the requests.
+func warnOfClearText(bases []string, config config) {
+	wantsTLS := config.credentials.TLS != nil || config.credentials.HasTLSFiles()
+	var plain []string
+	for _, base := range bases {
+		if strings.HasPrefix(base, "https://") {
+			wantsTLS = true
+		} else if !slices.Contains(plain, base) {
+			plain = append(plain, base)
+		}
+	}
+	if wantsTLS && len(plain) > 0 {
+		config.log.Warn("endpoint " + strings.Join(plain, ", ") +
+			" does not use TLS, so requests and any auth token travel in clear text; write it with https://")
+	}
+}
+
 // Close stops renewing. Every lease that the client holds is reported as lost, with an error that
-// matches [ErrClosed], and [Client.Acquire] fails from then on.
+// matches [ErrClosed], and a new [Client.Acquire] fails.
+//
+// Close ends no wait. A call that is waiting for a lease, such as a standby's [Election.Run], stays in the queue
+// until its turn, and fails only then. To end it sooner, cancel its context.
 //
 // Close releases no lease, because it can't know whether the work under it has stopped. Each lease ends
 // when its TTL runs out, or when you release it, which also works after Close. Other calls keep working, too.

@@ -31,8 +31,10 @@ const termPause = time.Second
 // has reached the cluster. It logs a warning for them. With [WithoutRetry], it returns them.
 //
 // Run returns any other refusal of the campaign, also one that may pass: a quota, a full queue, or a proxy's 429.
-// It also returns if the client is closed, or [WithMargin] leaves nothing of the TTL.
+// It also returns if [WithMargin] leaves nothing of the TTL.
 // It fails if this Election already leads, or is already campaigning.
+//
+// To stop Run, cancel ctx. [Client.Close] ends a leader's Run, but a standby stays in the queue until its turn.
 func (e *Election) Run(ctx context.Context, value string, lead func(context.Context, *Lease) error) error {
 	if err := e.stand(); err != nil {
 		return fmt.Errorf("campaign for %s: %w", e.name, err)

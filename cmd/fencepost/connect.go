@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -61,7 +62,8 @@ func (e *environment) client(more ...client.Option) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	plain, err := client.New(e.endpoints) // to tell bad endpoints from bad files
+	// This client only tells bad endpoints from bad files. The review of the flags has warned of those without TLS.
+	plain, err := client.New(e.endpoints, client.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return nil, exit.UsageError(fmt.Errorf("%s: %w", e.sources.Of("endpoints"), err))
 	}

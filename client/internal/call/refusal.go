@@ -1,6 +1,7 @@
 package call
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -13,6 +14,9 @@ import (
 	"fencepost/client/internal/retry"
 	"fencepost/httpapi/wire"
 )
+
+// needsTLS begins what a node with TLS answers to plain HTTP. The words are those of net/http, so only a message depends on them.
+const needsTLS = "Client sent an HTTP request to an HTTPS server"
 
 // A Refusal is any answer but a success. It has no Code if it is not a node's.
 type Refusal struct {
@@ -86,6 +90,10 @@ func readRefusal(node *endpoints.Endpoint, resp *http.Response, body []byte) *Re
 	}
 	r.Status = resp.StatusCode
 	if r.Code != "" || r.Node != "" || resp.Request == nil {
+		return r
+	}
+	if r.Status == http.StatusBadRequest && resp.Request.URL.Scheme == "http" && bytes.HasPrefix(body, []byte(needsTLS)) {
+		r.Detail = fmt.Sprintf("the server at %s accepts only TLS: write its endpoint with https://", resp.Request.URL.Host)
 		return r
 	}
 	r.Detail = cmp.Or(http.StatusText(r.Status), "an answer") + " from " + otherSender(node, resp)

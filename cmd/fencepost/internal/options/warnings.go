@@ -83,9 +83,8 @@ func (r *flagReview) values() {
 		d := r.duration(f.Name)
 		r.note(f.Name, Has(f, Milliseconds) && d%time.Millisecond != 0 && d <= MaxSpan, "%s is not a whole number of milliseconds: using %s", d, d.Truncate(time.Millisecond)+time.Millisecond)
 	})
-	plain := r.isClient() && !strings.Contains(strings.ToLower(r.text("endpoints")), "https://")
-	for _, flag := range []string{"tls-ca", "tls-cert"} {
-		r.note(flag, plain && r.text(flag) != "", "is ignored, and the connection is not encrypted: no endpoint begins with https://")
+	if r.isClient() {
+		r.clearText()
 	}
 	switch r.command {
 	case "server":
@@ -116,6 +115,41 @@ func (r *flagReview) values() {
 		kinds, _ := r.GetStringSlice("kind")
 		r.note("renewals", r.text("renewals") == "true" && len(kinds) > 0 && !slices.Contains(kinds, wire.WatchLease), "is ignored: --kind does not include lease")
 	}
+}
+
+// clearText warns once of endpoints without TLS, if other settings show that TLS is wanted.
+// The client logs this, too, but a command may make several clients or none, and does not print that record.
+func (r *flagReview) clearText() {
+	if !strings.Contains(strings.ToLower(r.text("endpoints")), "https://") {
+		flag := "tls-ca"
+		if r.text(flag) == "" {
+			flag = "tls-cert"
+		}
+		r.note(flag, r.text(flag) != "", "is ignored, and the connection is not encrypted: no endpoint begins with https://")
+		return
+	}
+	endpoints, _ := r.GetStringSlice("endpoints")
+	if plain := withoutTLS(strings.Join(endpoints, ",")); len(plain) > 0 {
+		r.warnings = append(r.warnings, "endpoint "+strings.Join(plain, ", ")+
+			" does not use TLS, so requests and any auth token travel in clear text; write it with https://")
+	}
+}
+
+// withoutTLS returns the endpoints of a list that use plain HTTP.
+func withoutTLS(list string) (plain []string) {
+	if strings.ContainsAny(list, "@?#") { // it may have a secret, and the client refuses it
+		return nil
+	}
+	for endpoint := range strings.SplitSeq(list, ",") {
+		endpoint = strings.TrimSpace(endpoint)
+		if endpoint != "" && !strings.Contains(endpoint, "://") {
+			endpoint = "http://" + endpoint
+		}
+		if strings.HasPrefix(strings.ToLower(endpoint), "http://") && !slices.Contains(plain, endpoint) {
+			plain = append(plain, endpoint)
+		}
+	}
+	return plain
 }
 
 // emptyVariables warns about a condition or guard whose variable is set, but empty: perhaps the

@@ -20,6 +20,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 
 /** Checks the settings, and fills them in from the environment. What was not set is null. No error repeats a secret. */
@@ -111,7 +112,23 @@ public final class ClientBuilder implements Fencepost.Builder {
         Log log = new Log();
         Tls tls = urls.stream().anyMatch(BaseUrl::secure) ? tls() : Tls.fixed(null);
         Cluster cluster = new Cluster(urls, new Credentials(token(), tls, log), patienceMs, log);
+        warnOfClearText(urls, log);
         return new Client(cluster, new Leases(cluster, holder, hooks, recordPatienceMs));
+    }
+
+    /** A token alone does not show that the program wants TLS, since a sidecar may encrypt the requests. */
+    private void warnOfClearText(List<BaseUrl> urls, Log log) {
+        List<String> plain = urls.stream().filter(url -> !url.secure()).map(BaseUrl::toString).toList();
+        boolean wantsTls = hasTlsSettings() || urls.stream().anyMatch(BaseUrl::secure);
+        if (wantsTls && !plain.isEmpty()) {
+            log.warn("endpoint " + String.join(", ", plain)
+                    + " does not use TLS, so requests and any auth token travel in clear text; write it with https://");
+        }
+    }
+
+    boolean hasTlsSettings() {
+        return sslContext != null || tlsCa != null || tlsCertificate != null
+                || Stream.of("TLS_CA", "TLS_CERT", "TLS_KEY").anyMatch(name -> variable(name).isPresent());
     }
 
     private List<BaseUrl> urls() {

@@ -7,8 +7,10 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import fencepost.client.Fencepost;
 import fencepost.client.LeaseRequest;
 import java.nio.file.Path;
+import java.security.NoSuchAlgorithmException;
 import java.time.Duration;
 import java.util.Map;
+import javax.net.ssl.SSLContext;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
@@ -50,6 +52,20 @@ class ClientBuilderTest {
         assertRefused("not both", builder(Map.of("FENCEPOST_AUTH_TOKEN", "s3cret", "FENCEPOST_AUTH_TOKEN_FILE", "file"))::build);
         assertRefused("not a token", builder(Map.of("FENCEPOST_AUTH_TOKEN_FILE", "fp_s3cret"))::build);
         assertRefused("together", builder(Map.of("FENCEPOST_TLS_CERT", "file")).endpoints("https://a")::build);
+    }
+
+    @Test
+    void tlsSettingsCountFromEachSource() throws NoSuchAlgorithmException {
+        Path file = Path.of("file");
+        assertTrue(hasTlsSettings(builder(Map.of("FENCEPOST_TLS_CA", "file"))));
+        assertTrue(hasTlsSettings(builder(Map.of()).tlsCa(file)));
+        assertTrue(hasTlsSettings(builder(Map.of()).tlsCertificate(file, file)));
+        assertTrue(hasTlsSettings(builder(Map.of()).sslContext(SSLContext.getDefault())));
+        assertFalse(hasTlsSettings(builder(Map.of("FENCEPOST_TLS_CA", "")).authToken("s3cret")));
+    }
+
+    private static boolean hasTlsSettings(Fencepost.Builder builder) {
+        return ((ClientBuilder) builder).hasTlsSettings();
     }
 
     @Test

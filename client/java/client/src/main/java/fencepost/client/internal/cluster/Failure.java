@@ -5,12 +5,15 @@ import fencepost.client.internal.http.Answer;
 import fencepost.client.internal.http.NetworkException;
 import fencepost.client.internal.http.Node;
 import fencepost.client.internal.json.Document;
+import java.nio.charset.StandardCharsets;
 import java.util.Set;
 
 /** A failed attempt, and what it says about its call (P10). */
 public record Failure(Verdict verdict, Exception error) implements Outcome {
     private static final Set<String> NOT_ACCEPTED = Set.of("no_leader", "shutting_down", "overloaded", "not_ready", "not_live");
     private static final Set<Integer> SETTLING = Set.of(404, 409, 412, 422);
+    /** How a node with TLS answers plain HTTP. The words are those of Go's HTTP server, so only a message depends on them. */
+    private static final String NEEDS_TLS = "Client sent an HTTP request to an HTTPS server";
 
     public enum Verdict {
         /** No attempt has changed anything. */
@@ -36,7 +39,7 @@ public record Failure(Verdict verdict, Exception error) implements Outcome {
         int status = answer.status();
         Document problem = problemOf(answer);
         String code = problem.text("code");
-        String text = code.isEmpty() ? foreignText(node, status, sentBytes) : code + ": " + detail(problem, sentBytes);
+        String text = code.isEmpty() ? foreignText(node, answer, sentBytes) : code + ": " + detail(problem, sentBytes);
         if (status < 300 || status >= 500 || code.equals("key_expired")) {
             return new Failure(status == 503 && !code.isEmpty() ? Verdict.UNAVAILABLE : Verdict.UNKNOWN, new FencepostException(text));
         }
@@ -54,7 +57,11 @@ public record Failure(Verdict verdict, Exception error) implements Outcome {
         return foreign ? Document.EMPTY : problem;
     }
 
-    private static String foreignText(Node node, int status, int sentBytes) {
+    private static String foreignText(Node node, Answer answer, int sentBytes) {
+        int status = answer.status();
+        if (status == 400 && !node.url().secure() && new String(answer.body(), StandardCharsets.UTF_8).startsWith(NEEDS_TLS)) {
+            return "status 400: the server at " + node + " accepts only TLS: write its endpoint with https://";
+        }
         String size = status == 413 ? " (the request has " + sentBytes + " bytes)" : "";
         return "status " + status + " from a proxy or other server at " + node + ", not from fencepost" + size;
     }

@@ -1,0 +1,53 @@
+package client
+
+import (
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"fencepost/scripts/testkit/testca"
+)
+
+func TestAClientThatWantsTLSWarnsOnceOfEndpointsWithoutIt(t *testing.T) {
+	token := WithBearerToken("s3cret")
+	ca := WithTLSFiles(testca.New(t).Write(t.TempDir()), "", "")
+	for _, tt := range []struct {
+		endpoints string
+		option    Option
+		named     string
+	}{
+		{"a:1", ca, "http://a:1"},
+		{"a:1,http://b:1,a:1", WithTLS(&tls.Config{}), "http://a:1, http://b:1"},
+		{"HTTPS://a:1,b:1", token, "http://b:1"},
+		{"https://a:1", ca, ""},
+		{"a:1", token, ""},
+		{"a:1", WithTLSFiles("", "", ""), ""},
+	} {
+		var log told
+		newClient(t, []string{tt.endpoints}, tt.option, WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		want := `level=WARN msg="endpoint ` + tt.named + ` does not use TLS, so requests and any auth token travel in clear text; write it with https://"`
+		got := log.all()
+		if tt.named == "" && got != "" || tt.named != "" && (!strings.Contains(got, want) || strings.Count(got, "level=") != 1) {
+			t.Errorf("%s: got %q, want a warning of %q", tt.endpoints, got, tt.named)
+		}
+	}
+}
+
+func TestARefusalOfPlainHTTPNamesTheCure(t *testing.T) {
+	secure := newTLSRig(t, "127.0.0.1")
+	c := newClient(t, []string{strings.TrimPrefix(secure.url, "https://")}, WithAttemptTimeout(time.Minute))
+
+	_, err := c.Get(t.Context(), "k")
+
+	refusal, ok := errors.AsType[*Error](err)
+	if !ok || refusal.Status != http.StatusBadRequest || refusal.Code != "" {
+		t.Fatalf("got %v, want a refusal with the status 400, and without a code", err)
+	}
+	if got := err.Error(); !strings.Contains(got, "with https://") || strings.Contains(got, "proxy") {
+		t.Errorf("got %q, want the cure, and no proxy", got)
+	}
+}
