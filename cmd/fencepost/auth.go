@@ -16,6 +16,7 @@ import (
 	"fencepost/cmd/fencepost/internal/permissions"
 	"fencepost/cmd/fencepost/internal/stream"
 	"fencepost/httpapi/access"
+	"fencepost/internal/yamlindent"
 )
 
 func newAuthCommand(env *environment) *cobra.Command {
@@ -42,9 +43,12 @@ Changes keep its owner, group, mode and comments, so you can make them as root.`
 	for _, sub := range c.Commands() {
 		sub.Flags().StringVar(&path, "auth-file", "auth.yaml", "the file with principals and permissions")
 		options.Declare(sub.Flags(), "auth-file", options.File, options.Check, options.HandlesEmpty)
-		sub.PreRunE = func(*cobra.Command, []string) error {
+		sub.PreRunE = func(cmd *cobra.Command, _ []string) error {
 			if path == stream.Stdio || path == "" {
 				return exit.UsageError(errors.New("--auth-file must name a file, not a stream; a file named - is ./-"))
+			}
+			if cmd.Name() != "list" && cmd.Name() != "can" { // these print all warnings about the file
+				env.warnOfInvisible(path)
 			}
 			return nil
 		}
@@ -56,6 +60,18 @@ Changes keep its owner, group, mode and comments, so you can make them as root.`
 func (e *environment) warnAbout(p *access.Policy) {
 	for _, w := range p.Warnings() {
 		e.warn("%v", w)
+	}
+}
+
+// warnOfInvisible warns of the invisible characters in a permissions file. It comes before a change,
+// which may write down what they have caused. If the file can't be read, the command says so later.
+func (e *environment) warnOfInvisible(path string) {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // a pipe can't be read again
+		return
+	}
+	text, _ := os.ReadFile(path)
+	for _, w := range yamlindent.Warnings(text) {
+		e.warn("%s: %v", path, w)
 	}
 }
 

@@ -31,6 +31,7 @@ func newChartHookCommand(env *environment) *cobra.Command {
 			if awaitCluster {
 				return plan.AwaitCluster(cmd.Context())
 			}
+			env.warnOfInvisible(plan.AuthFile)
 			if err := plan.Check(cmd.Context()); err != nil {
 				return fmt.Errorf("this change is refused: %w. See 'If a change is refused' in docs/operations/kubernetes.md", err)
 			}

@@ -40,6 +40,8 @@ func TestASettingThatIsNotUsedAsGivenSaysSo(t *testing.T) {
 		{line: "server", file: "server: {trailing-entries: 5, log-json: true}", want: `"@message":"` + trailing},
 		{line: "server", env: "FENCEPOST_TRAILING_ENTRIS=5", want: "did you mean FENCEPOST_TRAILING_ENTRIES?"},
 		{line: "server", file: "timeout: 1s\n---\nserver: {name: a}", want: "all but the first are ignored"},
+		{line: "server", file: "server:\n  data-dir: a\u00a0\n", want: "standard input: line 2 has a no-break space (U+00A0)"},
+		{line: "leases", file: "# a\u2028timeout: 1s\n", want: "line 1 has an invisible character (U+2028)"},
 		{line: "server --max-queue 9 --max-waiters 4", want: "using 4"},
 		{line: "server --expect 1 --peers a,b", want: "waits for all 2"},
 		{line: "server --memory-limit 1GiB", env: "GOMEMLIMIT=2GiB", want: "using 2GiB"},
@@ -49,6 +51,9 @@ func TestASettingThatIsNotUsedAsGivenSaysSo(t *testing.T) {
 		{line: "dev --tls-cert a", want: "--tls-cert is ignored"},
 		{line: "guard sql -o json", want: "--output is ignored"},
 		{line: "leases --tls-ca a --endpoints a:1", want: "not encrypted"},
+		{line: "leases --tls-cert a --endpoints a:1", want: "not encrypted"},
+		{line: "leases --endpoints https://a:1,b:1,HTTP://c:1,b:1", want: "endpoint http://b:1, HTTP://c:1 does not use TLS"},
+		{line: "bench", file: "endpoints: ['https://a:1, b:1']", want: "endpoint http://b:1 does not use TLS"},
 		{line: "acquire a --ttl 100.5ms", want: "using 101ms"},
 		{line: "lock a --kill-after 1m -- true", want: "using 2s"},
 		{line: "kv move k --open --to-token 4", want: "--to-token is ignored"},
@@ -59,6 +64,10 @@ func TestASettingThatIsNotUsedAsGivenSaysSo(t *testing.T) {
 		{line: "server --trailing-entries 256 --max-waiters 4", env: "FENCEPOST_SERVICE_HOST=a", file: "endpoints: [a]\n---\n"},
 		{line: "lock a --wait forever -- true", env: "FENCEPOST_TO_TOKEN=4"},
 		{line: "leases --tls-ca a --endpoints https://a:1"},
+		{line: "leases --auth-token a --endpoints a:1"},
+		{line: "leases --endpoints https://a:1,http://me:s3cret,s3cret@b:1"},
+		{line: "leases --endpoints https://a:1,b:1?token=s3cret"},
+		{line: "dev", env: "FENCEPOST_ENDPOINTS=https://a:1,b:1"},
 	} {
 		t.Run(tt.line, func(t *testing.T) {
 			if name, value, ok := strings.Cut(tt.env, "="); ok {

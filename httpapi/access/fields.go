@@ -35,6 +35,11 @@ func parseText(text string) *fileText {
 	return f
 }
 
+// isEmpty reports whether a text that is YAML has nothing but comments and document markers.
+func (f *fileText) isEmpty() bool {
+	return f == nil || f.top.Kind == yaml.ScalarNode && f.top.Value == "" && !f.more
+}
+
 // find follows a path of keys. The line is that of the last key that exists, and the value is nil unless all do.
 func (f *fileText) find(path ...string) (line int, value *yaml.Node) {
 	if f == nil {

@@ -47,11 +47,15 @@ func Load(path string) (*Policy, error) {
 		return nil, fmt.Errorf("read the permissions: %w", err)
 	}
 	p := &Policy{file: parseText(string(text))}
-	parsed := []byte(asYAML11(string(text)))
+	parsed := []byte(yamlindent.AsYAML11(string(text)))
 	d := newDecoder(string(text))
 	d.KnownFields(true)
 	if err := d.Decode(p); err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(parsed, p.file.explain(err)))
+	}
+	if p.file.isEmpty() {
+		return nil, fmt.Errorf("%s is empty, or has only comments: put back your cluster's file, with its node_secret. "+
+			"For a new cluster, delete the file, and run 'fencepost auth add'", path)
 	}
 	if err := p.validate(); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, yamlindent.Explain(parsed, err))

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"fencepost/internal/yamlindent"
 )
 
 const fileHeading = "# Who may use this cluster. Every node needs this file. 'fencepost auth --help' explains it.\n"
@@ -21,7 +23,7 @@ func rewrite(old string, p *Policy) (string, error) {
 	fresh, err := encode(p)
 	var doc yaml.Node
 	var before, after Policy
-	if err != nil || old == "" || yaml.Unmarshal([]byte(asYAML11(old)), &doc) != nil || doc.Decode(&before) != nil {
+	if err != nil || old == "" || yaml.Unmarshal([]byte(yamlindent.AsYAML11(old)), &doc) != nil || doc.Decode(&before) != nil {
 		return fileHeading + fresh, err
 	}
 	text := strings.TrimSuffix(strings.ReplaceAll(old, "\r\n", "\n"), "\n") + "\n"
@@ -117,7 +119,7 @@ func setSecret(text, name, secret string) string {
 // parseLines returns nil unless the lines are those that the nodes of the document count.
 func parseLines(text string) (doc *yaml.Node, lines []string) {
 	doc = new(yaml.Node)
-	if yaml.Unmarshal([]byte(asYAML11(text)), doc) != nil || len(doc.Content) == 0 ||
+	if yaml.Unmarshal([]byte(yamlindent.AsYAML11(text)), doc) != nil || len(doc.Content) == 0 ||
 		strings.ContainsAny(text, "\r\u0085\u2028\u2029") { // YAML counts these as line breaks
 		return nil, nil
 	}

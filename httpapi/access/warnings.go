@@ -8,12 +8,17 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"fencepost/internal/yamlindent"
 )
 
 // What an earlier release has loaded keeps its meaning, so likely mistakes get a warning, not an error.
 
 // Warnings lists what is valid in the policy, but probably a mistake.
 func (p *Policy) Warnings() (all []error) {
+	if p.file != nil {
+		all = yamlindent.Warnings([]byte(p.file.text))
+	}
 	if strings.TrimSpace(p.NodeSecret) != p.NodeSecret { // trimming it would lock out nodes of older releases
 		all = append(all, p.file.at(errors.New("node_secret begins or ends with white space, which is part of the secret: all nodes need the same"), "node_secret"))
 	}

@@ -1,5 +1,6 @@
 // Package yamlindent finds characters that look like spaces or like nothing, but are not. Editors insert tabs, and text
 // from a web page often has no-break spaces. The parser's error then names another cause, or another line.
+// If there is no error, the text may mean something else than its author sees.
 package yamlindent
 
 import (
@@ -14,13 +15,16 @@ import (
 // maxTabsTried bounds the work for a large file, which is parsed again for each line with a tab.
 const maxTabsTried = 20
 
-// Explain takes the error of reading a YAML text, and names a wrong indent or an invisible character that may have caused it.
-// It never refuses a text that was read without an error. It quotes nothing, since the text may have secrets.
+// Explain takes the error of reading a YAML text, and names a Markdown fence, a wrong indent or an invisible character
+// that may have caused it. It never refuses a text that was read without an error. It quotes nothing, since the text may have secrets.
 func Explain(text []byte, err error) error {
 	if err == nil {
 		return nil
 	}
 	lines := strings.SplitAfter(strings.TrimPrefix(string(text), "\uFEFF"), "\n")
+	if index := firstFence(lines); index >= 0 {
+		return fmt.Errorf("line %d is the fence of a Markdown code block, which is not YAML: delete it", index+1)
+	}
 	tabsTried := 0
 	for i, line := range lines {
 		indent := strings.TrimSuffix(line, strings.TrimLeftFunc(line, isBlank))
@@ -35,6 +39,30 @@ func Explain(text []byte, err error) error {
 		}
 	}
 	return explainInvisible(strings.Join(lines, ""), err)
+}
+
+// firstFence returns the index of the first line that begins or ends a block of Markdown.
+// It is -1 unless the parser stumbles over such lines, since they may be part of a value.
+func firstFence(lines []string) int {
+	first := slices.IndexFunc(lines, isFence)
+	if first < 0 {
+		return -1
+	}
+	repaired := slices.Clone(lines)
+	for i, line := range lines {
+		if isFence(line) {
+			repaired[i] = "\n"
+		}
+	}
+	if before := syntaxError(lines); before == "" || before == syntaxError(repaired) {
+		return -1
+	}
+	return first
+}
+
+func isFence(line string) bool {
+	line = strings.TrimSpace(line)
+	return strings.HasPrefix(line, "```") || strings.HasPrefix(line, "~~~")
 }
 
 func wrongIndent(index int, with string) error {

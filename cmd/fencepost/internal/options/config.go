@@ -42,6 +42,9 @@ func Fill(cmd *cobra.Command, args []string, in stream.Input) (s Sources, warnin
 		if err := s.fromFile(raw, cmd, review); err != nil {
 			return nil, nil, fmt.Errorf("%s: %w", stream.InputName(path), yamlindent.Explain(raw, err))
 		}
+		for _, w := range yamlindent.Warnings(raw) {
+			review.warnings = append(review.warnings, fmt.Sprintf("%s: %v", stream.InputName(path), w))
+		}
 		review.note("config", hasMoreDocuments(raw), "has several YAML documents: all but the first are ignored")
 	}
 	review.values()

@@ -138,6 +138,7 @@ func (p *plan) editConfig(file, template string, edit func(*settings) error) err
 			return err
 		}
 	}
+	p.warnOfInvisible(file, text)
 	var doc yaml.Node
 	top := &settings{}
 	if err = yaml.Unmarshal(text, &doc); err == nil && (len(doc.Content) == 0 || doc.Content[0].Kind != yaml.MappingNode) {

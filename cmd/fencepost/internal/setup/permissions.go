@@ -39,6 +39,7 @@ func (p *plan) loadPermissions() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	p.warnOfInvisible(permissionsFile, text)
 	sums := []string{access.Hash(string(text))}
 	for _, n := range p.Nodes {
 		file := path.Join(n.folder(), permissionsFile)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"fencepost/cmd/fencepost/internal/display"
+	"fencepost/internal/yamlindent"
 )
 
 // expiresSoon is when the nodes begin to warn, too.
@@ -60,6 +61,12 @@ func day(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 func (p *plan) warn(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(p.report.Warnings, text) {
 		p.report.Warnings = append(p.report.Warnings, text)
+	}
+}
+
+func (p *plan) warnOfInvisible(file string, text []byte) {
+	for _, w := range yamlindent.Warnings(text) {
+		p.warn("%s: %v", p.path(file), w)
 	}
 }
 
