@@ -127,7 +127,7 @@ func adviceOn(cmd *cobra.Command, e *client.Error) string {
 		{e.Code == wire.CodeInvalidRequest && e.Field == wire.FieldConfirmJump, "If that is right, add --confirm-jump to go on: those tokens are gone for good."},
 		{e.Code == wire.CodeInvalidRequest && e.Field == wire.HeaderFencingGuard, "This lease is shared: add --guard held to the command."},
 		{e.Code == wire.CodeInvalidRequest && e.Field != "", fmt.Sprintf("Correct %s and try again.", e.Field)},
-		{e.Code == "", "The answer is not from fencepost: check that --endpoints are right, and whether they need https:// in front."},
+		{e.Code == "", "Check that --endpoints are right, and whether they need https:// in front."},
 	} {
 		if rule.applies {
 			return rule.advice
