@@ -17,7 +17,7 @@ from ._client.block import Block
 from ._client.config import BaseClient, default_client
 from ._client.lease import BaseLease, txn_under_several, write
 from ._cluster.calls import Request
-from ._errors import Error, LeaseLost, OutcomeUnknown, _LostWhileWriting
+from ._errors import LeaseLost, OutcomeUnknown, _LostWhileWriting
 from ._hooks import Hooks
 from ._lease.acquire import Terms
 from ._lease.interrupter import Interrupter
@@ -136,8 +136,8 @@ class AsyncClient(BaseClient):
                 raise
             try:
                 return term.result()
-            except Error as error:
-                if not _lead.may_pass(lease, error):
+            except Exception as error:
+                if not _lead.should_retry(lease, error):
                     raise
                 await asyncio.sleep(_lead.announce_retry(lease, error))
 

@@ -16,7 +16,7 @@ from . import _keys, _lead, _reads
 from ._client.block import Block
 from ._client.config import BaseClient, default_client
 from ._client.lease import BaseLease, txn_under_several, write
-from ._errors import Error, LeaseLost
+from ._errors import LeaseLost
 from ._hooks import Hooks
 from ._lease.acquire import Terms
 from ._once import Run, Turn, check_has_run
@@ -128,7 +128,8 @@ class Client(BaseClient):
         """Waits for the lease name without a limit, calls job under it, and returns its result. The options are those of Lease.
 
         After a loss, an outage, a rate limit, a proxy's 404 or a new cluster, it logs the cause, and waits again.
-        So job can run many times, also after it has returned, but never twice at once. Any other exception passes through.
+        So job can run many times, also after it has returned, but never twice at once. Any other exception passes through,
+        and so does an exception group that contains one.
         Nothing interrupts job, so it has to call check() or write. Only an exception in this thread stops the call."""
         if not callable(job) or inspect.iscoroutinefunction(job):
             raise TypeError("job must be a plain function: for a coroutine function, use AsyncClient")
@@ -136,8 +137,8 @@ class Client(BaseClient):
             lease = Lease(name, ttl, wait=math.inf, holder=holder, client=self, slots=slots, take=take, grace=grace, metadata=metadata, hooks=hooks)
             try:
                 return _term(lease, job)
-            except Error as error:
-                if not _lead.may_pass(lease, error):
+            except Exception as error:
+                if not _lead.should_retry(lease, error):
                     raise
                 time.sleep(_lead.announce_retry(lease, error))
 

@@ -1,7 +1,10 @@
 """Client.lead and AsyncClient.lead. The conformance suite has their plain stops."""
 
 import asyncio
+import builtins
 import json
+import sys
+import types
 import unittest
 import unittest.mock
 
@@ -12,6 +15,17 @@ from .servers import Raw, ask, be_patient, real_node, reply
 
 def refused(status, code=""):
     return Refused(status, {"code": code, "detail": "the token belongs to another principal"})
+
+
+class BackportedGroup(Exception):
+    """Stands in for the group of the package exceptiongroup."""
+
+    def __init__(self, message, exceptions):
+        self.exceptions = tuple(exceptions)
+
+
+def group(*members):
+    return getattr(builtins, "ExceptionGroup", BackportedGroup)("several", members)
 
 
 class Blocking(unittest.TestCase):
@@ -59,6 +73,24 @@ class Blocking(unittest.TestCase):
                     self.fail_once(error)
                 self.assertIs(raised.exception, error)
                 self.assertFalse(ask("/v1/leases/" + self.name)["held"])
+
+    def test_a_group_counts_as_its_members(self):
+        after_exit = Unavailable("the last write")
+        after_exit.__context__ = SystemExit()
+        wrapped = RuntimeError()
+        wrapped.__cause__ = LeaseLost("a")
+        backport = types.SimpleNamespace(BaseExceptionGroup=BackportedGroup)
+        with unittest.mock.patch.dict(sys.modules, exceptiongroup=backport):
+            for error in group(LeaseLost("a")), group(group(LeaseLost("a"), Unavailable("b")), refused(429, "too_many_requests")):
+                with self.subTest(repr(error)), self.assertLogs("fencepost") as logs:
+                    self.assertEqual(self.fail_once(error), "second")
+                    self.assertIn(f"WARNING:fencepost:the candidate for {self.name} tries again: a", logs.output)
+            for other in ValueError(), refused(403, "forbidden"), wrapped, after_exit:
+                error = group(LeaseLost("a"), group(Unavailable("b"), other))
+                with self.subTest(repr(other)):
+                    with self.assertRaises(type(error)) as raised:
+                        self.fail_once(error)
+                    self.assertIs(raised.exception, error)
 
     def test_a_job_that_returns_after_a_loss_runs_again(self):
         def job(lease):
@@ -133,6 +165,18 @@ class WithAsyncio(Blocking):
             await lease.put(self.name, "late")
 
         self.assertRaises(LeaseLost, self.stop_with, last_write)
+
+    @unittest.skipIf(sys.version_info < (3, 11), "asyncio has no TaskGroup")
+    def test_a_loss_that_a_task_group_finds_does_not_end_the_call(self):
+        async def job(lease):
+            if len(self.tokens) > 1:
+                return "second"
+            ask(f"/v1/leases/{self.name}/release", token=lease.token)
+            async with asyncio.TaskGroup() as loops:
+                loops.create_task(asyncio.sleep(120))
+                loops.create_task(lease.put(self.name, "late"))
+
+        self.assertEqual(self.lead(job), "second")
 
     def test_a_job_that_swallows_the_stop_can_still_write(self):
         self.assertRaises(asyncio.CancelledError, self.stop_with, lambda lease: lease.put(self.name, "last"))

@@ -6,7 +6,7 @@ import { type Abortable, getLease, hold, Lease, type LeaseInfo, type LeaseOperat
 import { type Job, once, type OnceOptions, type OnceResult } from "./once.js";
 import { checkHooks, checkLastArgument, checkOptions, OPTIONS, type OptionSet } from "./options.js";
 import { Renewer } from "./renewer.js";
-import { type ClientOptions, settings } from "./settings.js";
+import { type ClientOptions, settings, warnOfClearText } from "./settings.js";
 import { watch, type WatchOptions } from "./watch.js";
 import type { TxnResult, WatchEvent } from "./wire.js";
 
@@ -25,6 +25,7 @@ export class Client {
   constructor(options: ClientOptions = {}) {
     this.#options = options;
     this.#connection = this.#connect();
+    warnOfClearText(options, this.#cluster.settings);
   }
 
   #connect() {
@@ -60,7 +61,7 @@ export class Client {
   /**
    * Like withLease, for a leader. It waits without a limit. After a loss, an outage, a rate limit, a proxy's 404 or
    * a new cluster, it logs the cause, and waits again. So the work can run many times, also after it has returned,
-   * but never twice at once. Any other error passes through.
+   * but never twice at once. Any other error passes through, and so does an AggregateError that contains one.
    *
    * To stop, abort the option `signal`. The call then ends as withLease does, and never waits again.
    */

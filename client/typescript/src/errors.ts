@@ -83,6 +83,11 @@ export function refusedAs(error: unknown, ...codes: Code[]): error is RefusedErr
   return error instanceof RefusedError && codes.some((code) => code === error.code);
 }
 
+/** Node's own functions wrap the reason of a signal in such an error. */
+export function isAbortError(error: unknown): boolean {
+  return error instanceof Error && error.name === "AbortError";
+}
+
 export function describe(error: unknown): string {
   if (error instanceof Error) return error.message;
   try {

@@ -1,6 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { CLEANUP_MS, type Grant, release } from "./acquire.js";
 import { LeaseLostError, lossOf } from "./errors.js";
+import { KeeperRef } from "./keeperref.js";
 import type { Renewer } from "./renewer.js";
 import { Scope } from "./scope.js";
 import { Term } from "./term.js";
@@ -42,6 +43,7 @@ export class Keeper {
   readonly term: Term;
   /** Aborts with a LeaseLostError when the lease ends. */
   readonly signal: Signal;
+  readonly ref: KeeperRef;
   listener: Listener | undefined;
   readonly #renewer: Renewer;
   readonly #clusterId: string | undefined;
@@ -55,6 +57,7 @@ export class Keeper {
     this.granted = document;
     this.term = new Term(document, sent);
     this.signal = this.#life;
+    this.ref = new KeeperRef(this);
     held.add(this);
     renewer.add(this);
   }
@@ -155,5 +158,6 @@ export class Keeper {
     held.delete(this);
     this.#renewer.remove(this);
     this.#life.abort(reason);
+    this.ref.clear(reason);
   }
 }

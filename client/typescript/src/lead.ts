@@ -1,6 +1,6 @@
 import type { LeaseOptions } from "./acquire.js";
 import type { Cluster } from "./cluster.js";
-import { describe, FencepostError, LeaseLostError, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
+import { describe, FencepostError, isAbortError, LeaseLostError, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
 import { hold, Lease, type Work } from "./lease.js";
 import type { Renewer } from "./renewer.js";
 import { sleep } from "./time.js";
@@ -11,22 +11,27 @@ export type LeadOptions = Omit<LeaseOptions, "waitMs">;
 /** The longest pause between terms. The next one may fail at once, too. */
 const MAX_PAUSE_MS = 1000;
 
-/** Runs work under a lease, and waits for the lease again after a loss or an error that may pass. */
+/** Runs work under a lease, and waits for the lease again after a loss or a temporary error. */
 export async function campaign<T>(renewer: Renewer, name: string, options: LeadOptions, work: Work<T>): Promise<T> {
   const { cluster } = renewer;
   for (;;) {
     let replaced = false;
+    let loss: unknown;
     try {
       return await hold(renewer, name, { ...options, waitMs: Infinity }, async (lease, signal) => {
         try {
           return await work(lease, signal);
         } finally {
           replaced = endIfReplaced(cluster, lease);
+          loss = signal.reason; // now, because the release aborts the signal, too
         }
       });
     } catch (error) {
-      if (options.signal?.aborted || !mayPass(cluster, error, replaced)) throw error;
-      cluster.settings.log.warn(`the candidate for ${name} tries again: ${describe(error)}`);
+      if (options.signal?.aborted) throw error;
+      const errors = membersOf(error).map((member) => (loss && isAbortError(member) ? loss : member));
+      const temporary = errors.length > 0 && errors.every((member) => shouldRetry(cluster, member, replaced));
+      if (!temporary) throw error;
+      cluster.settings.log.warn(`the candidate for ${name} tries again: ${describe(errors[0])}`);
     }
     await sleep(MAX_PAUSE_MS * (0.5 + Math.random() / 2), options.signal); // after an abort, hold throws and sends nothing
   }
@@ -40,7 +45,19 @@ function endIfReplaced(cluster: Cluster, lease: Lease): boolean {
   return replaced;
 }
 
-function mayPass(cluster: Cluster, error: unknown, replaced: boolean): boolean {
+/** The errors in an AggregateError and its nested ones. Any other error, and an empty group, stands for itself. */
+function membersOf(error: unknown): unknown[] {
+  const found = new Set([error]); // a group can contain itself
+  const members: unknown[] = [];
+  for (const next of found) {
+    const nested: unknown[] = next instanceof AggregateError && Array.isArray(next.errors) ? next.errors : [];
+    if (nested.length === 0) members.push(next);
+    for (const member of nested) found.add(member);
+  }
+  return members;
+}
+
+function shouldRetry(cluster: Cluster, error: unknown, replaced: boolean): boolean {
   if (error instanceof RefusedError) {
     return replaced || error.code === "token_not_issued" || error.code === "too_many_requests" || cluster.awaitsRoute(error);
   }

@@ -1,6 +1,6 @@
 import { Acquisition, type LeaseOptions } from "./acquire.js";
 import type { Call, Cluster } from "./cluster.js";
-import { describe, RefusedError, refusedAs } from "./errors.js";
+import { describe, isAbortError, RefusedError, refusedAs } from "./errors.js";
 import { HookQueue } from "./hooks.js";
 import { Keeper, type Listener } from "./keeper.js";
 import {
@@ -179,8 +179,7 @@ export async function hold<T>(renewer: Renewer, name: string, options: LeaseOpti
     signal.throwIfAborted();
     result = await inside(keeper, () => work(lease, signal));
   } catch (error) {
-    // Node's own functions wrap the reason of a signal.
-    const aborted = signal.aborted && error instanceof Error && error.name === "AbortError";
+    const aborted = signal.aborted && isAbortError(error);
     await release();
     throw aborted ? signal.reason : error;
   }

@@ -26,24 +26,28 @@ export async function fenced(lease: Lease, database: Database, ...rest: unknown[
   if (!(lease instanceof Lease) || typeof work !== "function") {
     throw new TypeError("fenced: the arguments are a lease that withLease gave you, a database, any resources, and a function");
   }
-  const fence = new Fence(Lease.keeperOf(lease), poolOf(database), resourcesOf(lease, rest));
-  const enclosing = (fencesInScope() ?? []).filter((other) => !fence.succeeds(other));
+  const keeper = Lease.keeperOf(lease);
+  const pool = poolOf(database);
+  const fence = new Fence(keeper, pool, resourcesOf(lease, rest));
+  const enclosing = (fencesInScope() ?? []).filter((other) => other.pool && !fence.succeeds(other));
   for (const other of enclosing) {
-    if (other.pool === fence.pool) other.check();
+    if (other.pool === pool) other.check();
   }
   await checkRuntime();
-  await within(UNFENCED, () => fence.open());
+  await within(UNFENCED, () => fence.open(pool));
 
   let result: unknown;
+  let unreported: Error | undefined;
   try {
     // The query builders of ORMs run when they are awaited, so that must happen inside the scope.
     result = await within([...enclosing, fence], async () => await (work as () => unknown)());
   } catch (error) {
     throw unwrap(error);
   } finally {
-    await fence.close();
+    unreported = await fence.close();
   }
-  fence.checkOutcome();
+  keeper.signal.throwIfAborted(); // the job may have swallowed the loss
+  if (unreported) throw unreported;
   return result;
 }
 

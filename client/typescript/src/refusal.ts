@@ -35,7 +35,7 @@ export function refusal(error: unknown): Refusal | undefined {
 }
 
 /** An error and the errors that it wraps, outermost first. */
-function causes(error: unknown): Set<Fields> {
+export function causes(error: unknown): Set<Fields> {
   const found = new Set<Fields>();
   const add = (value: unknown) => {
     if (typeof value === "object" && value !== null && found.size < MAX_CAUSES) found.add(value as Fields);

@@ -66,6 +66,15 @@ export function settings(options: ClientOptions): Settings {
   };
 }
 
+/** Warns of endpoints without TLS, if TLS was meant. An auth token alone is no sign of that: a sidecar may add TLS. */
+export function warnOfClearText(options: ClientOptions, { endpoints, log }: Settings): void {
+  const plain = endpoints.filter((url) => url.startsWith("http:"));
+  if (plain.length === 0) return;
+  const hasSettings = Object.values({ ...options.tls }).some(Boolean) || Object.values(tlsPaths(options)).some(Boolean);
+  if (!hasSettings && plain.length === endpoints.length) return;
+  log.warn(`endpoint ${plain.join(", ")} does not use TLS, so requests and any auth token travel in clear text; write it with https://`);
+}
+
 function variable(name: string): string | undefined {
   return process.env[`FENCEPOST_${name}`]?.trim();
 }
@@ -80,8 +89,13 @@ function tokenSources({ authToken, authTokenFile }: ClientOptions): Sources {
   return { token, tokenFile: authTokenFile ? tokenFile(authTokenFile) : undefined };
 }
 
-function tlsSources({ tls, tlsFiles }: ClientOptions): Partial<Sources> {
-  const { ca, cert, key } = tlsFiles ?? (tls ? {} : { ca: variable("TLS_CA"), cert: variable("TLS_CERT"), key: variable("TLS_KEY") });
+function tlsPaths({ tls, tlsFiles }: ClientOptions): NonNullable<ClientOptions["tlsFiles"]> {
+  return tlsFiles ?? (tls ? {} : { ca: variable("TLS_CA"), cert: variable("TLS_CERT"), key: variable("TLS_KEY") });
+}
+
+function tlsSources(options: ClientOptions): Partial<Sources> {
+  const { tls } = options;
+  const { ca, cert, key } = tlsPaths(options);
   if (!cert !== !key || !tls?.cert !== !tls?.key) throw new TypeError("a client certificate and its key must be given together");
   return { tls: tls ?? {}, ca: ca ? caFile(ca) : undefined, pair: cert && key ? pairFiles(cert, key) : undefined };
 }

@@ -11,6 +11,8 @@ export type Verdict =
   | "unknown"; // this attempt may have been applied
 
 const NOT_ACCEPTED: readonly string[] = ["no_leader", "shutting_down", "overloaded", "not_ready", "not_live"] satisfies Code[];
+/** What a node with TLS answers to plain HTTP. It comes from Go's server, so it has none of our headers. */
+const NEEDS_TLS = "Client sent an HTTP request to an HTTPS server";
 
 /** Judges an answer that is not the document that was asked for. The error quotes no foreign page, which could show our credentials. */
 export function judge(
@@ -23,13 +25,21 @@ export function judge(
   const ours = status >= 400 && problem && (status !== 503 || NOT_ACCEPTED.includes(problem.code)) ? problem : undefined;
   const text = ours
     ? `${ours.code}: ${ours.detail ?? ours.title}${sizes(ours, sentBytes)}`
-    : `${status} ${STATUS_CODES[status] ?? ""} from a proxy or other server at ${node.toString()}, not from fencepost` +
-      (status === 413 ? ` (the request has ${sentBytes} bytes)` : "");
+    : describeForeign(node, status, body, sentBytes);
   if (status < 300 || status >= 500 || ours?.code === "key_expired") {
     return { verdict: ours && status === 503 ? "unavailable" : "unknown", error: new Error(text) };
   }
   const verdict = ours && [404, 409, 412, 422].includes(status) ? "refused" : "rejected";
   return { verdict, error: new RefusedError(`${what}: ${text}`, status, ours) };
+}
+
+function describeForeign(node: Node, status: number, body: Buffer, sentBytes: number): string {
+  const title = `${status} ${STATUS_CODES[status] ?? ""}`;
+  if (status === 400 && node.url.protocol === "http:" && body.includes(NEEDS_TLS)) {
+    return `${title}: the server at ${node.toString()} accepts only TLS: write its endpoint with https://`;
+  }
+  const size = status === 413 ? ` (the request has ${sentBytes} bytes)` : "";
+  return `${title} from a proxy or other server at ${node.toString()}, not from fencepost${size}`;
 }
 
 /** Older nodes leave the size and the limit out of their text. */

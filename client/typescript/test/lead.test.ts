@@ -56,6 +56,43 @@ void describe("lead", { concurrency: true }, () => {
     });
   }
 
+  const lost = new LeaseLostError("job", 2, "deadline");
+  const group = (...members: unknown[]) => new AggregateError(members);
+
+  test("outlasts a group if it would outlast each member", async (t) => {
+    const { client, logger } = await start(t);
+    const error = group(lost, group(new UnavailableError("unavailable"), refused(429, "too_many_requests")));
+    error.errors.push(error);
+    let terms = 0;
+    assert.equal(await client.lead("job", long, () => (++terms === 1 ? Promise.reject(error) : terms)), 2);
+    assert.ok(logger.lines.includes(`fencepost: the candidate for job tries again: ${lost.message}`));
+  });
+
+  for (const [what, error] of Object.entries({
+    "no member": group(),
+    "an empty group": group(lost, group()),
+    "another error": group(lost, group(new Error("mine"))),
+    "a wrapped loss": group(new Error("mine", { cause: lost })),
+    "an abort while the lease is held": group(lost, AbortSignal.abort().reason),
+  })) {
+    test(`passes on a group with ${what}`, async (t) => {
+      const { client } = await start(t);
+      let terms = 0;
+      const leading = client.lead("job", long, () => (++terms === 1 ? Promise.reject(error) : terms));
+      await assert.rejects(leading, (thrown) => thrown === error);
+    });
+  }
+
+  test("outlasts a group with the aborts that a loss has caused", async (t) => {
+    const { node, client } = await start(t);
+    node.override = ({ verb, response }) => verb === "k" && refuse(response, 409, { code: "stale_token", reason: "released" });
+    let terms = 0;
+    const result = await client.lead("job", long, (lease, signal) =>
+      ++terms === 1 ? Promise.any([lease.put("k", "v"), setTimeout(HOUR_MS, 0, { signal })]) : terms,
+    );
+    assert.equal(result, 2);
+  });
+
   test("runs work again that returns after a loss, but only once it has ended", async (t) => {
     const { node, client, changes } = await start(t);
     node.override = ({ verb, response }) => verb === "k" && refuse(response, 409, { code: "stale_token", reason: "released" });

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextvars
 import json
 import os
+import weakref
 from collections.abc import Sequence
 
 from .._arguments import path_of
@@ -19,7 +20,8 @@ from .._runtime.descriptors import Priority
 from .config import Session
 
 # The grants of the blocks that the running code is in. A task inherits them from the one that started it.
-_enclosing: contextvars.ContextVar[tuple[Grant, ...]] = contextvars.ContextVar("fencepost.enclosing", default=())
+# A context outlives its blocks, so it must not keep their grants.
+_enclosing: contextvars.ContextVar[tuple[weakref.ref[Grant], ...]] = contextvars.ContextVar("fencepost.enclosing", default=())
 
 
 class Block:
@@ -67,7 +69,7 @@ class Block:
         grant.begin(lease, self._hooks, monotonic() - self._acquisition.began)
         self.keeper = self.session.keeper()
         self.keeper.add(grant)
-        _enclosing.set((*(outer for outer in _enclosing.get() if not outer.ended), grant))
+        _enclosing.set(tuple(map(weakref.ref, [*_enclosing_grants(), grant])))
 
     def stop(self) -> LeaseLost | None:
         """Ends the work and the renewals. Returns the loss, if that came first."""
@@ -106,6 +108,11 @@ class Block:
         return lost
 
 
+def _enclosing_grants() -> list[Grant]:
+    grants = (reference() for reference in _enclosing.get())
+    return [grant for grant in grants if grant and not grant.ended]
+
+
 def _is_inside(name: str) -> bool:
     """Whether the caller runs under this lease: in its block, or as the job of 'fencepost lock'."""
-    return os.environ.get("FENCEPOST_LEASE") == name or any(grant.name == name and not grant.ended and grant.left() > 0 for grant in _enclosing.get())
+    return os.environ.get("FENCEPOST_LEASE") == name or any(grant.name == name and grant.left() > 0 for grant in _enclosing_grants())

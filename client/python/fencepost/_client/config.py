@@ -13,8 +13,9 @@ from .._arguments import check_seconds
 from .._cluster.nodes import Nodes
 from .._credentials.credentials import Credentials
 from .._credentials.files import TLSFiles, TokenFile, absolute
+from .._errors import log
 from .._hooks import Hooks, check_hooks
-from .._http.endpoints import parse_endpoints
+from .._http.endpoints import Endpoint, parse_endpoints
 from .._http.messages import Secret
 from .._lease.keeper import Keeper
 from .._runtime.driver import Driver
@@ -60,6 +61,11 @@ class _Arguments:
     tls_key: _Path
     patience: float | None
 
+    def tls_paths(self) -> dict[str, str | os.PathLike[str]]:
+        """By the names of the arguments. Those that were not given come from the environment."""
+        paths = {"tls_ca": self.tls_ca, "tls_cert": self.tls_cert, "tls_key": self.tls_key}
+        return {name: _variable(name.upper()) if path is None else path for name, path in paths.items()}
+
 
 class BaseClient:
     def __init__(
@@ -91,6 +97,7 @@ class BaseClient:
         self._arguments = arguments if endpoints is None else None  # for reread_environment
         self._environment_version = _environment_version
         self._current = Session(_connect(self._new_driver(), arguments))
+        _warn_of_clear_text(self._current.nodes.endpoints, arguments)
 
     def _new_driver(self) -> Driver:
         raise NotImplementedError
@@ -143,7 +150,7 @@ def _connect(driver: Driver, given: _Arguments) -> Nodes:
     if tls is not None and (given.tls_ca or given.tls_cert or given.tls_key):
         raise ValueError("give tls or the paths of TLS files, not both")
     if tls is None and any(endpoint.scheme == "https" for endpoint in endpoints):
-        tls = _tls_files(CA=given.tls_ca, CERT=given.tls_cert, KEY=given.tls_key)
+        tls = TLSFiles(*(absolute(name, path) for name, path in given.tls_paths().items()))
     source: Secret | TokenFile = TokenFile(absolute("the token file", token_file)) if token_file else token
     return Nodes(driver, endpoints, Credentials(driver, source, tls), patience)
 
@@ -152,5 +159,9 @@ def _variable(name: str) -> Secret:
     return Secret(os.environ.get("FENCEPOST_" + name, "").strip())  # in case it is a token or key, and not its path
 
 
-def _tls_files(**given: str | os.PathLike[str] | None) -> TLSFiles:
-    return TLSFiles(*(absolute(f"tls_{name.lower()}", _variable("TLS_" + name) if path is None else path) for name, path in given.items()))
+def _warn_of_clear_text(endpoints: Sequence[Endpoint], given: _Arguments) -> None:
+    """An auth token alone is no sign that TLS was meant: a sidecar may add TLS."""
+    plain = dict.fromkeys(endpoint.url for endpoint in endpoints if endpoint.scheme == "http")
+    has_settings = given.tls is not None or any(given.tls_paths().values())
+    if plain and (has_settings or any(endpoint.scheme == "https" for endpoint in endpoints)):
+        log.warning("endpoint %s does not use TLS, so requests and any auth token travel in clear text; write it with https://", ", ".join(plain))

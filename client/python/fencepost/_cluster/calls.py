@@ -23,6 +23,8 @@ from .nodes import Nodes
 
 # The codes of status 503. Any other 503 comes from a proxy, which may have passed the request on.
 _NOT_APPLIED = ("no_leader", "shutting_down", "overloaded", "not_ready", "not_live")
+# What a node with TLS answers to plain HTTP. It comes from Go's server, so it has none of our headers.
+_NEEDS_TLS = b"Client sent an HTTP request to an HTTPS server"
 
 # What tells a node's answer from other JSON: a field with an uncommon name, or a test.
 Expect = Union[str, "Callable[[Mapping[str, Any]], bool]"]
@@ -267,6 +269,8 @@ def refusal(address: Address, response: Response, token: Secret) -> tuple[Refuse
     ours = is_problem and isinstance(code, str) and code and (response.status != 503 or code in _NOT_APPLIED)
     if ours or problem and of_node:
         return {"lease_held": Held, "compacted": Compacted}.get(str(code), Refused)(response.status, problem), False
+    if response.status == 400 and address.endpoint.scheme == "http" and _NEEDS_TLS in response.body:
+        return Refused(response.status, {"title": f"the server at {address} accepts only TLS: write its endpoint with https://"}), not of_node
     said = str(Refused(response.status, problem)) if code else response.body.decode(errors="replace")
     if token:  # an error page may quote the request
         said = said.replace(token, "<secret>")

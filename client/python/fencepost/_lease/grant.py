@@ -38,10 +38,10 @@ class Grant:
         self.cluster_replaced = False  # the token may now be another holder's
         self.lease: object = None  # for the hooks
         self.failure: Error | None = None  # of the last renewal
-        self.on_loss: Callable[[], None] = lambda: None  # any thread may call it
+        self.on_loss: Callable[[], None] = _do_nothing  # any thread may call it
         self.renewed = sent  # when the newest request was sent that has succeeded
         self.renewed_before = sent  # likewise, the one before it
-        self._hooks: HookQueue | None = None  # once the work may start
+        self._hooks: HookQueue | None = None  # from the start of the work until its end is reported
         self._end: First[str] = First()
         self._loss_type = LeaseLost
         self._loss_reported = False  # also one that only the release has found
@@ -125,13 +125,15 @@ class Grant:
 
     def renewal_failed(self, error: Error) -> None:
         self.failure = error
-        if self._hooks and not self.ended:
-            self._hooks.call("renewal_failed", self.lease, error)
+        hooks = self._hooks
+        if hooks and not self.ended:
+            hooks.call("renewal_failed", self.lease, error)
 
     def stop(self) -> LeaseLost | None:
         """Ends the work. Returns the loss, if that came first."""
         self.expire(clock.clocks())
         self._end.offer(_RELEASED)
+        self.on_loss = _do_nothing  # lets go of the work's task
         _held.get().pop(self, None)
         self.report()
         return None if self._end.value == _RELEASED else self._error()
@@ -144,13 +146,25 @@ class Grant:
 
     def report_loss(self, why: str, error: LeaseLost) -> None:
         self._loss_reported = True
-        if self._hooks and self._reported.offer(True):
-            self._hooks.call("lost", self.lease, error)
+        if hooks := self._take_hooks():
+            hooks.call("lost", self.lease, error)
             log.warning("lease lost: %s (token %d): %s", self.name, self.token, why, extra={"lease": self.name, "token": self.token})
 
     def report_release(self) -> None:
-        if self._hooks and self._reported.offer(True):
-            self._hooks.call("released", self.lease)
+        if hooks := self._take_hooks():
+            hooks.call("released", self.lease)
+
+    def _take_hooks(self) -> HookQueue | None:
+        """Only one caller gets them. The grant lets go of them, because they have the holder's context, which may have an earlier lease."""
+        hooks = self._hooks
+        if hooks is None or not self._reported.offer(True):
+            return None
+        self._hooks = None
+        return hooks
+
+
+def _do_nothing() -> None:
+    pass
 
 
 def held_elsewhere(name: str, token: int, pid: int) -> LeaseLost:

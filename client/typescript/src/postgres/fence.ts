@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
-import { describe, FencepostError, GuardSetupError, lossOf, StaleTokenError } from "../errors.js";
+import { describe, FencepostError, GuardSetupError, StaleTokenError } from "../errors.js";
 import type { Keeper } from "../keeper.js";
+import type { KeeperRef } from "../keeperref.js";
 import { refusal } from "../refusal.js";
 import { Scope } from "../scope.js";
 import { backoffMs, type Signal, sleep } from "../time.js";
@@ -54,14 +55,17 @@ export function within<T>(fences: readonly Fence[] | undefined, work: () => T): 
   return scopes.run(fences, work);
 }
 
-/** One call of `fenced`: a lease, and the resources that it guards on one pool. */
+/**
+ * One call of `fenced`: a lease, and the resources that it guards on one pool.
+ * It stays in the context of all that the job has started, to refuse that. So it must keep nothing of the job.
+ */
 export class Fence {
-  readonly pool: Pool;
   /** The connections with a transaction that it has to end. */
   readonly participants = new Set<Participant>();
   /** A failure that the job could not be told of. */
   unreported: Error | undefined;
-  readonly #keeper: Keeper;
+  readonly #pool: WeakRef<Pool>;
+  readonly #lease: KeeperRef;
   readonly #guards: Guard[];
   readonly #used = new Set<Participant>();
   #closed = false;
@@ -73,29 +77,39 @@ export class Fence {
   constructor(keeper: Keeper, pool: Pool, resources: string[]) {
     const { name, token, slots } = keeper.granted;
     if (slots > 1) throw new TypeError(`fenced: lease ${name} has ${slots} slots, but the SQL guard needs an exclusive lease`);
-    this.pool = pool;
-    this.#keeper = keeper;
+    this.#pool = new WeakRef(pool);
+    this.#lease = keeper.ref;
     this.#guards = resources.map((resource) => new Guard(resource, name, token));
+  }
+
+  /** It is undefined once the pool and all its clients are garbage, so that nothing is left to refuse. */
+  get pool(): Pool | undefined {
+    return this.#pool.deref();
+  }
+
+  /** Aborts when the lease ends. */
+  get #signal(): Signal {
+    return this.#lease.keeper?.signal ?? AbortSignal.abort(this.#lease.loss());
   }
 
   /** Whether this is a later run of the same job, as when each run schedules the next. */
   succeeds(other: Fence): boolean {
-    return other.#closed && other.pool === this.pool && other.#keeper.granted.name === this.#keeper.granted.name;
+    return other.#closed && other.pool === this.pool && other.#lease.name === this.#lease.name;
   }
 
   /** Locks out former holders. The caller may hold the pool's last client, so this never waits for one. */
-  async open(): Promise<void> {
+  async open(pool: Pool): Promise<void> {
     this.check();
-    const inUse = this.pool.inUse() > 0;
+    const inUse = pool.inUse() > 0;
     const raiseAll = async (send: Send) => {
       for (const guard of this.#guards) {
         if (inUse) await guard.checkNotRaising(send);
         await this.#raise(guard, send);
       }
     };
-    const mayBorrow = !inUse || this.pool.spare() > 0;
-    const raised = mayBorrow && (await this.pool.borrow(raiseAll));
-    if (!raised) await this.#apart(raiseAll);
+    const mayBorrow = !inUse || pool.spare() > 0;
+    const raised = mayBorrow && (await pool.borrow(raiseAll));
+    if (!raised) await this.#apart(pool, raiseAll);
     this.check();
   }
 
@@ -106,20 +120,20 @@ export class Fence {
       } catch (error) {
         if (sqlstate(error) !== SERIALIZATION_FAILURE || attempt >= MAX_ATTEMPTS) throw this.#translate(error);
       }
-      await sleep(backoffMs(attempt), this.#keeper.signal);
+      await sleep(backoffMs(attempt), this.#signal);
       this.check();
     }
   }
 
   /** Uses a connection beside the pool, and closes it, at the latest when the signal aborts. */
-  async #apart(use: (send: Send) => Promise<void>, signal?: Signal): Promise<void> {
-    const client = await this.pool.connectApart();
+  async #apart(pool: Pool, use: (send: Send) => Promise<void>, signal?: Signal): Promise<void> {
+    const client = await pool.connectApart();
     client.on("error", ignore);
     const close = () => void client.end().catch(ignore);
     signal?.addEventListener("abort", close);
     try {
       signal?.throwIfAborted();
-      await this.pool.setUp?.(client);
+      await pool.setUp?.(client);
       await use(senderOf(client.query.bind(client)));
     } finally {
       signal?.removeEventListener("abort", close);
@@ -158,11 +172,11 @@ export class Fence {
 
   /** Throws unless the job may still use the database. Each error is new, because knex adds to its message. */
   check(): void {
-    const lost = this.#keeper.ended;
+    const lost = this.#lease.loss();
     if (lost || this.#closed) this.#discardConnections();
-    if (lost) throw lossOf(lost.lease, lost.token, lost.reason, lost.cause);
+    if (lost) throw lost;
     if (this.#closed) {
-      const { name } = this.#keeper.granted;
+      const { name } = this.#lease;
       throw new FencepostError(`the fenced work of lease ${name} has ended, but this task or connection began in it; await it there`);
     }
   }
@@ -170,7 +184,7 @@ export class Fence {
   /** Notes that the job has released a client in a transaction. */
   released({ justBegun }: { justBegun: boolean }): void {
     this.#releasedInTransaction = true;
-    if (justBegun && this.pool.releasesByItself) this.#beganOnPool = true;
+    if (justBegun && this.pool?.releasesByItself) this.#beganOnPool = true;
   }
 
   /** For a statement that finds no transaction. `continues` says that it expects one. */
@@ -183,7 +197,7 @@ export class Fence {
 
   /** Like #translate, for a statement of the job. That may have called the guard with another lease's token. */
   explain(error: unknown): unknown {
-    const ofThisToken = describe(error).startsWith(`stale_token: token ${this.#keeper.granted.token} `);
+    const ofThisToken = describe(error).startsWith(`stale_token: token ${this.#lease.token} `);
     return refusal(error) === "stale_token" && !ofThisToken ? error : this.#translate(error);
   }
 
@@ -192,46 +206,45 @@ export class Fence {
     const reason = error instanceof FencepostError ? undefined : refusal(error);
     if (!reason) return error;
     if (reason !== "stale_token") return new GuardSetupError(describe(error), reason, error);
-    const { name, token } = this.#keeper.granted;
+    const { name, token } = this.#lease;
     this.#discardConnections();
-    this.#keeper.end(reason, error);
+    this.#lease.keeper?.end(reason, error);
     return new StaleTokenError(name, token, error);
   }
 
   /** After a session has ended, this asks the guard whether a successor is the cause. If so, the lease ends. */
   async probe(): Promise<void> {
-    const limit = new Scope(this.#keeper.signal).timeout(PROBE_MS);
+    const { pool } = this;
+    if (!pool) return;
+    const limit = new Scope(this.#signal).timeout(PROBE_MS);
     if (limit.signal.aborted) return;
     const over = new Promise<void>((resolve) => limit.signal.addEventListener("abort", resolve));
     // It sends no COMMIT, so that it changes nothing.
-    const asked = within(undefined, () => this.#apart((send) => this.guard(send, true), limit.signal));
+    const asked = within(undefined, () => this.#apart(pool, (send) => this.guard(send, true), limit.signal));
     await Promise.race([asked.catch(ignore), over]);
     limit.abort();
   }
 
-  /** Refuses all further statements, and rolls back the transactions that are still open. */
-  async close(): Promise<void> {
+  /** Refuses all further statements, and rolls back the transactions that are still open. It returns what the job has missed. */
+  async close(): Promise<Error | undefined> {
     // A statement that the job has just issued is a few promises away from its transaction.
     await new Promise((resolve) => process.nextTick(resolve));
     if (this.participants.size > 0) await this.#awaitClosedCursors();
     this.#closed = true;
     await Promise.all([...this.participants].map((participant) => participant.fenceClosed()));
+    const { unreported } = this;
+    this.unreported = undefined;
+    return unreported;
   }
 
   /** A loop that leaves a stream early has nothing to await. The stream closes its cursor a few events later. */
   async #awaitClosedCursors(): Promise<void> {
     await sleep(0, undefined);
     const closing = [...this.participants].flatMap((participant) => participant.closingCursor ?? []);
-    const waiting = new Scope(this.#keeper.signal);
+    const waiting = new Scope(this.#signal);
     const closed = await Promise.race([Promise.all(closing), sleep(CLOSE_CURSORS_MS, waiting.signal)]);
     waiting.abort();
     if (closed) return;
     this.unreported ??= new FencepostError("the fence rolls back a cursor that was still closing when the job ended; await its close in the job");
-  }
-
-  /** Throws what the job has swallowed or missed. */
-  checkOutcome(): void {
-    this.#keeper.signal.throwIfAborted();
-    if (this.unreported) throw this.unreported;
   }
 }

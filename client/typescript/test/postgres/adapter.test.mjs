@@ -21,6 +21,7 @@ import "./bun.mjs";
 import "./comparison.mjs";
 import "./differences.mjs";
 import "./discarding.mjs";
+import "./growth.mjs";
 
 job("Promise.all on one connection fences each statement", { stale: true }, async ({ scope, pool, insert, rows, replace }) => {
   const work = async () => {
