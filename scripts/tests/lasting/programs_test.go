@@ -26,6 +26,7 @@ type language struct {
 	name     string
 	leaders  []program // as the manual prints them; none for Go, whose leader is Run
 	released []program // the loop that users have copied from the guide of 0.9.0
+	stubborn []program // leaders whose work misses the first request to stop
 	adapter  []string  // of the conformance suite
 }
 
@@ -58,6 +59,7 @@ func buildPython(t *testing.T) language {
 	script := testdocs.Blocks(t, guide, "In Python", "sh")[0].Text
 	_, source, _ := strings.Cut(script, "<<'END'\n")
 	source, _, _ = strings.Cut(source, "\nEND\n")
+	asyncioSource := testdocs.Blocks(t, guide, "With asyncio", "python")[0].Text
 	dir := t.TempDir()
 	leader := writeFile(t, dir, "candidate.py", source)
 	client := filepath.Join(checkout.Root(t), "client/python")
@@ -67,14 +69,28 @@ func buildPython(t *testing.T) language {
 		return append([]string{"env", "-u", "PYTHONDONTWRITEBYTECODE", "PYTHONPATH=" + client, executable, "-X", "pycache_prefix=" + dir}, args...)
 	}
 	runTool(t, python("-c", "import fencepost")...) // compiles the modules, once for all cells
-	asyncio := filepath.Join(checkout.Root(t), testdata, "candidate_asyncio.py")
+	asyncio := writeFile(t, dir, "candidate_asyncio.py", asyncioSource)
+	swallowing := writeFile(t, dir, "swallowing.py", swallowOneCancellation(t, asyncioSource))
 	released := writeFile(t, dir, "released.py", checkout.Read(t, testdata+"released/python.txt"))
 	return language{
 		name:     "Python",
 		leaders:  []program{{"Python leader", python(leader, holder)}, {"asyncio leader", python(asyncio, holder)}},
 		released: []program{{"Python loop", python(released, holder)}},
+		stubborn: []program{{"asyncio leader that swallows a cancellation", python(swallowing, holder)}},
 		adapter:  python(client+"/conformance/adapter.py", "sync"),
 	}
+}
+
+// swallowOneCancellation makes the work do for certain what asyncio.wait_for may do before Python 3.12.
+func swallowOneCancellation(t *testing.T, source string) string {
+	before, after, found := strings.Cut(source, "    while True:\n")
+	if !found {
+		t.Fatalf("the guide's asyncio program has no loop:\n%s", source)
+	}
+	return before + `    with contextlib.suppress(asyncio.CancelledError):
+        await asyncio.Event().wait()
+    while True:
+` + after
 }
 
 func buildTypeScript(t *testing.T) language {

@@ -78,7 +78,13 @@ func TestTable(t *testing.T) {
 	leaders, released := leadersOf(languages)
 	t.Run("forbidden", func(t *testing.T) { leadersEndForAMissingPermission(t, leaders) })
 	t.Run("reissued", func(t *testing.T) { leadersMeetAnotherPrincipalsToken(t, leaders, released) })
-	t.Run("SIGTERM", func(t *testing.T) { leadersStopAtSIGTERM(t, leaders) })
+	t.Run("SIGTERM", func(t *testing.T) {
+		programs := slices.Clone(leaders)
+		for _, l := range languages {
+			programs = append(programs, l.stubborn...)
+		}
+		leadersStopAtSIGTERM(t, programs)
+	})
 	running.Wait()
 }
 
