@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +26,44 @@ func awaitStopped(t *testing.T, old ...*nodes.Node) {
 	}
 }
 
+// rehearse runs lines of "Rehearse a recovery" on n1, and returns the backup of the copy.
+func rehearse(t *testing.T, c *nodes.TestCluster, lines []string) (backup string) {
+	ports := testtools.Ports(t, 2)
+	backup = filepath.Join(t.TempDir(), "copy.fp")
+	here := strings.NewReplacer("7901", fmt.Sprint(ports[0]), "7902", fmt.Sprint(ports[1]), "copy.fp", backup)
+	for _, line := range lines {
+		line = here.Replace(line)
+		if !strings.Contains(line, "fencepost server") {
+			asWritten(c, line)
+			continue
+		}
+		_, command, _ := strings.Cut(line, "$ ")
+		sh := exec.Command("sh", "-c", "exec "+strings.ReplaceAll(command, "/var/lib/fencepost", c.Nodes[0].Dir))
+		sh.Env = []string{"PATH=" + filepath.Dir(c.Program) + ":" + os.Getenv("PATH"), "FENCEPOST_CONFIG=/missing.yaml"}
+		server := &nodes.Node{HTTP: fmt.Sprint("127.0.0.1:", ports[0])}
+		server.Name = "the copy"
+		server.Log = c.Nodes[0].Dir + ".copy.log"
+		server.EndWith(t)
+		if err := server.Launch(sh, false); err != nil {
+			t.Fatal(err)
+		}
+		c.AwaitReady(server)
+	}
+	return backup
+}
+
+func TestADrillLeavesTheClusterWhole(t *testing.T) {
+	t.Parallel()
+	c := testtools.StartStable(t)
+	token := c.API.Acquire("job", time.Hour)
+
+	backup := rehearse(t, c, consoleLines(t, "docs/operations/recovery.md", "Rehearse a recovery"))
+
+	wantServing(c, c.Nodes...)
+	wantHeld(c, "job", token)
+	cli.Expect(t, cli.ExitDone, "complete and undamaged", "snapshot", "inspect", backup)
+}
+
 func TestTheRunbookKeepsTheWritesOfOldNodes(t *testing.T) {
 	t.Parallel()
 	c := startCompacting(t)
@@ -41,27 +80,8 @@ func TestTheRunbookKeepsTheWritesOfOldNodes(t *testing.T) {
 	awaitStopped(t, old)
 	nodes.Expect(t, "a stale backup", old.Do("GET", "/v1/snapshot?consistency=stale", ""), 503, "no_leader", "")
 
-	ports := testtools.Ports(t, 2)
-	backup := filepath.Join(t.TempDir(), "copy.fp")
-	here := strings.NewReplacer("7901", fmt.Sprint(ports[0]), "7902", fmt.Sprint(ports[1]), "copy.fp", backup)
-	for _, line := range consoleLines(t, "docs/operations/recovery.md", "Rehearse a recovery") {
-		line = here.Replace(line)
-		if !strings.Contains(line, "fencepost server") {
-			asWritten(c, line)
-			continue
-		}
-		_, command, _ := strings.Cut(line, "$ ")
-		sh := exec.Command("sh", "-c", "exec "+strings.ReplaceAll(command, "/var/lib/fencepost", old.Dir))
-		sh.Env = []string{"PATH=" + filepath.Dir(c.Program) + ":" + os.Getenv("PATH"), "FENCEPOST_CONFIG=/missing.yaml"}
-		server := &nodes.Node{HTTP: fmt.Sprint("127.0.0.1:", ports[0])}
-		server.Name = "the copy"
-		server.Log = old.Dir + ".copy.log"
-		server.EndWith(t)
-		if err := server.Launch(sh, false); err != nil {
-			t.Fatal(err)
-		}
-		c.AwaitReady(server)
-	}
+	lines := consoleLines(t, "docs/operations/recovery.md", "Rehearse a recovery")
+	backup := rehearse(t, c, slices.DeleteFunc(lines, func(line string) bool { return line == "n1$ systemctl start fencepost" }))
 
 	nodes.Expect(t, "the recovered cluster", survivor.Do("GET", "/v1/kv/late", ""), 404, "not_found", "")
 	cli.Expect(t, cli.ExitDone, "", "snapshot", "restore", backup, "--force", "--yes", "--endpoints", survivor.URL())
