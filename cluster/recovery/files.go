@@ -20,7 +20,7 @@ import (
 // files, into a directory of its own, and renames that: this is the one step that
 // decides. What follows only moves files, and is done again by whoever opens the
 // directory next, be it the node. So after a crash the directory is the old one or
-// the new one.
+// the new one. raft.RecoverCluster works in place, and is not crash-safe.
 const (
 	draftDir   = "recovered.tmp"
 	reportFile = "recovery.json"

@@ -28,6 +28,11 @@ const (
 // earlier ones with its index or a higher one. So deleting the end of the log writes nothing. After a
 // crash, deleted entries may be back at either end, but there is never a gap.
 //
+// It is our own, because raft-boltdb flushes twice per append, and hashicorp/raft-wal (v0.4.1) is no faster
+// and needs almost as much code around it. Alone, raft-wal refuses all appends after a full disk or some
+// crashes, silently drops acknowledged entries behind damage in its newest file, and replaces a lost file
+// with an empty one. Writes go through the page cache: direct I/O is no faster, once the files are reused.
+//
 // StoreLogs has one caller at a time. The other methods may be called from any goroutine,
 // but not after close.
 type journal struct {
