@@ -157,8 +157,8 @@ On Linux, lock has a second child, job-watcher. If lock is killed, the watcher k
 at once. If lock is stopped (kill -STOP, or a debugger), it kills the job before the lease
 can expire. It knows the job's processes by their parents, their group, and a number that
 lock sets as their 'ulimit -x', a limit that Linux ignores. If the watcher can't start, or
-dies, lock warns and the job goes on. As PID 1, lock has no watcher: the kernel ends the job
-with it.
+dies, the job goes on, and lock says so unless it is --quiet. As PID 1, lock has no watcher:
+the kernel ends the job with it.
 
 If nobody reads standard error, lock goes on, and queues up to 1,024 messages of its own.
 After the release, it waits up to two seconds for the reader.
@@ -169,8 +169,9 @@ Write everything that matters with the token, because a job can still outlive it
   - the lease is released by force while lock is stopped, or lock is stopped as PID 1;
   - the machine is paused or asleep;
   - lock may not signal a process, as under sudo;
-  - a process has left the command's group, lost its parent, and had its limits reset,
-    as su does.`
+  - the watcher misses a process that has left the command's group. That can happen if it
+    keeps forking and exiting, or if it has lost its parent and lacks the number: su resets
+    that, and a hard 'ulimit -x' prevents it.`
 
 // checkOnce refuses flags that don't go together, and loads the zone.
 func checkOnce(f *pflag.FlagSet, k *lock.Config, zone string) (err error) {

@@ -52,6 +52,32 @@ func listProcesses() []processInfo {
 	return all
 }
 
+// maxListedTree bounds the listing of a job that keeps forking.
+const maxListedTree = 10_000
+
+// listTrees lists these processes and their descendants. It can miss some while they fork or exit.
+func listTrees(pids []int) []processInfo {
+	var all []processInfo
+	listed := map[int]bool{}
+	for i := 0; i < min(len(pids), maxListedTree); i++ {
+		p, ok := readProcess(pids[i])
+		if !ok || listed[p.pid] {
+			continue
+		}
+		listed[p.pid] = true
+		all = append(all, p)
+		lists, _ := filepath.Glob("/proc/" + strconv.Itoa(p.pid) + "/task/*/children")
+		for _, list := range lists {
+			children, _ := os.ReadFile(list)
+			for field := range strings.FieldsSeq(string(children)) {
+				child, _ := strconv.Atoi(field)
+				pids = append(pids, child)
+			}
+		}
+	}
+	return all
+}
+
 func readProcess(pid int) (p processInfo, ok bool) {
 	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat") // empty if the process has ended
 	return parseProcessStat(pid, stat)

@@ -22,12 +22,15 @@ type watchedJob struct {
 	session int // of lock, and so of its caller
 	mark    jobMark
 
+	lock      int                // the watcher's parent at its start
 	group     int                // a pidfd of the command, and so of its process group; -1: none
 	known     map[processID]bool // processes that were seen to be the job's
 	childList string             // the command's children, as /proc last listed them
 }
 
-func (j *watchedJob) openGroup() {
+// open prepares the fields that are not in the watcher's arguments.
+func (j *watchedJob) open() {
+	j.lock = os.Getppid()
 	j.known = map[processID]bool{j.command: true}
 	j.group = -1
 	fd, err := unix.PidfdOpen(j.command.pid, 0)
@@ -59,6 +62,23 @@ func (j *watchedJob) noteChildren() {
 	}
 }
 
+// freeze stops what it can find of the job without a listing of all processes, which takes long on a
+// big machine. That is all of it if lock is only stopped, and then the lease is about to expire.
+func (j *watchedJob) freeze() {
+	j.signalGroup(unix.SIGSTOP)
+	var roots []int
+	if os.Getppid() == j.lock {
+		roots = append(roots, j.lock)
+	}
+	for id := range j.known {
+		roots = append(roots, id.pid)
+	}
+	for _, p := range j.find(listTrees(roots), j.mark.isOn, j.signalGroup(0)) {
+		j.known[p.processID] = true
+		p.signal(unix.SIGSTOP) // not KILL, which would part its children from it
+	}
+}
+
 // kill sends KILL to the job's processes, and then to those that they forked meanwhile.
 func (j *watchedJob) kill() {
 	killed := map[processID]bool{}
@@ -72,7 +92,7 @@ func (j *watchedJob) kill() {
 			if !killed[p.processID] {
 				killed[p.processID] = true
 				j.known[p.processID] = true
-				p.kill()
+				p.signal(unix.SIGKILL)
 			}
 		}
 		if len(killed) == before {
@@ -123,14 +143,14 @@ func (id processID) exists() bool {
 	return ok && p.processID == id
 }
 
-// kill sends KILL to this process, and to no later one with its pid.
-func (id processID) kill() {
+// signal sends to this process, and to no later one with its pid.
+func (id processID) signal(s unix.Signal) {
 	p, err := os.FindProcess(id.pid) // this takes a pidfd, if the kernel has them
 	if err != nil {
 		return
 	}
 	defer p.Release()
 	if id.exists() {
-		p.Kill() // nobody is left to hear of a process that we may not signal
+		p.Signal(s) // nobody is left to hear of a process that we may not signal
 	}
 }

@@ -1,15 +1,19 @@
 package lock
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"slices"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"fencepost/scripts/testkit/poll"
 )
 
 // wantDue makes a change, and checks when the watcher's timer then expires. That timer runs in real time.
@@ -124,10 +128,39 @@ func TestKillSparesALaterProcessWithTheSamePID(t *testing.T) {
 	}
 	p, _ := readProcess(cmd.Process.Pid)
 
-	processID{p.pid, p.started - 1}.kill()
+	processID{p.pid, p.started - 1}.signal(unix.SIGKILL)
 
 	cmd.Process.Signal(unix.SIGTERM)
 	if err := cmd.Wait(); cmd.ProcessState.String() != "signal: terminated" {
 		t.Errorf("the later process ended with %v", err)
 	}
+}
+
+func TestTheWatcherFreezesTheJobOutsideItsGroupToo(t *testing.T) {
+	cmd := exec.Command("sh", "-c", "setsid sh -c 'echo $$; exec sleep 600' & wait")
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer cmd.Wait()
+	command, _ := readProcess(cmd.Process.Pid)
+	session, _ := unix.Getsid(0)
+	job := watchedJob{command: command.processID, session: session}
+	job.open()
+	defer job.kill()
+	var child int
+	if _, err := fmt.Fscan(out, &child); err != nil {
+		t.Fatal(err)
+	}
+
+	job.freeze()
+
+	poll.Eventually(t, "the child is stopped", func() bool {
+		p, _ := readProcess(child)
+		return p.stopped
+	})
 }

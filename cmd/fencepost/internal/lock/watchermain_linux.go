@@ -38,11 +38,12 @@ func RunWatcher() {
 	if _, err := fmt.Sscan(os.Args[1], &job.command.pid, &job.command.started, &job.session, &job.mark); err != nil {
 		os.Exit(2)
 	}
-	job.openGroup()
+	job.open()
 	if err := awaitEnd(&job); err != nil {
 		os.Exit(1)
 	}
 	unix.Write(watcherLink, []byte{1}) // for a lock that is only stopped
+	job.freeze()
 	job.kill()
 	os.Exit(0)
 }
