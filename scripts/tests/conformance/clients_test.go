@@ -170,6 +170,7 @@ func cases() []testCase {
 		{"C14 a run that cannot be recorded", onceThatCannotBeRecorded},
 		{"C14 a success outlasts an outage", successOutlastsAnOutage},
 		{"C15 TLS and bearer tokens", bearerTokens},
+		{"C15 an endpoint without TLS is named", clearTextIsNamed},
 		{"C15 client certificates", clientCertificates},
 		{"C15 a revoked waiter", revokedWaiter},
 		{"C15 a waiter is revoked after several attempts", revokedAfterSeveralAttempts},
