@@ -3,15 +3,17 @@
 import asyncio
 import contextlib
 import contextvars
+import gc
 import threading
 import uuid
+import weakref
 
 import pytest
 
 from fencepost import AsyncClient, AsyncLease, Client, Held, Hooks, Lease, LeaseLost
 
 from .growth import ROUNDS, WARM_UP, Data, assert_no_growth, live_objects, request
-from .servers import ask
+from .servers import ask, eventually
 
 TTL = 3600
 HOOKS = Hooks(acquired=lambda *_: None, lost=lambda *_: None, released=lambda *_: None)
@@ -138,6 +140,19 @@ def test_a_task_keeps_nothing(use: str) -> None:
             await assert_no_growth(before)
 
     asyncio.run(repeat())
+
+
+def test_a_thread_does_not_keep_even_its_last_client() -> None:
+    def use() -> weakref.ref[Client]:
+        with Client() as client, Lease(uuid.uuid4().hex, TTL, client=client):
+            return weakref.ref(client)
+
+    def is_collected() -> bool:
+        gc.collect()
+        return client() is None
+
+    client = use()
+    eventually("the client is collected", is_collected)
 
 
 def test_a_thread_that_starts_the_next_keeps_no_earlier_run() -> None:

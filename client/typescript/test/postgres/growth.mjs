@@ -4,7 +4,8 @@ import { AsyncResource } from "node:async_hooks";
 import { StaleTokenError } from "fencepost";
 import { fenced } from "fencepost/pg";
 import pg from "pg";
-import { assertNoGrowth, collect } from "../../dist/test/growth.js";
+import { fencesInScope } from "../../dist/src/postgres/fence.js";
+import { assertNoGrowth, collect, RUNS } from "../../dist/test/growth.js";
 import { admin, cluster, connection, elsewhere, ENDED, guarded, job, withKnex } from "./fixture.mjs";
 
 const run = (name, db, work) => cluster.withLease(name, { ttlMs: 3_600_000 }, (lease) => fenced(lease, db, () => work(lease)));
@@ -31,10 +32,12 @@ job("nor does it with knex", {}, ({ table }) =>
 );
 
 job("nor if each run has its own pool", {}, ({ table }) =>
-  assertNoGrowth((next) => {
+  assertNoGrowth(async (next, number) => {
+    if (number % 10 === 0) await collect();
     const own = new pg.Pool(connection);
     return run(`${table}/run`, own, async (lease) => {
       assert.ok(await guarded(own));
+      if (number === RUNS - 1) assert.ok(fencesInScope().length < RUNS, "the fences of all earlier runs are still in the scope");
       next(lease, own);
     }).finally(() => own.end());
   }),
