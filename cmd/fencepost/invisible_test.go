@@ -39,7 +39,7 @@ func TestInitWarnsOfInvisibleCharactersInItsFiles(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "cluster")
 	exitsWith(t, exitDone, "", "init", "--dir", dir, "n1=127.0.0.1")
-	files := []string{"auth.yaml", "nodes/n1/fencepost.yaml", "nodes/n1/backup.yaml", "admin/fencepost.yaml"}
+	files := []string{"cluster.yaml", "auth.yaml", "nodes/n1/fencepost.yaml", "nodes/n1/backup.yaml", "admin/fencepost.yaml"}
 	for _, file := range files {
 		appendToFile(t, filepath.Join(dir, file), "# a\u2028\n")
 	}

@@ -129,7 +129,7 @@ func printRecovery(w io.Writer, r *recovery.Report) {
 
 const recoveryWarning = `
 WARNING: starting this node at its usual address can stop a cluster that still works. Its
-former members stop serving when they find it there. Don't rely on that: you must still stop
+former members may stop serving when they find it there. Don't rely on that: you must still stop
 or block all old nodes. For a drill, recover a copy, and start it at other addresses, without
 the node's usual configuration: see docs/operations/recovery.md#rehearse-a-recovery.
 `

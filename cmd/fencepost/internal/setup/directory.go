@@ -178,6 +178,7 @@ func (p *plan) loadState() error {
 	if p.first = text == nil; p.first {
 		return err
 	}
+	p.warnOfInvisible(stateFile, text)
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
 	if err = d.Decode(&p.state); err == nil {
