@@ -25,6 +25,11 @@ export class KeeperRef {
     return this.#keeper?.ended ? undefined : this.#keeper;
   }
 
+  /** Ends the lease for this reason, also if its deadline has passed unnoticed. */
+  end(reason: string, cause: unknown): void {
+    this.#keeper?.end(reason, cause);
+  }
+
   /** Makes a new error that says why the lease has ended, if it has. */
   loss(): LeaseLostError | undefined {
     const end = this.#keeper?.ended ?? this.#end;

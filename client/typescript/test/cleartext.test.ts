@@ -25,6 +25,19 @@ test("a client warns once if TLS was meant", (t) => {
   }
 });
 
+test("the warning reads no TLS setting", () => {
+  const unreadable = {
+    get ca(): string {
+      throw new Error("no such file");
+    },
+  };
+  for (const options of [{ tls: unreadable }, { tlsFiles: unreadable }]) {
+    const logger = recorder();
+    new Client({ ...options, endpoints: "a:1", logger });
+    assert.equal(logger.lines.length, 1);
+  }
+});
+
 test("a secure node's refusal of plain HTTP names the cure", async (t) => {
   const node = await FakeNode.start(t);
   node.override = ({ response }) => Boolean(response.writeHead(400).end("Client sent an HTTP request to an HTTPS server.\n"));

@@ -208,7 +208,7 @@ export class Fence {
     if (reason !== "stale_token") return new GuardSetupError(describe(error), reason, error);
     const { name, token } = this.#lease;
     this.#discardConnections();
-    this.#lease.keeper?.end(reason, error);
+    this.#lease.end(reason, error);
     return new StaleTokenError(name, token, error);
   }
 
