@@ -171,7 +171,7 @@ Write everything that matters with the token, because a job can still outlive it
   - lock may not signal a process, as under sudo;
   - the watcher misses a process that has left the command's group. That can happen if it
     keeps forking and exiting, or if it has lost its parent and lacks the number: su resets
-    that, and a hard 'ulimit -x' prevents it.`
+    that, and a 'ulimit -x' of your own prevents it.`
 
 // checkOnce refuses flags that don't go together, and loads the zone.
 func checkOnce(f *pflag.FlagSet, k *lock.Config, zone string) (err error) {

@@ -181,7 +181,9 @@ func TestTheJobDoesNotNoticeTheWatcher(t *testing.T) {
 		export -f await watcher_of
 		fencepost lock $L -- bash -c 'watcher_of $PPID >watcher; wait; trap "" TERM; kill 0; exit 7' 2>&1
 		echo $?
-		test -e /proc/$(cat watcher) || echo gone`, "7\ngone")
+		test -e /proc/$(cat watcher) || echo gone
+		ulimit -Sx 100
+		fencepost lock $L -- bash -c 'ulimit -Hx 200 && ulimit -Sx'`, "7\ngone\n100")
 }
 
 func TestLockLeavesNoZombieToAPID1ThatReapsNothing(t *testing.T) {

@@ -19,18 +19,17 @@ import (
 type jobMark uint64
 
 // markChildren calls start, whose child processes get the mark that it returns.
+// If somebody has set a real limit, they keep that instead.
 func markChildren(start func()) jobMark {
-	const lowest = 1 << 62 // far above any limit that somebody would set
+	const lowest = 1 << 62 // far above any real limit
 	var before unix.Rlimit
 	err := unix.Prlimit(0, unix.RLIMIT_LOCKS, nil, &before)
 	marked := unix.Rlimit{Cur: lowest + rand.Uint64N(lowest), Max: before.Max}
-	if err == nil {
-		err = unix.Prlimit(0, unix.RLIMIT_LOCKS, &marked, nil) // this fails under a hard limit
-	}
-	start()
-	if err != nil {
+	if err != nil || before.Cur < lowest || unix.Prlimit(0, unix.RLIMIT_LOCKS, &marked, nil) != nil {
+		start()
 		return 0
 	}
+	start()
 	unix.Prlimit(0, unix.RLIMIT_LOCKS, &before, nil) // we may be part of another lock's job
 	return jobMark(marked.Cur)
 }
