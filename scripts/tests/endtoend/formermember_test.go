@@ -156,7 +156,9 @@ func TestANodeJoinsThroughTheMemberListsOfThePast(t *testing.T) {
 // missARemoval leaves four members down. The first has missed the removal of a fifth, which runs as a test cluster.
 func missARemoval(t *testing.T, formerKnew bool) (c *nodes.TestCluster, former *nodes.Node, testCluster string) {
 	c = nodes.Start(t, secureConfig(t, 5))
-	lagging, rest, former := c.Nodes[0], slices.Clone(c.Nodes[1:4]), c.Nodes[4]
+	lagging := c.Nodes[0]
+	rest := slices.Clone(c.Nodes[1:4])
+	former := c.Nodes[4]
 	c.API.Put("k", c.API.Acquire("job", time.Hour), "v")
 	c.API.AwaitKey(lagging, "k", "v") // it has all records
 	c.Terminate(lagging)
