@@ -207,7 +207,7 @@ func (g *group) empty() bool {
 		return false
 	}
 	if g.watcher.isRunning() {
-		if len(g.tree.descendants()) > 0 {
+		if g.tree.hasJobBesideWatcher() {
 			return false
 		}
 		g.watcher.dismiss()

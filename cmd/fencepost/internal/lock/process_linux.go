@@ -25,7 +25,7 @@ func adoptOrphans() *processTree {
 	if self, _ := os.Readlink("/proc/self"); err != nil || self != strconv.Itoa(os.Getpid()) {
 		return nil
 	}
-	t := &processTree{self: os.Getpid(), list: listProcesses}
+	t := &processTree{self: os.Getpid(), list: listProcesses, children: listChildren}
 	if hasChildren() { // a listing takes long on a big machine
 		t.noteInherited()
 	}
@@ -66,16 +66,22 @@ func listTrees(pids []int) []processInfo {
 		}
 		listed[p.pid] = true
 		all = append(all, p)
-		lists, _ := filepath.Glob("/proc/" + strconv.Itoa(p.pid) + "/task/*/children")
-		for _, list := range lists {
-			children, _ := os.ReadFile(list)
-			for field := range strings.FieldsSeq(string(children)) {
-				child, _ := strconv.Atoi(field)
-				pids = append(pids, child)
-			}
-		}
+		pids = append(pids, listChildren(p.pid)...)
 	}
 	return all
+}
+
+func listChildren(parent int) (pids []int) {
+	dir := "/proc/" + strconv.Itoa(parent) + "/task/"
+	threads, _ := os.ReadDir(dir)
+	for _, thread := range threads {
+		children, _ := os.ReadFile(dir + thread.Name() + "/children") // empty if the thread has ended
+		for field := range strings.FieldsSeq(string(children)) {
+			pid, _ := strconv.Atoi(field)
+			pids = append(pids, pid)
+		}
+	}
+	return pids
 }
 
 func readProcess(pid int) (p processInfo, ok bool) {

@@ -2,11 +2,15 @@
 
 package lock
 
+import "slices"
+
 // A processTree finds the descendants of a job. As a subreaper, we stay their ancestor
 // whatever process group or session they make. nil finds none.
 type processTree struct {
 	self int
 	list func() []processInfo // all processes of the machine
+	// children lists the children of one process, which is much quicker. Some kernels list none.
+	children func(pid int) []int
 	// inherited are the descendants that we had before the job started, such as the tee
 	// of "exec > >(tee log)". They and their children are not part of the job.
 	inherited map[processID]bool
@@ -71,4 +75,14 @@ func (t *processTree) descendants() []descendant {
 // miss a job that forks and exits: its topmost process is our child, and stays until we reap it.
 func (t *processTree) onlyInherited() bool {
 	return t == nil || len(t.inherited) > 0 && len(t.descendants()) == 0
+}
+
+// hasJobBesideWatcher says whether the job has a process left, while the watcher is our child, too.
+// It is polled between TERM and KILL, so it avoids a listing of all processes, which would delay the KILL.
+func (t *processTree) hasJobBesideWatcher() bool {
+	children := t.children(t.self)
+	if len(t.inherited) == 0 && slices.Contains(children, t.watcher.pid) {
+		return len(children) > 1
+	}
+	return len(t.descendants()) > 0
 }

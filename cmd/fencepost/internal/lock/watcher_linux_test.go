@@ -164,3 +164,26 @@ func TestTheWatcherFreezesTheJobOutsideItsGroupToo(t *testing.T) {
 		return p.stopped
 	})
 }
+
+func TestWaitingForTheJobsEndListsAllProcessesOnlyIfItMust(t *testing.T) {
+	const self, watcher, orphan = 10, 11, 12
+	for name, tt := range map[string]struct {
+		children     []int
+		want, listed bool
+	}{
+		"only the watcher is left":     {children: []int{watcher}},
+		"an orphan is left":            {children: []int{watcher, orphan}, want: true},
+		"the kernel lists no children": {want: true, listed: true},
+	} {
+		listed := false
+		tree := &processTree{self: self, watcher: processID{pid: watcher}}
+		tree.children = func(int) []int { return tt.children }
+		tree.list = func() []processInfo {
+			listed = true
+			return []processInfo{{processID: processID{pid: orphan}, parent: self}}
+		}
+		if got := tree.hasJobBesideWatcher(); got != tt.want || listed != tt.listed {
+			t.Errorf("%s: got %t, and listed: %t; want %t and %t", name, got, listed, tt.want, tt.listed)
+		}
+	}
+}
