@@ -158,7 +158,7 @@ func missARemoval(t *testing.T, formerKnew bool) (c *nodes.TestCluster, former *
 	c = nodes.Start(t, secureConfig(t, 5))
 	lagging := c.Nodes[0]
 	rest := slices.Clone(c.Nodes[1:4])
-	former := c.Nodes[4]
+	former = c.Nodes[4]
 	c.API.Put("k", c.API.Acquire("job", time.Hour), "v")
 	c.API.AwaitKey(lagging, "k", "v") // it has all records
 	c.Terminate(lagging)
