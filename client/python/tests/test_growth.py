@@ -179,7 +179,10 @@ def test_a_thread_that_starts_the_next_keeps_no_earlier_run() -> None:
 @pytest.mark.parametrize("leads", [False, True])
 def test_a_task_that_starts_the_next_keeps_no_earlier_run(leads: bool) -> None:
     async def work(lease: AsyncLease, left: int) -> None:
+        nonlocal before
         request.set(Data(lease))
+        if left == ROUNDS:  # by now the client has its connections and its background work
+            before = live_objects()
         if left:
             tasks.append(asyncio.create_task(run(left - 1)))
         else:
@@ -194,11 +197,11 @@ def test_a_task_that_starts_the_next_keeps_no_earlier_run(leads: bool) -> None:
 
     async def main() -> None:
         async with uses.client:
-            await run(ROUNDS)
+            await run(WARM_UP + ROUNDS)
             while tasks:
                 await tasks.pop(0)
 
     uses = AsyncUses()
     tasks: list[asyncio.Task[None]] = []
-    before = live_objects()
+    before = 0
     asyncio.run(main())
