@@ -11,7 +11,7 @@ from sqlalchemy.orm import Session
 
 from fencepost import AsyncLease, LeaseLost, StaleToken, fenced, unfenced
 
-from ..growth import ROUNDS, Data, assert_no_growth, live_objects, request
+from ..growth import ROUNDS, WARM_UP, Data, assert_no_growth, live_objects, request
 from ..servers import need
 from . import django_project
 from .case import TTL, DatabaseTest, Entry, add
@@ -62,8 +62,9 @@ class GrowthTest(DatabaseTest):
 
     def test_all_threads(self) -> None:
         engine = self.new_engine()
-        before = live_objects()
-        for _ in range(ROUNDS):
+        for number in range(WARM_UP + ROUNDS):
+            if number == WARM_UP:
+                before = live_objects()
             with self.job(engine, all_threads=True), engine.begin() as db:
                 add(db, "a")
         asyncio.run(assert_no_growth(before))
