@@ -1,7 +1,6 @@
 package endtoend
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
@@ -188,13 +187,13 @@ func nothingOldCounts(c *nodes.TestCluster, known uint64, old []uint64, outside 
 }
 
 // formerMemberStaysOut starts a former member that nobody has wiped.
+// It may stop before it has opened a Raft connection, so the recovered node may have none to refuse.
 func formerMemberStaysOut(c *nodes.TestCluster, former, recovered *nodes.Node) {
 	t := c.T
 	t.Helper()
 	c.Launch(former)
-	poll.Eventually(t, "the former member is turned away", func() bool {
-		b, err := os.ReadFile(recovered.Log)
-		return err == nil && bytes.Contains(b, []byte("refused a Raft connection of another cluster"))
+	poll.Eventually(t, "the former member has stopped", func() bool {
+		return strings.Contains(former.Logs(), replacedCause)
 	})
 	if nodes := recovered.Do("GET", "/v1/cluster", "").List("nodes"); len(nodes) != 1 {
 		t.Errorf("the recovered cluster has %d members: %v", len(nodes), nodes)
