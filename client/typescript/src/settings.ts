@@ -70,14 +70,16 @@ export function settings(options: ClientOptions): Settings {
 export function warnOfClearText(options: ClientOptions, { endpoints, log }: Settings): void {
   const plain = endpoints.filter((url) => url.startsWith("http:"));
   if (plain.length === 0) return;
-  const hasSettings = hasValue(options.tls) || hasValue(tlsPaths(options));
-  if (!hasSettings && plain.length === endpoints.length) return;
+  if (!hasTlsSettings(options) && plain.length === endpoints.length) return;
   log.warn(`endpoint ${plain.join(", ")} does not use TLS, so requests and any auth token travel in clear text; write it with https://`);
 }
 
-/** It calls no getter, which may read a file that only exists where TLS is used. */
-function hasValue(fields: object | undefined): boolean {
-  return Object.values(Object.getOwnPropertyDescriptors(fields ?? {})).some((field) => "get" in field || field.value);
+function hasTlsSettings(options: ClientOptions): boolean {
+  try {
+    return [options.tls, tlsPaths(options)].some((fields) => Object.values(fields ?? {}).some(Boolean));
+  } catch {
+    return true; // a getter may read a file that only exists where TLS is used
+  }
 }
 
 function variable(name: string): string | undefined {

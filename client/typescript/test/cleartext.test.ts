@@ -25,15 +25,20 @@ test("a client warns once if TLS was meant", (t) => {
   }
 });
 
-test("the warning reads no TLS setting", () => {
+test("a TLS setting that can't be read gets only the warning", () => {
   const unreadable = {
     get ca(): string {
       throw new Error("no such file");
     },
   };
-  for (const options of [{ tls: unreadable }, { tlsFiles: unreadable }]) {
+  class Options {
+    get tls() {
+      return { ca: unreadable.ca };
+    }
+  }
+  for (const options of [{ tls: unreadable }, { tlsFiles: unreadable }, new Options()]) {
     const logger = recorder();
-    new Client({ ...options, endpoints: "a:1", logger });
+    new Client(Object.assign(options, { endpoints: "a:1", logger }));
     assert.equal(logger.lines.length, 1);
   }
 });
