@@ -135,7 +135,7 @@ func TestNoNodeIsRestartedWhileFilesAreGone(t *testing.T) {
 		out, _ := exec.Command(testtools.Program(t), "cluster", "status", "--config", s.here("admin/fencepost.yaml")).CombinedOutput()
 		return string(out)
 	}
-	poll.Eventually(t, "the cluster has formed", func() bool { return strings.Contains(status(), "2 of 2") })
+	poll.Eventually(t, "the cluster has formed", func() bool { return strings.Contains(status(), "2 of 2 voters are up") })
 	for _, config := range []string{s.here("nodes/n1/fencepost.yaml"), s.here("nodes/n2/fencepost.yaml")} {
 		write(config, read(config)+"  max-leases: 5000\n")
 	}
