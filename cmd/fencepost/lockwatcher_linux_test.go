@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"fencepost/scripts/testkit/cli"
 	"fencepost/scripts/testkit/nodes"
 	"fencepost/scripts/testkit/poll"
@@ -157,6 +159,43 @@ func TestALockThatWasStoppedForTooLongReportsTheLoss(t *testing.T) {
 	if said := l.Stderr.String(); strings.Contains(said, "watcher") {
 		t.Errorf("lock said %q", said)
 	}
+}
+
+// If lock wakes to the answer of a renewal, its lease may be valid although its watcher has killed the job.
+func TestALockWithAValidLeaseReportsItsWatchersKill(t *testing.T) {
+	t.Parallel()
+	l := cli.LockAt(t, testtools.StartNodes(t, 1), "valid", "--ttl", "1h", "--", "sh", "-c", "echo $$; exec sleep 600")
+	work := l.PIDs()[0]
+	timer := timerOf(t, cli.WatcherOf(t, l.Cmd.Process.Pid))
+
+	poll.Eventually(t, "the work is dead", func() bool { // lock keeps setting the timer, too
+		if err := unix.TimerfdSettime(timer, 0, &unix.ItimerSpec{Value: unix.Timespec{Nsec: 1}}, nil); err != nil {
+			t.Fatal(err)
+		}
+		return !cli.Alive(work)
+	})
+
+	l.WantExit(exitLost)
+	if said := l.Stderr.String(); !strings.Contains(said, "so the job got KILL") || strings.Contains(said, "watcher") {
+		t.Errorf("lock said %q", said)
+	}
+}
+
+// timerOf returns a descriptor of the timer that a watcher waits for.
+func timerOf(t *testing.T, watcher int) int {
+	t.Helper()
+	const watcherTimer = 1
+	process, err := unix.PidfdOpen(watcher, 0)
+	if err != nil {
+		testtools.Missing(t, "needs pidfd_open: "+err.Error())
+	}
+	defer unix.Close(process)
+	timer, err := unix.PidfdGetfd(process, watcherTimer, 0)
+	if err != nil {
+		testtools.Missing(t, "needs pidfd_getfd: "+err.Error())
+	}
+	t.Cleanup(func() { unix.Close(timer) })
+	return timer
 }
 
 func TestTheWatcherHoldsNothingOfItsCaller(t *testing.T) {
