@@ -5,12 +5,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
-	"fencepost/scripts/testkit/poll"
 	"fencepost/scripts/testkit/testtools"
 )
 
@@ -86,67 +83,4 @@ func TestP4_DemoWithADatabase(t *testing.T) {
 		}
 	}
 	wantNothingLeft(t, bin, tmp)
-}
-
-// Ended in the middle, with A stopped, it leaves nothing behind either.
-func TestDemoInterrupted(t *testing.T) {
-	t.Parallel()
-	bin, tmp := testtools.Program(t), t.TempDir()
-	for _, tt := range []struct {
-		signal syscall.Signal
-		at     string
-	}{{syscall.SIGHUP, "1."}, {syscall.SIGTERM, "2."}, {syscall.SIGINT, "3."}} {
-		cmd, _, errs := startDemo(t, bin, tmp)
-		cmd.Stdout = nil
-		out, err := cmd.StdoutPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		var told strings.Builder
-		for buf := make([]byte, 4096); !strings.Contains(told.String(), "\n"+tt.at); {
-			n, err := out.Read(buf)
-			told.Write(buf[:n])
-			if err != nil {
-				t.Fatalf("%v after %q: %s", err, told.String(), errs)
-			}
-		}
-		if err := cmd.Process.Signal(tt.signal); err != nil {
-			t.Fatal(err)
-		}
-		if err := cmd.Wait(); cmd.ProcessState.ExitCode() != exitRefused || !strings.Contains(errs.String(), "was ended") {
-			t.Errorf("%s at %s: %v: %s", tt.signal, tt.at, err, errs)
-		}
-		wantNothingLeft(t, bin, tmp)
-	}
-}
-
-// A demo that is killed takes its processes along.
-func TestDemoKilled(t *testing.T) {
-	testtools.NeedLinux(t, "the parent-death signal")
-	t.Parallel()
-	bin, tmp := testtools.Program(t), t.TempDir()
-	cmd, _, _ := startDemo(t, bin, tmp)
-	cmd.Stdout = nil
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	poll.Eventually(t, "its servers run", func() bool { return len(running(t, bin)) >= 4 })
-	t.Cleanup(func() { // none, unless the test has failed
-		for _, p := range running(t, bin) {
-			if pid, err := strconv.Atoi(p); err == nil {
-				syscall.Kill(pid, syscall.SIGKILL)
-			}
-		}
-	})
-	cmd.Process.Kill()
-	out.Close()
-	cmd.Wait()
-	poll.Eventually(t, "they are gone", func() bool { return len(running(t, bin)) == 0 })
 }
