@@ -6,6 +6,7 @@ import { pem, skip } from "./certificate.js";
 import { FakeNode, HOUR_MS } from "./fakenode.js";
 
 // It waits until the spares have filled half of the descriptors, takes all the rest, and then gets more.
+// The holders alone must stay below that half, or no spare opens. Node itself takes about 24.
 const program = `
   const { openSync, readdirSync } = require("node:fs");
   const { setTimeout: sleep } = require("node:timers/promises");
@@ -16,7 +17,7 @@ const program = `
     }
   };
   (async () => {
-    for (let i = 0; i < 40; i++) {
+    for (let i = 0; i < 30; i++) {
       const client = new Client({ tls: { ca: process.env.CA } });
       await new Promise((held) => client.withLease("job" + i, { ttlMs: ${HOUR_MS} }, () => new Promise(held)));
     }
@@ -28,7 +29,7 @@ const program = `
   })();
 `;
 
-test("the spares of 40 clients give way to the program", { skip: skip || process.platform !== "linux" }, async (t) => {
+test("the spares of 30 clients give way to the program", { skip: skip || process.platform !== "linux" }, async (t) => {
   const nodes = await Promise.all([1, 2, 3].map(() => FakeNode.start(t, { key: pem, cert: pem })));
   const env = { FENCEPOST_ENDPOINTS: nodes.map((node) => node.url).join(), CA: pem };
   const command = ["-c", 'ulimit -n 128 && exec "$0" --eval "$1"', process.execPath, program];
