@@ -205,7 +205,8 @@ func TestEdgeProxyANodeThatIsCutOffForwards(t *testing.T) {
 	t.Log("it reaches nobody")
 	raft, rest := cutRaft(), cutAPI(peer)
 	poll.Eventually(t, "it says that nothing was accepted", func() bool {
-		return victim.Do("POST", "/v1/leases/jobs/"+rand.Text()+"/acquire", `{"holder":"h"}`, "Authorization", "Bearer "+workerToken).Text("code") == "no_leader"
+		answer := victim.Do("POST", "/v1/leases/jobs/"+rand.Text()+"/acquire", `{"holder":"h"}`, "Authorization", "Bearer "+workerToken)
+		return answer.Text("code") == "no_leader" && rest.Packets() > 0 // at first, it may say so without trying the peer
 	})
 	for _, rule := range []*testnet.Rule{raft, api, rest} {
 		rule.Remove()
