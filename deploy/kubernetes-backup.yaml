@@ -53,7 +53,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: fencepost:0.11.0
+              image: fencepost:0.11.1-dev
               securityContext:
                 allowPrivilegeEscalation: false
                 capabilities:

@@ -94,7 +94,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: fencepost
-          image: fencepost:0.11.0
+          image: fencepost:0.11.1-dev
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:

@@ -44,6 +44,7 @@ var chartReleases = []chartRelease{
 	{"0.8.0", "0.8.0", "97f872ad0d80e3f96e81bca72f86ef737a83fda0"},
 	{"0.9.0", "0.9.0", "755569972fb132a720028f6166be28efbbb2f7f8"},
 	{"0.10.0", "0.10.0", "9d196166dd367bdb7f1acc01e3e266795c2bd6e3"},
+	{"0.11.0", "0.11.0", "f8a3e8305815f01fea0157ea3254de7293140a52"},
 }
 
 // scenario names the upgrade from this release, and its namespace.
