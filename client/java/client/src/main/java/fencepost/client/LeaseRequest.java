@@ -96,7 +96,8 @@ public interface LeaseRequest {
      * Like {@link #call}, for a leader. It always waits without a limit. After a loss, an outage, a rate limit, a proxy's 404 or
      * a new cluster, it logs the cause, and waits again. So the work can run many times, also after it has returned, but never
      * twice at once. On a virtual thread, the interrupt for a loss closes a socket that the work is using. That socket's
-     * exception counts as the loss, also as the cause of another. Any other exception passes through.
+     * exception counts as the loss, also as the cause of another, but only once. If a later term fails with it again, as on a
+     * connection that the work has kept, it passes through. So does any other exception.
      *
      * <p>To stop, close the client. The call then ends as {@link #call} does, and never waits again. An interrupt usually does
      * the same, but only closing is sure to stop it. A {@code finally} block that fails can swallow the interrupt, and the client

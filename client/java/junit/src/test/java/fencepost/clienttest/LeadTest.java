@@ -128,6 +128,68 @@ class LeadTest extends NodeTest {
         assertLeadsAgain(lease -> lease(name + "/inner").call(LeadTest::readDuringLoss));
     }
 
+    /** Like MySQL's driver, it gives the error of its closed socket as the cause at each later use. */
+    private static final class Connection {
+        private SocketException closed;
+
+        int queryDuringLoss(Lease lease) throws IOException {
+            if (closed == null) {
+                closed = assertThrows(SocketException.class, () -> readDuringLoss(lease));
+            }
+            throw new IOException("the connection is closed", closed);
+        }
+    }
+
+    /** Counts the terms of the work, and ends a call that would lead for ever. */
+    private Work<Integer, IOException> counted(Work<Integer, IOException> work) {
+        return lease -> {
+            assertTrue(terms.incrementAndGet() < 6, "lead tries again and again");
+            return work.call(lease);
+        };
+    }
+
+    @Test
+    void theErrorOfAKeptConnectionPassesThroughTheSecondTime() throws Exception {
+        Connection kept = new Connection();
+        ThreadKind.VIRTUAL.run(() -> {
+            IOException error = assertThrows(IOException.class, () -> lease().lead(counted(kept::queryDuringLoss)));
+            assertSame(kept.closed, error.getCause());
+        });
+        assertEquals(2, terms.get());
+        awaitFree();
+    }
+
+    @Test
+    void aTemporaryErrorInBetweenDoesNotChangeThat() throws Exception {
+        Connection kept = new Connection();
+        ThreadKind.VIRTUAL.run(() -> assertThrows(IOException.class, () -> lease().lead(counted(lease -> {
+            if (terms.get() == 2) {
+                throw new UnavailableException("unavailable", kept.closed);
+            }
+            return kept.queryDuringLoss(lease);
+        }))));
+        assertEquals(3, terms.get());
+    }
+
+    @Test
+    void eachLossWithANewConnectionLeadsToAnotherTerm() throws Exception {
+        ThreadKind.VIRTUAL.run(() -> lease().lead(counted(lease -> terms.get() <= 3 ? new Connection().queryDuringLoss(lease) : 0)));
+        assertEquals(4, terms.get());
+    }
+
+    @Test
+    void nestedCallsEachTryAgainOnceWithAKeptConnection() throws Exception {
+        Connection kept = new Connection();
+        Work<Integer, IOException> inner = counted(kept::queryDuringLoss);
+        ThreadKind.VIRTUAL.run(() -> assertThrows(IOException.class, () -> lease().lead(outer -> lease(name + "/inner").lead(inner))));
+        assertEquals(4, terms.get());
+    }
+
+    @Test
+    void aNestedCallLeavesTheLossOfTheOuterLeaseToTheOuterCall() throws Exception {
+        assertLeadsAgain(outer -> lease(name + "/inner").lead(inner -> readDuringLoss(outer)));
+    }
+
     @Test
     void otherCallsThrowTheErrorOfThatSocket() throws Exception {
         ThreadKind.VIRTUAL.run(() -> {

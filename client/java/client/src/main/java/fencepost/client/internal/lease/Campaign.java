@@ -11,6 +11,9 @@ import fencepost.client.Work;
 import fencepost.client.internal.cluster.Cluster;
 import fencepost.client.internal.runtime.Log;
 import fencepost.client.internal.runtime.Threads;
+import java.util.Collections;
+import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 
@@ -23,6 +26,8 @@ final class Campaign {
 
     /** A stop during the pause ends the next acquire, before that has sent anything. */
     static <T, E extends Throwable> T run(Cluster cluster, String name, LeaseRequest request, Work<T, E> work) throws E {
+        // A driver can repeat the error of its closed socket at each use of the connection, so each error gets one retry.
+        Set<Throwable> retriedSockets = Collections.newSetFromMap(new WeakHashMap<>());
         while (true) {
             AtomicBoolean replaced = new AtomicBoolean();
             try {
@@ -34,7 +39,8 @@ final class Campaign {
                     }
                 });
             } catch (Throwable error) {
-                if (Threads.interrupted() || cluster.closed() || !shouldRetry(cluster, error, replaced.get())) {
+                boolean newlyClosed = retriedSockets.addAll(Interrupter.closedSocketsOf(error));
+                if (Threads.interrupted() || cluster.closed() || !(newlyClosed || shouldRetry(cluster, error, replaced.get()))) {
                     throw error;
                 }
                 cluster.log().warn("the candidate for " + name + " tries again: " + Log.describe(error));
@@ -54,9 +60,6 @@ final class Campaign {
     }
 
     private static boolean shouldRetry(Cluster cluster, Throwable error, boolean replaced) {
-        if (Interrupter.closedSocketOf(error)) {
-            return true;
-        }
         if (error instanceof RefusedException refused) {
             String code = refused.code().orElse("");
             return replaced || code.equals("token_not_issued") || code.equals("too_many_requests") || cluster.awaitsRoute(refused);

@@ -9,6 +9,7 @@ import java.net.SocketException;
 import java.net.SocketTimeoutException;
 import java.nio.channels.ClosedByInterruptException;
 import java.util.Collections;
+import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import java.util.WeakHashMap;
@@ -136,9 +137,9 @@ final class Interrupter implements Runnable {
         }
     }
 
-    /** Returns whether an exception, or one of its causes, is that of a socket which the interrupt for any lease has closed. */
-    static boolean closedSocketOf(Throwable thrown) {
-        return causes(thrown).anyMatch(cause -> cause instanceof SocketException && CLOSED_SOCKETS.contains(cause));
+    /** Returns the errors, among an exception and its causes, of sockets which the interrupt for any lease has closed. */
+    static List<Throwable> closedSocketsOf(Throwable thrown) {
+        return causes(thrown).filter(cause -> cause instanceof SocketException && CLOSED_SOCKETS.contains(cause)).toList();
     }
 
     private static Stream<Throwable> causes(Throwable thrown) {
