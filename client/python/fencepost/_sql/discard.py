@@ -1,4 +1,16 @@
-"""The connections that must not be reused, because the fence may have refused the clean-up of a job that changed their sessions."""
+"""Tracks the database connections that must be closed instead of reused.
+
+A job can change its connection's session on the server, for example with SET or an advisory lock, and undo that before it ends.
+If the fence refuses the job's statements, it also refuses that clean-up. The connection's next user would inherit the change.
+
+- A scope is one `fenced` block: see Scope in scope.py. Each has its own UsedConnections.
+- A connection is "used" once a scope has sent a statement on it that may change the session. sessiontext.py tells which statements do.
+- A used connection is "tainted" once the fence has refused that scope, even after its block has ended. It stays tainted.
+
+fence.py adds the used connections, and Scope.note_refusal taints them. This module closes nothing.
+The adapters, django.py and sqlalchemy.py, ask is_tainted and close such a connection. fence.py asks too, before it resumes work on one.
+A connection here is the driver's own object, not the ORM's wrapper. The references are weak, so they keep no connection alive.
+"""
 
 from __future__ import annotations
 
