@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -107,10 +108,15 @@ func TestP15_BodiesThatStopAreCutOff(t *testing.T) {
 		if got := send(bodyPause - time.Second); !strings.Contains(got, "412") { // nobody has a lease
 			t.Errorf("after a short pause: %q", got)
 		}
-		if got := send(bodyPause + time.Second); strings.Contains(got, "412") {
+		if got := send(bodyPause + time.Second); !strings.Contains(got, "400") {
 			t.Errorf("after a long pause: %q", got)
 		}
-		server.Close()
+		// net/http lingers for a moment on a connection with an unread body. Unlike Close, Shutdown waits for that.
+		ctx, cancel := context.WithTimeout(t.Context(), bodyPause)
+		defer cancel()
+		if err := server.Shutdown(ctx); err != nil {
+			t.Errorf("a connection stays: %v", err)
+		}
 		<-served
 	})
 }
