@@ -9,6 +9,12 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 umask 022
 version=$(scripts/version.sh program)
 date=$(scripts/version.sh date)
+go_version=$("${GO:-go}" env GOVERSION)
+named=$(sed -n 's/^toolchain //p' go.mod)
+echo "building with $go_version"
+if ! printf '%s\n' "$named" "$go_version" | sort -CV; then
+  echo "release: warning: $go_version is older than $named, which go.mod names, and may lack security fixes. Set GOTOOLCHAIN=$named" >&2
+fi
 rm -rf dist
 (($#)) || set -- amd64 arm64
 for arch; do

@@ -16,6 +16,19 @@ import (
 	"fencepost/scripts/testkit/testtools"
 )
 
+func TestReleaseWarnsOfAnOlderGoThanTheNamedOne(t *testing.T) {
+	testtools.Need(t, "dpkg-deb")
+	maintainer := shell{t, checkout.Copy(t), nil}.with("GOTOOLCHAIN=local")
+	own := maintainer.run("go", "env", "GOVERSION")
+	for named, warns := range map[string]bool{own: false, "go1.100.0": true} {
+		maintainer.run("go", "mod", "edit", "-toolchain="+named)
+		out := maintainer.run("sh", "-c", "make -s release ARCHITECTURES="+runtime.GOARCH+" 2>&1")
+		if !strings.Contains(out, "building with "+own) || strings.Contains(out, "is older than "+named) != warns {
+			t.Errorf("with %s named, want %s printed, and a warning: %t. Got:\n%s", named, own, warns, out)
+		}
+	}
+}
+
 // Whoever builds a release again, somewhere else and at another time, gets the same bytes. The programs
 // need no library of the system.
 func TestReleaseIsReproducible(t *testing.T) {

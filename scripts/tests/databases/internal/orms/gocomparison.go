@@ -5,10 +5,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"fencepost/guard"
+	"fencepost/scripts/testkit/checkout"
 	"fencepost/scripts/tests/databases/internal/must"
 )
 
@@ -21,7 +23,7 @@ func GoComparison(t *testing.T, tools *Tools, server *Server) {
 	// Go 1.27 lets drivers scan values themselves. It has to compile the standard library, which takes too long for a sampled run.
 	toolchains := []string{"local"}
 	if os.Getenv("SAMPLE_SEED") == "" {
-		toolchains = append(toolchains, "go1.27.0")
+		toolchains = append(toolchains, strings.TrimSpace(checkout.Read(t, ".ci/newest-go")))
 	}
 	for _, toolchain := range toolchains {
 		t.Run(toolchain, func(t *testing.T) {
