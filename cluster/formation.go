@@ -38,6 +38,9 @@ type PeerStatus struct {
 	Index     uint64   `json:"index"`   // public, applied
 	// LastContactMS is how long ago the node heard from the leader.
 	LastContactMS int64 `json:"last_contact_ms"`
+	// NoLeaderYet says that the node has heard from no leader since its start, so LastContactMS proves no contact.
+	// Always false up to version 0.11.0.
+	NoLeaderYet bool `json:"no_leader_yet,omitempty"`
 	// Unfit says that the node should not lead: its log can't grow, a certificate has expired,
 	// its addresses or its member list are wrong, or it is a copy.
 	Unfit bool `json:"unfit,omitempty"`
@@ -94,6 +97,8 @@ func (rp *reporter) PeerStatus() PeerStatus {
 	}
 	f.Boot, f.LeaderCheck = rp.copies.boot, (*LeaderCheck)(rp.monitor.LeaderCheck())
 	mb := rp.life.member.Load()
+	// Raft keeps its commit index only in memory, so any but 0 has come from a leader since the start.
+	f.NoLeaderYet = s.LeaderID == "" && (mb == nil || mb.raft.CommitIndex() == 0)
 	f.Problem = cmp.Or(rp.files.problem(), verdict.problem, rp.copies.notices.get(id.ID), slowDiskProblem(mb), verdict.abstention)
 	if s.ReplacedBy != "" {
 		f.Problem = rp.life.whyStopped().Error()

@@ -343,7 +343,7 @@ func (ro *roster) Members(ctx context.Context) []Member {
 			list[i].AppliedIndex, list[i].LastContact = f.Index, time.Duration(f.LastContactMS)*time.Millisecond
 			list[i].Unfit, list[i].Permissions, list[i].Condition = f.Unfit, f.Permissions, f.Condition
 			lately := 3 * ro.cfg.Heartbeat
-			list[i].Healthy = s.ID != "" && !f.Unfit && f.LastContactMS <= lately.Milliseconds() &&
+			list[i].Healthy = s.ID != "" && !f.Unfit && !f.NoLeaderYet && f.LastContactMS <= lately.Milliseconds() &&
 				(!status.IsLeader || mb.transport.IsUpToDate(node.Id, lately)) // else it could not stand in for another
 			if status.IsLeader && ro.checkFollowersList(ctx, mb, url, f) {
 				list[i].Unfit = true
