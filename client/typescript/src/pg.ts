@@ -31,6 +31,7 @@ export async function fenced(lease: Lease, database: Database, ...rest: unknown[
   const fence = new Fence(keeper, pool, resourcesOf(lease, rest));
   const enclosing = (fencesInScope() ?? []).filter((other) => other.pool && !fence.succeeds(other));
   for (const other of enclosing) {
+    other.forgetClosedConnections();
     if (other.pool === pool) other.check();
   }
   await checkRuntime();

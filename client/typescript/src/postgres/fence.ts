@@ -154,10 +154,15 @@ export class Fence {
   /** Notes a connection on which the job may leave settings or locks. */
   uses(participant: Participant): void {
     if (this.#used.has(participant)) return;
-    for (const other of this.#used) {
-      if (!other.reusable) this.#used.delete(other);
-    }
+    this.forgetClosedConnections();
     this.#used.add(participant);
+  }
+
+  /** They keep their pool. The open ones must stay, because a late clean-up may yet be refused. */
+  forgetClosedConnections(): void {
+    for (const participant of this.#used) {
+      if (!participant.reusable) this.#used.delete(participant);
+    }
   }
 
   hasChanged(participant: Participant): boolean {

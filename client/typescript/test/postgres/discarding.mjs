@@ -63,6 +63,16 @@ for (const [name, withPool] of Object.entries(POOLS)) {
     }),
   );
 
+  job(`${name} keeps a changed connection through the next run, until a late clean-up`, {}, ({ scope, pool }) =>
+    withPool(pool, async (db, query) => {
+      const inFirstRun = await scope(() => query(ENTER).then(() => AsyncResource.bind((work) => work())), db);
+      await inFirstRun(() => scope(() => query("SELECT 1"), db));
+      assert.ok((await Promise.all([inTenant(query), inTenant(query)])).includes(true));
+      await assert.rejects(inFirstRun(() => query(LEAVE)), ENDED);
+      await assertClean(query);
+    }),
+  );
+
   job(`${name} discards a connection whose clean-up can't be fenced`, {}, ({ scope, pool }) =>
     withPool(pool, async (db, query) => {
       await assert.rejects(scope(() => query(ENTER).then(() => query(`ROLLBACK; ${LEAVE}`)), db), /several statements/);

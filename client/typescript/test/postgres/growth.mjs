@@ -43,6 +43,27 @@ job("nor if each run has its own pool", {}, ({ table }) =>
   }),
 );
 
+job("nor if each run changes a session of its own pool", {}, ({ table }) =>
+  assertNoGrowth((next) => {
+    const own = new pg.Pool(connection);
+    return run(`${table}/run`, own, async (lease) => {
+      await own.query("SET lock_timeout = 0");
+      next(lease, own);
+    }).finally(() => own.end());
+  }),
+);
+
+job("nor if each run makes a temporary table with its own knex", {}, ({ table }) =>
+  assertNoGrowth((next) =>
+    withKnex({ connection }, (db) =>
+      run(`${table}/run`, db, async (lease) => {
+        await db.raw("CREATE TEMPORARY TABLE scratch ()");
+        next(lease, db.client.pool);
+      }),
+    ),
+  ),
+);
+
 job("nor if each run loses its lease", {}, ({ pool, table }) =>
   assertNoGrowth((next) => {
     const work = async (lease) => {
