@@ -10,7 +10,7 @@ export const REREAD_MS = 1000;
 export interface Sources {
   token: string;
   tokenFile?: Reloaded<string> | undefined;
-  /** It is undefined if no endpoint needs TLS. */
+  /** @internal It is undefined if no endpoint needs TLS. */
   tls?: SecureContextOptions | undefined;
   ca?: Reloaded<string> | undefined;
   pair?: Reloaded<Pair> | undefined;
@@ -25,7 +25,7 @@ export function authorization(token: string): { authorization?: string } {
  * file's token is half written, or newer than the node's permissions. So the last accepted token stands in while it is refused.
  */
 export class Credentials {
-  /** It is replaced when the TLS files change. */
+  /** @internal It is replaced when the TLS files change. */
   tls: SecureContext | undefined;
   readonly #sources: Sources;
   readonly #log: Log;
@@ -49,6 +49,7 @@ export class Credentials {
     return now() < (this.#fallBackUntil ?? 0) ? this.#accepted : (tokenFile?.value ?? token);
   }
 
+  /** @internal */
   get tlsOptions(): SecureContextOptions | undefined {
     const { tls, ca, pair } = this.#sources;
     return tls && { ...tls, ...(ca && { ca: ca.value }), ...pair?.value };

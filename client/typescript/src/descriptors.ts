@@ -50,11 +50,12 @@ export function descriptorsUsed(): number {
   }
 }
 
+/** @internal */
 export function isShortage({ code }: NodeJS.ErrnoException): boolean {
   return code === "EMFILE" || code === "ENFILE";
 }
 
-/** Notes that a request uses a connection. */
+/** @internal Notes that a request uses a connection. */
 export function track(socket: Socket, request: ClientRequest, purpose: Purpose): void {
   if (socket.destroyed) return;
   if (!connections.has(socket)) socket.once("close", () => connections.delete(socket));
@@ -66,7 +67,7 @@ export function track(socket: Socket, request: ClientRequest, purpose: Purpose):
   });
 }
 
-/** For how long a connection has had no request. */
+/** @internal For how long a connection has had no request. */
 export function idleMs(socket: Socket): number {
   return now() - (connections.get(socket)?.endedAt ?? now());
 }

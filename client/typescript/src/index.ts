@@ -1,3 +1,5 @@
+// The declarations must compile without Node's types, which TypeScript 7 loads only on request. Loading them from here would
+// change the user's globals, such as the result of setTimeout. So what names them is either marked as internal, or unchecked.
 export type { LeaseOptions } from "./acquire.js";
 export { Client, lead, withLease } from "./client.js";
 export {

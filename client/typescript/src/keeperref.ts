@@ -37,7 +37,7 @@ export class KeeperRef {
   }
 
   /** The keeper calls it when the lease has ended. */
-  clear({ reason, cause }: LeaseLostError): void {
+  clear({ reason, cause }: { reason: string; cause?: unknown }): void {
     this.#end = { reason, cause };
     this.#keeper = undefined;
     // Late work gets the cause itself. Until an error's stack is read, V8 keeps the closures in it.

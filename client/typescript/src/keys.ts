@@ -24,7 +24,10 @@ export type Operation =
   | { op: "check"; key: string; ifVersion: number };
 
 /** A key that has a value. */
-export type Entry = Omit<Schemas["Key"], "value_base64"> & { value: Buffer };
+export type Entry = Omit<Schemas["Key"], "value_base64"> & {
+  /** @ts-ignore It is `any` in a project that doesn't load Node's types. */
+  value: Buffer;
+};
 
 export interface ListOptions {
   /** Only keys whose name begins so. */

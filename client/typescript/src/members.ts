@@ -82,7 +82,7 @@ export class Members {
     this.#renewalsSlow = tookMs >= SLOW_RENEWAL_MS;
   }
 
-  /** Takes the answer to a renewal, which can make the next poll needless. */
+  /** @internal Takes the answer to a renewal, which can make the next poll needless. */
   noteDigest({ headers }: Answer): void {
     const unchanged = this.#digest !== undefined && headers["fencepost-members"] === this.#digest;
     this.#confirmedAt = unchanged ? now() : -Infinity;

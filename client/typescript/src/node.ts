@@ -14,7 +14,9 @@ export interface Message {
   method: "GET" | "POST" | "PUT" | "DELETE";
   /** Escaped, and with the query. It is sent as it is. */
   path: string;
+  /** @internal */
   headers?: http.OutgoingHttpHeaders;
+  /** @internal */
   body?: Buffer;
   /** Default: "call". */
   purpose?: Purpose;
@@ -24,7 +26,9 @@ export interface Message {
 
 export interface Answer {
   status: number;
+  /** @internal */
   headers: http.IncomingHttpHeaders;
+  /** @internal */
   body: Buffer;
 }
 
@@ -168,7 +172,7 @@ export class Node {
     }
   }
 
-  /** Sends a request, and waits for the head of its answer. The signal also ends the body. */
+  /** @internal Sends a request, and waits for the head of its answer. The signal also ends the body. */
   open(message: Message, signal: Signal): Promise<http.IncomingMessage> {
     const { method, path, headers, body, purpose = "call", onConnected } = message;
     return new Promise((resolve, reject) => {
@@ -221,6 +225,7 @@ export class Node {
     });
   }
 
+  /** @internal */
   read(response: http.IncomingMessage, signal: Signal): Promise<Answer> {
     return new Promise((resolve, reject) => {
       const chunks: Buffer[] = [];

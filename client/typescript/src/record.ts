@@ -24,7 +24,7 @@ export interface RunRecord {
 
 export const MAX_VALUES = 200;
 
-/** Returns the runs that count, or undefined if this is no record. */
+/** @internal Returns the runs that count, or undefined if this is no record. */
 export function parseRecord(value: Buffer): RunRecord | undefined {
   const record = parse<RunRecord>(value, "runs");
   if (!Array.isArray(record?.runs) || record.runs.length === 0 || !record.runs.every(valid)) return undefined;

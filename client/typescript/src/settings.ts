@@ -1,3 +1,4 @@
+/** @ts-ignore It is `any` in a project that doesn't load Node's types. */
 import type { SecureContextOptions } from "node:tls";
 import { Credentials, type Sources } from "./credentials.js";
 import { caFile, pairFiles, tokenFile } from "./files.js";

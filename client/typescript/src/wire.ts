@@ -18,7 +18,7 @@ export function isOurs(answer: object, fields: readonly string[]): boolean {
   return uncommon || Object.keys(answer).every((name) => fields.includes(name));
 }
 
-/** Parses a JSON object. The result is undefined for anything else, and if the object is not as expected. */
+/** @internal Parses a JSON object. The result is undefined for anything else, and if the object is not as expected. */
 export function parse<T extends object>(text: Buffer | string, expect: Expect<T>): T | undefined {
   try {
     const document = JSON.parse(text.toString()) as T;

@@ -4,6 +4,7 @@ package typescript
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -36,6 +37,32 @@ const importAll = `
 const paths = Object.keys(require("./node_modules/fencepost/package.json").exports);
 fs.writeFileSync("all.ts", paths.map((path) => 'export * from "fencepost' + path.slice(1) + '";').join(""));`
 
+// importEach writes an ES module and a CommonJS module for each subpath, and prints their names.
+const importEach = `
+for (const [index, path] of Object.keys(require("./node_modules/fencepost/package.json").exports).entries()) {
+  for (const file of [index + ".mts", index + ".cts"]) {
+    fs.writeFileSync(file, 'export * from "fencepost' + path.slice(1) + '";');
+    console.log(file);
+  }
+}`
+
+// withNodeTypes compiles only if the package uses Node's types in a project that loads them.
+const withNodeTypes = `
+import type { ClientOptions, Entry } from "fencepost";
+export const text = (entry: Entry): string => entry.value.toString("hex");
+// @ts-expect-error: it is a Buffer
+export const wrong = (entry: Entry): string => entry.value;
+// @ts-expect-error: TLS has no such option
+export const options: ClientOptions = { tls: { unknown: true } };`
+
+// withoutNodeTypes compiles only if the package leaves the globals of the DOM alone.
+const withoutNodeTypes = `
+import "./all.js";
+export const timer: number = setTimeout(() => {});`
+
+// newestTypeScript is what users get. The package is built with the version in its package.json.
+const newestTypeScript = "typescript@7.1.2"
+
 func TestThePackage(t *testing.T) {
 	built := clienttest.NewShell(t)
 	built.Dir = Build(t, "../../..")
@@ -53,11 +80,7 @@ func TestThePackage(t *testing.T) {
 
 	t.Run("the page's examples", func(t *testing.T) {
 		s := install(t)
-		for _, name := range []string{"pg", "@types"} {
-			if err := os.Symlink(filepath.Join(built.Dir, "node_modules", name), filepath.Join(s.Dir, "node_modules", name)); err != nil {
-				t.Fatal(err)
-			}
-		}
+		linkModules(t, built, s, "pg", "@types")
 		s.WriteExamples("docs/guide/typescript.md", "ts", "pay.ts", "report.ts")
 		s.Write("required.cts", `
 			import fencepost = require("fencepost");
@@ -92,9 +115,55 @@ func TestThePackage(t *testing.T) {
 		s.Expect("function", "node", "--print", `typeof require("./all.js").fenced`)
 	})
 
+	t.Run("the declarations compile for ES2020", func(t *testing.T) {
+		s := install(t)
+		linkModules(t, built, s, "@types")
+		modules := strings.Fields(s.Run("node", "--eval", importEach))
+		s.Write("node.ts", withNodeTypes)
+		tsc := []string{built.Dir + "/node_modules/.bin/tsc", "--noEmit", "--strict", "--module", "nodenext", "--target", "es2020", "node.ts"}
+		s.Run(append(tsc, modules...)...)
+	})
+
+	t.Run("the declarations compile with the newest TypeScript", func(t *testing.T) {
+		s := install(t)
+		linkModules(t, built, s, "@types")
+		tsc := installCompiler(t, newestTypeScript)
+		// One at a time, so that no subpath relies on what another one loads.
+		for module := range strings.FieldsSeq(s.Run("node", "--eval", importEach)) {
+			s.Run(tsc, "--module", "nodenext", module)
+		}
+		s.Write("node.ts", withNodeTypes)
+		s.Run(tsc, "--module", "nodenext", "--types", "node", "node.ts")
+		s.Run("node", "--eval", importAll)
+		s.Write("dom.ts", withoutNodeTypes)
+		s.Run(tsc, "--module", "nodenext", "dom.ts")
+	})
+
 	t.Run("once agrees with Go", func(t *testing.T) {
 		install(t).OnceAgreesWithGo("node", "--input-type=module", "--eval", starts)
 	})
+}
+
+// linkModules gives a project packages that another one has installed.
+func linkModules(t *testing.T, from, to *clienttest.Shell, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if err := os.Symlink(filepath.Join(from.Dir, "node_modules", name), filepath.Join(to.Dir, "node_modules", name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// installCompiler returns the path of a release's tsc. It uses no Shell, which would hide the user's registry and cache from npm.
+func installCompiler(t *testing.T, release string) string {
+	t.Helper()
+	dir := t.TempDir()
+	npm := exec.CommandContext(t.Context(), "npm", "install", "--prefix", dir, "--ignore-scripts", "--prefer-offline",
+		"--no-audit", "--no-fund", "--no-update-notifier", release)
+	if out, err := npm.CombinedOutput(); err != nil {
+		t.Fatalf("installing %s: %v\n%s", release, err, out)
+	}
+	return filepath.Join(dir, "node_modules/.bin/tsc")
 }
 
 // clusterVariables starts a cluster, and returns the environment variables that lead a client to it.
