@@ -62,8 +62,15 @@ func termThenKill(j *endedJob, target int) {
 	j.send(syscall.SIGKILL, target)
 }
 
-// killLockOnceNoted waits until the watcher has read more files than one look at the job takes.
 func killLockOnceNoted(j *endedJob) {
+	awaitLook(j)
+	killLock(j)
+}
+
+// awaitLook waits until the watcher has made more reads than two looks at the job take. The first may have begun too early.
+func awaitLook(j *endedJob) {
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", j.command))
+	twoLooks := 2*len(threads) + 14
 	reads := func() (count int) {
 		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", j.watcher))
 		_, rest, _ := strings.Cut(string(text), "syscr:")
@@ -71,8 +78,7 @@ func killLockOnceNoted(j *endedJob) {
 		return count
 	}
 	before := reads()
-	poll.Eventually(j.t, "the watcher has looked at the job", func() bool { return reads() > before+12 })
-	killLock(j)
+	poll.Eventually(j.t, "the watcher has looked at the job", func() bool { return reads() > before+twoLooks })
 }
 
 func supervisorEndings() map[string]ending {

@@ -6,8 +6,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -22,10 +20,26 @@ type watchedJob struct {
 	session int // of lock, and so of its caller
 	mark    jobMark
 
-	lock      int                // the watcher's parent at its start
-	group     int                // a pidfd of the command, and so of its process group; -1: none
-	known     map[processID]bool // processes that were seen to be the job's
-	childList string             // the command's children, as /proc last listed them
+	lock     int                // the watcher's parent at its start
+	group    int                // a pidfd of the command, and so of its process group; -1: none
+	known    map[processID]bool // processes that were seen to be the job's
+	children []int              // the command's, as /proc last listed them
+	activity activity           // the command's, just before that listing
+}
+
+// An activity changes whenever a process gets a child. It is cheap to read, however many threads the process has.
+type activity struct {
+	cpuTime      unix.Timespec // of all threads: one that forks has to run
+	mainChildren string        // the main thread adopts orphans without running
+}
+
+// readActivity returns false if the process's CPU time can't be read.
+func readActivity(pid int) (a activity, ok bool) {
+	clock := int32(^pid<<3 | 2) // as clock_getcpuclockid(3) makes it
+	err := unix.ClockGettime(clock, &a.cpuTime)
+	list, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
+	a.mainChildren = string(list)
+	return a, err == nil
 }
 
 // open prepares the fields that are not in the watcher's arguments.
@@ -44,17 +58,21 @@ func (j *watchedJob) signalGroup(s unix.Signal) bool {
 	return unix.PidfdSendSignal(j.group, s, nil, pidfdSignalProcessGroup) == nil
 }
 
-// noteChildren remembers the command's children, which become orphans the moment that lock dies.
+// noteChildren remembers the children of all the command's threads, which become orphans the moment that lock dies.
 // That is for those without the mark, such as the child of su, which resets all limits.
 func (j *watchedJob) noteChildren() {
-	list, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", j.command.pid))
-	if string(list) == j.childList {
+	now, ok := readActivity(j.command.pid)
+	if ok && now == j.activity { // listChildren reads a file for each thread
 		return
 	}
-	j.childList = string(list)
+	j.activity = now
+	children := listChildren(j.command.pid)
+	if slices.Equal(children, j.children) {
+		return
+	}
+	j.children = children
 	maps.DeleteFunc(j.known, func(id processID, _ bool) bool { return !id.exists() })
-	for field := range strings.FieldsSeq(j.childList) {
-		pid, _ := strconv.Atoi(field)
+	for _, pid := range children {
 		p, ok := readProcess(pid)
 		if ok && p.parent == j.command.pid && j.command.exists() {
 			j.known[p.processID] = true

@@ -187,3 +187,20 @@ func TestWaitingForTheJobsEndListsAllProcessesOnlyIfItMust(t *testing.T) {
 		}
 	}
 }
+
+func TestTheWatcherDoesNotListTheThreadsOfAnIdleCommand(t *testing.T) {
+	cmd := exec.Command("sleep", "600")
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer cmd.Wait()
+	defer cmd.Process.Kill()
+	command, _ := readProcess(cmd.Process.Pid)
+	job := watchedJob{command: command.processID, known: map[processID]bool{}}
+
+	poll.Eventually(t, "a look leaves the last listing as it is", func() bool {
+		job.children = []int{1}
+		job.noteChildren()
+		return len(job.children) == 1
+	})
+}
