@@ -31,12 +31,7 @@ func newLockCommand(env *environment) *cobra.Command {
 		Use: "lock NAME [flags] -- CMD ARGS...", SuggestFor: []string{"elect", "election", "run", "exec"},
 		Short: "Run a command while holding a lease",
 		Long:  lockHelp,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
-				return errors.New("lock takes a name, then --, then the command: fencepost lock nightly -- ./backup.sh --full")
-			}
-			return nil
-		},
+		Args:  checkLockArguments,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := checkOnce(cmd.Flags(), &k, zone); err != nil {
 				return exit.UsageError(err)
@@ -60,6 +55,7 @@ func newLockCommand(env *environment) *cobra.Command {
 			return lock.Run(cmd.Context(), k)
 		},
 	}
+	c.SetFlagErrorFunc(explainFlockFlag)
 	f := c.Flags()
 	claimFlags(f, &k.Claim)
 	options.Duration(f, &k.KillAfter, "kill-after", 0, options.MaxSpan, "time between TERM and KILL; at most a fifth of the TTL if the lease is running out")
@@ -153,12 +149,20 @@ it goes on. A script without #! is run by /bin/sh.
 If the lease can't be renewed, the job gets TERM, and KILL before anybody else can get
 the lease. After the machine has slept, the lease is renewed at once, if it has not run out.
 
+If somebody releases the lease by force, lock notices at its next renewal, up to a third of
+the TTL later. The job then gets TERM, and KILL 200 ms later, even with a longer --kill-after.
+
 On Linux, lock has a second child, job-watcher. If lock is killed, the watcher kills the job
 at once. If lock is stopped (kill -STOP, or a debugger), it kills the job before the lease
 can expire. It knows the job's processes by their parents, their group, and a number that
 lock sets as their 'ulimit -x', a limit that Linux ignores. If the watcher can't start, or
 dies, the job goes on, and lock says so unless it is --quiet. As PID 1, lock has no watcher:
 the kernel ends the job with it.
+
+The watcher runs the same program file as lock, so some tools take it for lock. BusyBox's
+killall and start-stop-daemon --exec signal both, and some builds of pidof list both. The
+watcher ignores TERM, but KILL to both leaves the command's children running. To find only
+lock, use 'pgrep -x fencepost'.
 
 If nobody reads standard error, lock goes on, and queues up to 1,024 messages of its own.
 After the release, it waits up to two seconds for the reader.
@@ -169,9 +173,14 @@ Write everything that matters with the token, because a job can still outlive it
   - the lease is released by force while lock is stopped, or lock is stopped as PID 1;
   - the machine is paused or asleep;
   - lock may not signal a process, as under sudo;
+  - the job hands work to another supervisor, as with docker run or ssh. lock can stop the
+    docker or ssh command, but can't reach the work;
   - the watcher misses a process that has left the command's group. That can happen if it
-    keeps forking and exiting, or if it has lost its parent and lacks the number: su resets
-    that, and a 'ulimit -x' of your own prevents it.`
+    keeps forking and exiting, or if it has lost its parent and lacks the number. su, sudo
+    and runuser reset the number, and a 'ulimit -x' of your own prevents it;
+  - lock is killed on Linux before 6.9, and a step of the job lacks the number. The watcher
+    notes the command's children once a second, so it can miss such a step in its first
+    second, even in the command's group. It can also miss one whose parent has exited.`
 
 // checkOnce refuses flags that don't go together, and loads the zone.
 func checkOnce(f *pflag.FlagSet, k *lock.Config, zone string) (err error) {
