@@ -1,3 +1,15 @@
+// This file has [Caller.Do], which package client calls for an operation such as a put or an acquire.
+// It chooses the idempotency key, and makes attempts until one decides the call, or the retry loop gives up.
+//
+//   - A call is one operation, with all its retries. An attempt is one try of it, at one node.
+//   - A verdict says what an attempt's end means for the retry loop: see [retry.Verdict].
+//   - The key is always the idempotency key, and never one of the key-value store.
+//   - A lane is a series of such keys, of which the cluster remembers only the latest: see [wire.Lane].
+//   - To hedge is to keep an overdue attempt open beside its retry: see hedge.go.
+//   - To stretch is to double the timeouts after the client has given up on an attempt: see [retry.Stretch].
+//
+// caller.go lists the kinds of attempt.
+
 package call
 
 import (
