@@ -90,6 +90,8 @@ func checkStandby(s *site, page string) {
 	second.wantUnit("billing", "inactive")
 	s.awaitLease("billing", `"queue_length":0`)
 
+	checkStandbyTellsSystemdNothing(second)
+
 	t.Log("a wrong auth token shows, and the unit recovers once it is corrected")
 	second.write("/etc/systemd/system/billing.service.d/test.conf", "[Service]\nRestartSec=100ms\n")
 	second.run("echo wrong >/etc/billing/billing.token; systemctl daemon-reload; systemctl start billing")
@@ -128,6 +130,22 @@ func checkStandby(s *site, page string) {
 		m.wantUnit("billing", "inactive")
 	}
 	s.awaitHealthy()
+}
+
+// checkStandbyTellsSystemdNothing needs a stopped unit, whose lease another machine holds.
+func checkStandbyTellsSystemdNothing(m *machine) {
+	const dropIn = "/etc/systemd/system/billing.service.d/test.conf"
+	for _, tt := range []struct{ settings, result string }{
+		{"Type=notify\nTimeoutStartSec=2s", "timeout"},
+		{"WatchdogSec=2s", "watchdog"},
+	} {
+		m.t.Logf("systemd ends a standby with %q", tt.settings)
+		m.write(dropIn, "[Service]\nRestart=no\nNotifyAccess=all\n"+tt.settings+"\n")
+		m.run("systemctl daemon-reload; systemctl start --no-block billing")
+		m.await("systemctl is-failed billing")
+		m.want("systemctl show --value -p Result billing", tt.result)
+		m.run("systemctl reset-failed billing")
+	}
 }
 
 func checkTimer(s *site, page string) {
