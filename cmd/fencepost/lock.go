@@ -161,8 +161,8 @@ the kernel ends the job with it.
 
 The watcher runs the same program file as lock, so some tools take it for lock. BusyBox's
 killall and start-stop-daemon --exec signal both, and some builds of pidof list both. The
-watcher ignores TERM, but KILL to both leaves the command's children running. To find only
-lock, use 'pgrep -x fencepost'.
+watcher ignores TERM, but KILL to both leaves the command's children running. To find lock
+without its watcher, use 'pgrep -x fencepost'. That lists a node on this machine, too.
 
 If nobody reads standard error, lock goes on, and queues up to 1,024 messages of its own.
 After the release, it waits up to two seconds for the reader.
@@ -176,8 +176,8 @@ Write everything that matters with the token, because a job can still outlive it
   - the job hands work to another supervisor, as with docker run or ssh. lock can stop the
     docker or ssh command, but can't reach the work;
   - the watcher misses a process that has left the command's group. That can happen if it
-    keeps forking and exiting, or if it has lost its parent and lacks the number. su, sudo
-    and runuser reset the number, and a 'ulimit -x' of your own prevents it;
+    keeps forking and exiting, or if it has lost its parent and lacks the number. A process
+    lacks it after su, sudo or runuser, or if you set 'ulimit -x' yourself;
   - lock is killed on Linux before 6.9, and a step of the job lacks the number. The watcher
     notes the command's children once a second, so it can miss such a step in its first
     second, even in the command's group. It can also miss one whose parent has exited.`

@@ -3,7 +3,7 @@
 //
 //   - A call is one operation, with all its retries. An attempt is one try of it, at one node.
 //   - A verdict says what an attempt's end means for the retry loop: see [retry.Verdict].
-//   - The key is always the idempotency key, and never one of the key-value store.
+//   - "Key" always means the idempotency key, and never a key in the key-value store.
 //   - A lane is a series of such keys, of which the cluster remembers only the latest: see [wire.Lane].
 //   - To hedge is to keep an overdue attempt open beside its retry: see hedge.go.
 //   - To stretch is to double the timeouts after the client has given up on an attempt: see [retry.Stretch].

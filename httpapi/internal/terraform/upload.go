@@ -2,10 +2,10 @@
 //
 // A state can be larger than a value may be, so it is split into parts, with a key for each. The first
 // part is the head, and the keys of one state are a slot. The head is written last, and makes the state visible.
-// Before an upload writes other parts, it claims the name by writing nextKey. Its later writes expect
+// Before an upload writes other parts, it claims the state's name by writing a marker, nextKey. Its later writes expect
 // that key's version, so they fail if another upload has begun since.
 //
-// format.go defines the keys, and inventory.go the inventory: what the name had before the upload.
+// format.go defines the keys, and inventory.go the inventory: the keys under that name before the upload.
 
 package terraform
 

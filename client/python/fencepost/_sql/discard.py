@@ -5,7 +5,7 @@ If the fence refuses the job's statements, it also refuses that clean-up. The co
 
 - A scope is one `fenced` block: see Scope in scope.py. Each has its own UsedConnections.
 - A connection is "used" once a scope has sent a statement on it that may change the session. sessiontext.py tells which statements do.
-- A used connection is "tainted" once the fence has refused that scope, even after its block has ended. It stays tainted.
+- A used connection is "tainted" once the fence refuses a statement of that scope, even if the block has ended by then. It stays tainted.
 
 fence.py adds the used connections, and Scope.note_refusal taints them. This module closes nothing.
 The adapters, django.py and sqlalchemy.py, ask is_tainted and close such a connection. fence.py asks too, before it resumes work on one.
