@@ -295,7 +295,9 @@ func TestAJobRunsWithoutItsWatcher(t *testing.T) {
 	t.Run("it can't start", func(t *testing.T) {
 		t.Parallel()
 		want := fmt.Sprintf(warning, "could not start (/proc does not show our processes)")
-		wantOutputAsPID1(t, c, `mount -t tmpfs none /proc; fencepost lock $L -- sh -c 'exit 7' 2>&1; echo $?`, want+"\n7")
+		// Without /proc, the race detector prints a warning of its own.
+		wantOutputAsPID1(t, c, `mount -t tmpfs none /proc
+			{ fencepost lock $L -- sh -c 'exit 7'; echo $?; } 2>&1 | grep -v 'WARNING: reading executable name'`, want+"\n7")
 	})
 }
 
