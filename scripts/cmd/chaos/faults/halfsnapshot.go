@@ -82,7 +82,11 @@ func (a *halfSnapshot) load(ctx context.Context, c *testbed.Cluster) error {
 	if err != nil {
 		return err
 	}
-	for err == nil && a.written < ballastKeys {
+	keys := ballastKeys
+	if c.Distance > 0 {
+		keys *= 2 // the relay between distant nodes can hold another 16 MiB of the snapshot
+	}
+	for err == nil && a.written < keys {
 		err = write(fmt.Sprintf("k%03d", a.written), ballastBytes)
 	}
 	return errors.Join(err, end())
