@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"fencepost/fsm"
@@ -45,6 +46,7 @@ func TestP14_NewCommandsWaitForTheLastMember(t *testing.T) {
 			n.restart()
 		}
 		l := s.leader()
+		synctest.Wait() // a registration at this instant would put the real version back into the leader's record
 		upgraded := map[string]bool{}
 		for i, server := range s.servers {
 			before := l.Status().Index

@@ -23,7 +23,8 @@ import (
 type tlsNode struct {
 	*httptest.Server
 	connections, requests atomic.Int32
-	delay                 sync.Mutex // no request is answered while a test holds it
+	delay                 sync.Mutex  // no request is answered while a test holds it
+	down                  atomic.Bool // it hangs up at once, but keeps its port from other tests
 }
 
 // newTLSSet returns a set of three nodes, none of which is connected. The third leads.
@@ -38,9 +39,12 @@ func newTLSSet(t *testing.T) (*Set, []*tlsNode) {
 			n.requests.Add(1)
 			w.Header().Set(wire.HeaderLeader, urls[2])
 		}))
-		n.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+		n.Config.ConnState = func(c net.Conn, state http.ConnState) {
 			if state == http.StateNew {
 				n.connections.Add(1)
+			}
+			if n.down.Load() {
+				c.Close()
 			}
 		}
 		n.StartTLS()
@@ -143,7 +147,7 @@ func TestConnectionsAreWarmedOneAtATimeAndOnlyAfterAPromptPoll(t *testing.T) {
 
 func TestASpareThatStaysDownGetsFewPings(t *testing.T) {
 	s, nodes := newTLSSet(t)
-	nodes[1].Close()
+	nodes[1].down.Store(true)
 	now := time.Now()
 	for range 3 * quickPings {
 		s.pingDueSpare(now)
