@@ -85,7 +85,7 @@ func TestChart(t *testing.T) {
 	}
 	network := testnet.OfChild(t)
 	k := startControlPlane(t)
-	k.must(chartSurroundings(), "create", "-f", "-")
+	k.must(chartSurroundings(len(chosen)), "create", "-f", "-")
 	program, version := testtools.Program(t), checkout.Version(t)
 	images := map[string]string{
 		"registry.example.com/fencepost:" + version: program, "registry.example.com/report:1": program, "fencepost:" + version: program,
@@ -109,7 +109,7 @@ func buildRelease(t *testing.T, commit, dir string) {
 }
 
 // chartSurroundings are machines, volumes that bind on first use, and the other projects' kinds, without their schemas.
-func chartSurroundings() (objects string) {
+func chartSurroundings(scenarios int) (objects string) {
 	for i := range 5 {
 		objects += machine(fmt.Sprint("machine", i))
 	}
@@ -120,7 +120,7 @@ metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-clas
 provisioner: kubernetes.io/no-provisioner
 volumeBindingMode: WaitForFirstConsumer
 `
-	for i := range 80 {
+	for i := range 50 + 10*scenarios { // no volume is used twice
 		objects += strings.Replace(volume(fmt.Sprint("volume", i)), "spec: {", "spec: {storageClassName: local, ", 1)
 	}
 	for kind, group := range map[string]string{
