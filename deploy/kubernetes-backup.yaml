@@ -53,7 +53,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: fencepost:0.11.1-dev
+              image: fencepost:0.11.1
               securityContext:
                 allowPrivilegeEscalation: false
                 capabilities:

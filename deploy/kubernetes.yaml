@@ -94,7 +94,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: fencepost
-          image: fencepost:0.11.1-dev
+          image: fencepost:0.11.1
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:

@@ -11,7 +11,7 @@ import (
 )
 
 // version is that of this release. Between releases, it is the next one's, followed by "-dev".
-const version = "0.11.1-dev"
+const version = "0.11.1"
 
 // sourceCommit is the commit that 'make build' passes to the linker. It ends in modifiedSuffix
 // if the working tree had changes.

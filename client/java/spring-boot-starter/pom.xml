@@ -6,7 +6,7 @@
   <parent>
     <groupId>fencepost</groupId>
     <artifactId>fencepost-parent</artifactId>
-    <version>0.11.1-SNAPSHOT</version>
+    <version>0.11.1</version>
   </parent>
 
   <artifactId>fencepost-spring-boot-starter</artifactId>
